@@ -21,7 +21,7 @@ use quorate_plan::observed::{Inputs, NodeState, Observed};
 use quorate_plan::ownership::Holder;
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
-use quorate_plan::tls::credentials::{Acceptance, Auth, ClientCa, Credentials, KeyPairPem};
+use quorate_plan::tls::credentials::{Acceptance, Auth, ClientCa, Credentials, KeyPairPem, SecretProblem};
 use serde_json::{Value, json};
 
 const EARLIER_UID: &str = "uid-of-an-earlier";
@@ -337,6 +337,27 @@ fn a_failed_test_of_the_users_ca_is_no_acceptance() {
         let said = condition(&desired, &found, &plan(&desired, &found), "CertificatesValid");
         assert!(said.0 == status && said.2.contains(words), "{said:?}");
     }
+}
+
+#[test]
+fn a_ca_that_etcd_skips_is_reported_while_the_members_serve() {
+    let (desired, mut found) = (with_secrets(&json!({})), healthy());
+    found.credentials.skipped_ca = Some("etcd ignores a CA.".to_owned());
+    let plan = plan(&desired, &found);
+    let (status, reason, _) = condition(&desired, &found, &plan, "CertificatesValid");
+    assert_eq!((status.as_str(), reason.as_str()), ("False", "SecretDamaged"));
+    assert_eq!(condition(&desired, &found, &plan, "Ready").0, "True");
+}
+
+#[test]
+fn a_damaged_secret_that_keeps_the_operator_out_is_not_blamed_on_the_network() {
+    let (desired, mut found) = (with_secrets(&json!({})), healthy());
+    let (secret, what) = ("own-operator".to_owned(), "ca.crt has no certificate".to_owned());
+    found.credentials.problems = vec![SecretProblem { secret, what, ends: None }];
+    found.survey.values_mut().for_each(|answer| *answer = Err("no CA".to_owned()));
+    let (_, reason, message) = condition(&desired, &found, &plan(&desired, &found), "Ready");
+    assert_eq!(reason, "Unreachable", "{message}");
+    assert!(message.contains("own-operator") && !message.contains("NetworkPolicies"), "{message}");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use quorate_api::EtcdCluster;
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
 use quorate_plan::tls::credentials::ClientCa;
-use quorate_plan::tls::user_certificates::{bypass, hints, problems, required};
+use quorate_plan::tls::user_certificates::{bypass, hints, problems, required, skipped_ca};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
 };
@@ -277,6 +277,36 @@ fn an_encoding_that_etcd_cannot_read_is_named() {
             "",
             "etcd skips prose"
         );
+    }
+}
+
+/// The first step of a change of the CA, with `cat old.crt new.crt`.
+#[test]
+fn an_added_ca_that_etcd_skips_is_named_before_and_after_its_certificates_are_used() {
+    let (desired, old, new) = (desired(), ca("old"), ca("new"));
+    let trusting = |signer: &Ca, first: &str, before: &str| {
+        let mut fields = signer.leaf(&NAMES, &BOTH);
+        fields.insert("ca.crt", format!("{first}{before}{}", new.pem));
+        fields
+    };
+    let whole = old.pem.as_str();
+    let next = whole.lines().count() + 1;
+    for (first, before, expected) in [
+        (whole, "", None),
+        (whole, "\u{feff}Bag Attributes\r\n", None),
+        (whole, "# ", None),
+        (whole, "\u{feff}", Some(format!("line {next} begins with a byte-order mark"))),
+        (whole, "  ", Some(format!("line {next} does not begin with -----BEGIN"))),
+        (whole.trim_end(), "", Some(format!("line {} joins two certificates", next - 1))),
+    ] {
+        let secrets = [Some(secret(&trusting(&old, first, before)))];
+        let said = skipped_ca(&required(&desired, &[]), &secrets);
+        assert_eq!(said.is_some(), expected.is_some(), "{before:?}: {said:?}");
+        let Some((said, expected)) = said.zip(expected) else { continue };
+        assert!(said.contains("own-server") && said.contains(&expected), "{said}");
+        let used = trusting(&new, first, before);
+        let refused = problem_messages(&THREE, [&used; 4], now());
+        assert!(refused[0].contains(&expected), "{refused:?}");
     }
 }
 

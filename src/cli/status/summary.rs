@@ -245,7 +245,7 @@ fn running(status: &EtcdClusterStatus) -> Summary {
         } else if unsafe_quorum {
             (State::Degraded, "one failure from outage".to_owned())
         } else if is(status, condition::CERTIFICATES_VALID, "False") {
-            (State::Degraded, "certificates need renewal".to_owned())
+            (State::Degraded, "certificates need attention".to_owned())
         } else if is_scaling(status) {
             (State::Scaling, capacity(voters))
         } else if member_down {

@@ -101,6 +101,8 @@ pub struct Credentials {
     pub users_failure: Option<String>,
     /// Why the user's own server certificate lets clients get past auth.
     pub bypass: Option<String>,
+    /// Why etcd ignores a CA in one of the user's own Secrets.
+    pub skipped_ca: Option<String>,
     /// IDs of the mirrors that have fenced the cluster's roles; `None` if no member was asked.
     pub fenced_by: Option<Vec<String>>,
     /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the

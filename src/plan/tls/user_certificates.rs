@@ -107,6 +107,29 @@ pub fn bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
     })
 }
 
+/// Names a `ca.crt` with a certificate that etcd skips without an error, because its first line begins with something else.
+/// That may do no harm until the certificates of that CA are used, in the next step of a change of the CA.
+pub fn skipped_ca(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -> Option<String> {
+    supplied.iter().zip(secrets).find_map(|(one, secret)| {
+        let what = skipped_line(secret.as_ref()?)?;
+        Some(format!("etcd ignores a CA in the ca.crt of the Secret {}, because {what}.", one.secret))
+    })
+}
+
+fn skipped_line(secret: &Secret) -> Option<String> {
+    field(secret, "ca.crt").ok()?.lines().zip(1_usize..).find_map(|(line, number)| {
+        let (before, _) = line.split_once("-----BEGIN CERTIFICATE-----")?;
+        let what = match before {
+            "" => return None,
+            _ if before.starts_with('#') => return None,
+            _ if before.contains("-----END") => "joins two certificates. Add a line break between them",
+            "\u{feff}" => "begins with a byte-order mark. Save each file as ASCII before you join them",
+            _ => "does not begin with -----BEGIN. Remove what stands before that",
+        };
+        Some(format!("line {number} {what}"))
+    })
+}
+
 /// Whether a Secret has all fields that are mounted.
 pub fn is_complete(secret: &Secret) -> bool {
     ["tls.crt", "tls.key", "ca.crt"].iter().all(|name| field(secret, name).is_ok())
@@ -357,10 +380,10 @@ fn refusal(
 ) -> Option<String> {
     let read = |use_: Use, name: &str| {
         let (found, secret) = supplied.iter().zip(secrets).find(|(supplied, _)| supplied.use_ == use_)?;
-        Some((found.secret, chain(secret.as_ref()?, name).ok()?))
+        Some((found.secret, secret.as_ref()?, chain(secret.as_ref()?, name).ok()?))
     };
-    let (_, chain) = read(one.use_, "tls.crt")?;
-    let (verifier, authorities) = read(one.use_.verifier(), "ca.crt")?;
+    let (.., chain) = read(one.use_, "tls.crt")?;
+    let (verifier, trusted, authorities) = read(one.use_.verifier(), "ca.crt")?;
     let (leaf, between) = chain.split_first()?;
     check_authorities(&authorities, leaf).ok()?;
     let (_, certificate) = X509Certificate::from_der(leaf).ok()?;
@@ -396,7 +419,12 @@ fn refusal(
         Use::Peer | Use::Operator | Use::Client if !is_unknown || authorities.contains(leaf) => None,
         Use::Server if !is_unknown => Some(format!("the operator refuses tls.crt ({error})")),
         Use::Server | Use::Peer | Use::Operator | Use::Client => {
-            Some(format!("tls.crt is not signed by a CA in the ca.crt of {verifier}"))
+            let skipped =
+                skipped_line(trusted).map(|what| format!(", where etcd ignores one because {what}"));
+            Some(format!(
+                "tls.crt is not signed by a CA in the ca.crt of {verifier}{}",
+                skipped.unwrap_or_default()
+            ))
         }
     }
 }

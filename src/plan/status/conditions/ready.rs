@@ -135,12 +135,17 @@ fn no_service(summary: &Summary) -> Statement {
         );
     }
     if summary.ready_pods >= needed {
+        let advice = summary
+            .first_of(&[Reason::SecretDamaged])
+            .map_or("Check the NetworkPolicies between the operator and port 2379.", |damaged| {
+                damaged.message.as_str()
+            });
         return statement_of(
             READY,
             false,
             Reason::Unreachable,
             format!(
-                "{} Pods are ready, but the operator reaches no member. It changes nothing. Check the NetworkPolicies between the operator and port 2379.",
+                "{} Pods are ready, but the operator reaches no member. It changes nothing. {advice}",
                 summary.ready_pods
             ),
         );
