@@ -236,7 +236,9 @@ fn complaint(world: &World) -> Option<String> {
         let has_left = what.starts_with("create Pod")
             && names::serial(CLUSTER, name).is_some()
             && Truth::of(world).is_some_and(|truth| !truth.names().contains(name));
-        !(is_taken && reported.contains("NameTaken") || serves || has_left)
+        // Nor does a higher budget for a promotion that is over.
+        let is_over = what.starts_with("patch PodDisruptionBudget") && budget_keeps_quorum(world);
+        !(is_taken && reported.contains("NameTaken") || serves || has_left || is_over)
             && (what.starts_with("create ") || world.api.get(kind, name).is_some())
     };
     let what = world.refused.keys().find(stands)?;
@@ -250,6 +252,15 @@ fn complaint(world: &World) -> Option<String> {
     let is_counted = counted.is_some_and(|others| 3 + others >= world.refused.keys().filter(stands).count());
     let is_reported = is_counted || world.refused.values().any(|(_, words)| reported.contains(words));
     (!is_reported).then(|| format!("the status does not say that {what} was refused: {why}"))
+}
+
+/// Whether the budget is the one for these voters at rest.
+fn budget_keeps_quorum(world: &World) -> bool {
+    let Some((truth, budget)) = Truth::of(world).zip(world.api.get("PodDisruptionBudget", CLUSTER)) else {
+        return false;
+    };
+    let voters = truth.voters.len();
+    truth.learners.is_empty() && voters % 2 == 1 && budget["spec"]["minAvailable"] == voters / 2 + 1
 }
 
 /// Before a cluster restarts from a backup, that is tried in a Pod of its own.
