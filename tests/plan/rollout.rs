@@ -319,6 +319,30 @@ fn etcd_3_7_1_is_updated_before_it_goes_down() {
     );
 }
 
+/// The status is written after the step, so an operator that crashes in between would know nothing of the data.
+#[test]
+fn a_pod_stays_while_only_it_shows_that_its_data_are_newer_than_the_spec() {
+    for (version, phase, stays) in [
+        ("3.5", "Running", true),
+        ("3.5", "Failed", true),
+        ("3.7", "Running", false),
+        ("3.7", "Failed", false),
+    ] {
+        let mut observed = running();
+        observed.record.cluster_id = None;
+        observed.record.members.clear();
+        observed.survey.clear();
+        observed.volumes.values_mut().for_each(|volume| volume.identity = None);
+        for pod in observed.pods.values_mut() {
+            (pod.ready, pod.running, pod.phase) = (false, false, phase.to_owned());
+            pod.release = Some("3.6.16".to_owned());
+            pod.last_exit = Some(GuardReport { signal: Some(9), ..GuardReport::default() });
+        }
+        let plan = plan(&desired(&json!({}), &json!({"version": version})), &observed);
+        assert_eq!(!matches!(plan.step, Some(Step::DeletePod(_))), stays, "{version}, {phase}: {plan:?}");
+    }
+}
+
 #[test]
 fn members_get_their_resources_one_at_a_time_and_without_a_restart() {
     let spec = edited(&json!({"resources": {"requests": {"memory": "1Gi"}}}));

@@ -270,8 +270,10 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
 fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
     let (Inputs { observed, .. }, name) = (member.inputs, member.name);
     let delete = |why: PodDeletion| Some(Step::DeletePod(pod.precondition(name, why)));
+    // Until the status names the version of the data, the Pod may be the only sign of it (I-13).
+    let shows_version = !member.joins && member.desired().release.is_too_old(observed);
     if pod.ended() {
-        return delete(PodDeletion::Ended { phase: &pod.phase });
+        return delete(PodDeletion::Ended { phase: &pod.phase }).filter(|_| !shows_version);
     }
     let answers = observed.survey.get(name).is_some_and(Result::is_ok);
     if pod.ready || answers {
@@ -325,8 +327,6 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
     // Nor would it find lost data. The report of the old one is the proof for the member's replacement, and the guard's
     // mark, by which it knows that data are missing, goes with the Pod.
     let has_bad_data = pod.fatal_failure().is_some();
-    // Until the status names the version of the data, the Pod may be the only sign of it (I-13).
-    let shows_version = !member.joins && member.desired().release.is_too_old(observed);
     (outdated && cannot_start && !lacks_space && !has_bad_data && !shows_version)
         .then(|| Step::DeletePod(pod.precondition(name, PodDeletion::CannotStart)))
 }
