@@ -361,6 +361,17 @@ fn a_damaged_secret_that_keeps_the_operator_out_is_not_blamed_on_the_network() {
 }
 
 #[test]
+fn quorum_is_not_called_lost_while_the_pods_are_ready() {
+    for (ready, expected) in [(true, "Unreachable"), (false, "QuorumLost")] {
+        let (desired, mut found, _) = of(healthy());
+        found.survey.values_mut().for_each(|answer| *answer = Err("timed out".to_owned()));
+        found.pods.values_mut().for_each(|pod| pod.ready = ready);
+        let (status, reason, _) = condition(&desired, &found, &plan(&desired, &found), "QuorumSafe");
+        assert_eq!((status.as_str(), reason.as_str()), ("False", expected));
+    }
+}
+
+#[test]
 fn a_new_authority_that_running_members_do_not_trust_is_reported_with_the_fix() {
     let desired = with_secrets(&json!({}));
     let mut found = healthy();

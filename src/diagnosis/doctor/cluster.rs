@@ -84,12 +84,8 @@ fn conditions(cluster: &EtcdCluster, report: &mut Report) {
             "everything, because no operator has written a status: see `kubectl quorate version`".to_owned(),
         );
     };
-    let unreachable = Reason::Unreachable.to_string();
-    let may_serve = status.conditions.iter().any(|one| one.type_ == READY && one.reason == unreachable);
     for condition in &status.conditions {
         let is_wrong = match condition.type_.as_str() {
-            // It counts only the members that answer the operator.
-            QUORUM_SAFE if may_serve => false,
             READY | ALL_MEMBERS_HEALTHY | QUORUM_SAFE | CERTIFICATES_VALID => condition.status == "False",
             DATA_CONSISTENT => {
                 condition.status != "True"

@@ -180,19 +180,6 @@ fn with_status(status: &serde_json::Value) -> Facts {
 }
 
 #[test]
-fn ready_pods_that_the_operator_cannot_reach_have_not_lost_quorum() {
-    let condition = |type_: &str, reason: &str| {
-        serde_json::json!({
-            "type": type_, "status": "False", "reason": reason, "message": "", "lastTransitionTime": "1970-01-01T00:00:00Z",
-        })
-    };
-    for reason in ["Unreachable", "QuorumLost"] {
-        let conditions = [condition("Ready", reason), condition("QuorumSafe", "QuorumLost")];
-        assert_eq!(found(&with_status(&serde_json::json!({"conditions": conditions}))), reason);
-    }
-}
-
-#[test]
 fn the_operators_comparison_is_reported_unless_it_is_under_way() {
     for (reason, expected) in
         [("ComparingData", ""), ("DataDiffer", "DataDiffer"), ("DataNotCompared", "DataNotCompared")]

@@ -29,12 +29,13 @@ use super::summary::{Summary, WARNINGS, citing};
 pub(super) fn statements(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Vec<Statement> {
     let (ready, members) = (ready(before, summary, now), all_members(summary));
     let progress = standstill(before, summary).or_else(|| progress(before, summary, &ready, &members, now));
+    let quorum_safe = quorum_safe(summary, &ready);
     let all = [
         // A cluster that is stopped on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
         Some(ready).filter(|_| summary.at_rest().is_none()),
         Some(with_warning(summary, members)),
         Some(up_to_date(summary)),
-        Some(quorum_safe(summary)),
+        Some(quorum_safe),
         // Members are not compared with each other beside guests.
         data_consistent::statement(before, summary.inputs).filter(|_| summary.beside_guests().is_none()),
         certificates(summary),

@@ -9,7 +9,7 @@ use crate::observed::Inputs;
 use crate::observed::topology::single_point_of_failure;
 use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
 
-pub(super) fn quorum_safe(summary: &Summary) -> Statement {
+pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
     let at_risk = |message| statement_of(QUORUM_SAFE, false, Reason::OneFailureFromOutage, message);
     let safe = |message| statement_of(QUORUM_SAFE, true, Reason::Healthy, message);
     if let Some((is_safe, count)) = summary.beside_foreign_voters().filter(|_| summary.stopped.is_none()) {
@@ -44,6 +44,8 @@ pub(super) fn quorum_safe(summary: &Summary) -> Statement {
         None if healthy > 0 => at_risk(format!(
             "Only {healthy} of {voters} members answer the operator; one more failure may stop writes."
         )),
+        // The Pods are ready, so they may have quorum.
+        None if ready.reason == Reason::Unreachable => Statement { type_: QUORUM_SAFE, ..ready.clone() },
         None => {
             let message = format!("{healthy} of {voters} members are healthy; quorum is {}.", quorum(voters));
             statement_of(QUORUM_SAFE, false, Reason::QuorumLost, message)
