@@ -295,9 +295,10 @@ fn an_added_ca_that_etcd_skips_is_named_before_and_after_its_certificates_are_us
         (whole, "", None),
         (whole, "\u{feff}Bag Attributes\r\n", None),
         (whole, "# ", None),
-        (whole, "\u{feff}", Some(format!("line {next} begins with a byte-order mark"))),
-        (whole, "  ", Some(format!("line {next} does not begin with -----BEGIN"))),
-        (whole.trim_end(), "", Some(format!("line {} joins two certificates", next - 1))),
+        (whole, "Each -----BEGIN CERTIFICATE----- is a CA\n", None),
+        (whole, "\u{feff}", Some(format!("has a byte-order mark in line {next}"))),
+        (whole, "  ", Some(format!("has characters before -----BEGIN in line {next}"))),
+        (whole.trim_end(), "", Some(format!("joins two blocks in line {}", next - 1))),
     ] {
         let secrets = [Some(secret(&trusting(&old, first, before)))];
         let said = skipped_ca(&required(&desired, &[]), &secrets);
@@ -307,6 +308,45 @@ fn an_added_ca_that_etcd_skips_is_named_before_and_after_its_certificates_are_us
         let used = trusting(&new, first, before);
         let refused = problem_messages(&THREE, [&used; 4], now());
         assert!(refused[0].contains(&expected), "{refused:?}");
+    }
+}
+
+/// Go skips both blocks, so a member that restarted would lose what it has now. A problem holds back the restarts.
+#[test]
+fn a_missing_line_break_after_a_block_that_is_in_use_is_a_problem() {
+    let (old, new, third) = (ca("old"), ca("new"), ca("third"));
+    let good = old.leaf(&NAMES, &BOTH);
+    for name in ["ca.crt", "tls.crt", "tls.key"] {
+        for (after, expected) in [
+            (new.pem.as_str(), "joins two blocks"),
+            ("subject=new\n", "has text after the dashes"),
+            ("\r", "has the line ends CR"),
+        ] {
+            let mut joined = good.clone();
+            joined.insert(name, format!("{}{after}", good[name].trim_end()));
+            let said = problem_messages(&THREE, [&joined, &good, &good, &good], now());
+            assert!(said.iter().any(|one| one.contains(&format!("{name} {expected}"))), "{name}: {said:?}");
+        }
+    }
+    let needless = format!("{}{}", new.pem.trim_end(), third.pem);
+    let padded = format!("{} \t\r\n", old.pem.trim_end());
+    for trusted in [format!("{needless}{}", old.pem), format!("{}{needless}", old.pem), padded] {
+        let mut fields = good.clone();
+        fields.insert("ca.crt", trusted);
+        assert_eq!(problem_messages(&THREE, [&fields; 4], now()), [""; 0]);
+    }
+}
+
+#[test]
+fn a_block_in_the_ca_crt_of_a_member_that_is_no_certificate_is_a_problem() {
+    let ca = ca("old");
+    let good = ca.leaf(&NAMES, &BOTH);
+    let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    for block in [good["tls.key"].as_str(), damaged] {
+        let mut fields = good.clone();
+        fields.insert("ca.crt", format!("{}{block}", ca.pem));
+        let said = problem_messages(&THREE, [&fields; 4], now());
+        assert!(said.len() == 2 && said.iter().all(|one| one.contains("not a certificate")), "{said:?}");
     }
 }
 

@@ -101,7 +101,7 @@ pub struct Credentials {
     pub users_failure: Option<String>,
     /// Why the user's own server certificate lets clients get past auth.
     pub bypass: Option<String>,
-    /// Why etcd ignores a CA in one of the user's own Secrets.
+    /// Why a CA in one of the user's own Secrets is ignored.
     pub skipped_ca: Option<String>,
     /// IDs of the mirrors that have fenced the cluster's roles; `None` if no member was asked.
     pub fenced_by: Option<Vec<String>>,
@@ -345,20 +345,60 @@ pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), Str
     Ok((pair, end))
 }
 
-/// Names a field that looks right in an editor, but that etcd cannot read. Go (`encoding/pem`) and rustls both skip a
-/// block whose first line has a byte-order mark. The block may be needless, so this only explains a check that has failed.
+/// Names a field that looks right in an editor, but has a PEM block that Go (`encoding/pem`) skips without an error. The block
+/// may be needless.
 pub(super) fn wrong_encoding(secret: &Secret, fields: &[&str]) -> Option<String> {
     fields.iter().find_map(|&name| {
         let text = String::from_utf8_lossy(&secret.data.as_ref()?.get(name)?.0);
-        let what = if text.contains("B\0E\0G\0I\0N") {
-            "is in UTF-16"
-        } else if text.contains("\u{feff}-----BEGIN") {
-            "has a byte-order mark"
-        } else {
-            return None;
-        };
-        Some(format!("{name} {what}, which etcd cannot read. Save the file as ASCII"))
+        if text.contains("B\0E\0G\0I\0N") {
+            return Some(format!("{name} is in UTF-16, which etcd cannot read. Save the file as ASCII"));
+        }
+        text.lines().zip(1_usize..).find_map(|(line, number)| {
+            let (what, advice) = skipped_line(line)?;
+            Some(format!("{name} {what} in line {number}. {advice}"))
+        })
     })
+}
+
+/// What is wrong with a line that is meant to begin or end a block, and the advice.
+fn skipped_line(line: &str) -> Option<(&'static str, &'static str)> {
+    if let Some(after) = text_after_marker(line) {
+        return Some(if after.contains('\r') {
+            ("has the line ends CR", "Convert them to LF")
+        } else if after.contains("-----BEGIN ") {
+            ("joins two blocks", "Add a line break between them")
+        } else {
+            ("has text after the dashes", "Add a line break there")
+        });
+    }
+    // Prose may mention the marker.
+    match line.split_once("-----BEGIN ").filter(|_| line.trim_ascii_end().ends_with("-----"))?.0 {
+        "" => None,
+        before if before.starts_with('#') => None,
+        "\u{feff}" => Some(("has a byte-order mark", "Save each file as ASCII before you join them")),
+        _ => Some(("has characters before -----BEGIN", "Remove them")),
+    }
+}
+
+fn text_after_marker(line: &str) -> Option<&str> {
+    let label = line.strip_prefix("-----BEGIN ").or_else(|| line.strip_prefix("-----END "))?;
+    Some(label.split_once("-----")?.1.trim_matches([' ', '\t'])).filter(|after| !after.is_empty())
+}
+
+/// The text of a field without the blocks that rustls reads, but etcd does not: those with text after their first or last line.
+pub(super) fn field_as_etcd_reads_it(secret: &Secret, name: &str) -> Result<String, String> {
+    let (mut read, mut block) = (String::new(), 0);
+    for line in field(secret, name)?.lines() {
+        if text_after_marker(line).is_some() {
+            read.truncate(block);
+            continue;
+        }
+        read.extend([line, "\n"]);
+        if line.starts_with("-----END ") {
+            block = read.len();
+        }
+    }
+    Ok(read)
 }
 
 /// Why the text of a CA's files cannot be read.

@@ -27,7 +27,7 @@ use rustls::{CertificateError, RootCertStore};
 use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-use super::credentials::{SecretProblem, common_name, field, wrong_encoding};
+use super::credentials::{SecretProblem, common_name, field, field_as_etcd_reads_it, wrong_encoding};
 use crate::desired::Desired;
 use crate::names;
 
@@ -107,26 +107,12 @@ pub fn bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
     })
 }
 
-/// Names a `ca.crt` with a certificate that etcd skips without an error, because its first line begins with something else.
-/// That may do no harm until the certificates of that CA are used, in the next step of a change of the CA.
+/// Names a `ca.crt` with a certificate that is skipped without an error. If no certificate in use needs it, [`problems`] finds
+/// nothing until the next step of a change of the CA.
 pub fn skipped_ca(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -> Option<String> {
     supplied.iter().zip(secrets).find_map(|(one, secret)| {
-        let what = skipped_line(secret.as_ref()?)?;
-        Some(format!("etcd ignores a CA in the ca.crt of the Secret {}, because {what}.", one.secret))
-    })
-}
-
-fn skipped_line(secret: &Secret) -> Option<String> {
-    field(secret, "ca.crt").ok()?.lines().zip(1_usize..).find_map(|(line, number)| {
-        let (before, _) = line.split_once("-----BEGIN CERTIFICATE-----")?;
-        let what = match before {
-            "" => return None,
-            _ if before.starts_with('#') => return None,
-            _ if before.contains("-----END") => "joins two certificates. Add a line break between them",
-            "\u{feff}" => "begins with a byte-order mark. Save each file as ASCII before you join them",
-            _ => "does not begin with -----BEGIN. Remove what stands before that",
-        };
-        Some(format!("line {number} {what}"))
+        let what = wrong_encoding(secret.as_ref()?, &["ca.crt"])?;
+        Some(format!("A CA in the Secret {} is ignored, because {what}.", one.secret))
     })
 }
 
@@ -228,19 +214,34 @@ impl Use {
 
 /// Checks a Secret on its own. Returns when its certificate expires.
 fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
-    let (leafs, key) = (chain(secret, "tls.crt")?, field(secret, "tls.key")?);
+    let (leafs, key) = (chain(secret, "tls.crt")?, field_as_etcd_reads_it(secret, "tls.key")?);
     let leaf = leafs.first().ok_or("tls.crt is not a certificate in PEM")?;
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;
     check_key(supplied.use_, &key, &certificate)?;
     check_authorities(&chain(secret, "ca.crt")?, leaf)?;
+    if matches!(supplied.use_, Use::Server | Use::Peer) {
+        check_only_certificates(secret)?;
+    }
     check_names(supplied, &certificate).map_err(|why| format!("tls.crt {why}"))?;
     Timestamp::from_second(certificate.validity().not_after.timestamp()).map_err(|error| error.to_string())
 }
 
-/// The certificates in a field. Other PEM blocks are ignored, as etcd does.
+/// etcd parses every block of its `ca.crt` as a certificate, and does not start if one is not (`tlsutil.NewCertPool`).
+fn check_only_certificates(secret: &Secret) -> Result<(), String> {
+    let pem = field_as_etcd_reads_it(secret, "ca.crt")?;
+    let mut labels = pem.lines().filter_map(|line| line.strip_prefix("-----BEGIN "));
+    if labels.any(|label| !label.contains("CERTIFICATE-----"))
+        || chain(secret, "ca.crt")?.iter().any(|one| X509Certificate::from_der(one).is_err())
+    {
+        return Err("ca.crt has a block that is not a certificate, such as a key, and etcd does not start with it. Remove that block".to_owned());
+    }
+    Ok(())
+}
+
+/// The certificates in a field. Other PEM blocks are ignored.
 fn chain(secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = field(secret, name)?;
+    let pem = field_as_etcd_reads_it(secret, name)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.map_err(|_| format!("{name} is not PEM"))
 }
@@ -419,8 +420,8 @@ fn refusal(
         Use::Peer | Use::Operator | Use::Client if !is_unknown || authorities.contains(leaf) => None,
         Use::Server if !is_unknown => Some(format!("the operator refuses tls.crt ({error})")),
         Use::Server | Use::Peer | Use::Operator | Use::Client => {
-            let skipped =
-                skipped_line(trusted).map(|what| format!(", where etcd ignores one because {what}"));
+            let skipped = wrong_encoding(trusted, &["ca.crt"])
+                .map(|what| format!(", where one is ignored because {what}"));
             Some(format!(
                 "tls.crt is not signed by a CA in the ca.crt of {verifier}{}",
                 skipped.unwrap_or_default()
