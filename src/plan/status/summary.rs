@@ -32,7 +32,7 @@ pub(crate) struct Summary<'a> {
     pub(super) healthy: Vec<(&'a str, &'a Answer)>,
     /// Number of voters that have answered at all.
     pub(super) answering: usize,
-    /// Number of ready Pods.
+    /// Number of ready Pods, except those of members that answer as learners.
     pub(super) ready_pods: usize,
     /// Whether the client Service has any ready Pod.
     pub(super) served: bool,
@@ -52,6 +52,8 @@ impl<'a> Summary<'a> {
         let answered: Vec<(&String, &Answer)> =
             answered.filter(|(name, answer)| known(name, answer)).collect();
         let pods = || names.iter().filter_map(|name| observed.pods.get(name));
+        let may_vote = |name: &&String| !answered.iter().any(|(of, answer)| of == name && answer.learner);
+        let of_voters = names.iter().filter(may_vote).filter_map(|name| observed.pods.get(name));
         let cluster = Cluster::of(inputs);
         Self {
             stopped: cluster.stopped().map(Finding::from),
@@ -63,7 +65,7 @@ impl<'a> Summary<'a> {
                 .map(|(name, answer)| (name.as_str(), *answer))
                 .collect(),
             answering: answered.iter().filter(|(_, answer)| !answer.learner).count(),
-            ready_pods: pods().filter(|pod| pod.ready && !pod.deleting).count(),
+            ready_pods: of_voters.filter(|pod| pod.ready && !pod.deleting).count(),
             served: pods().any(|pod| pod.ready && pod.voter_label),
             voters: observed.record.voters(&desired.name),
             names,
