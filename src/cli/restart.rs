@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
-use quorate_api::condition::{ALL_MEMBERS_HEALTHY, is_true};
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, STALLED, is_true};
 use quorate_plan::names;
 use serde_json::json;
 
@@ -90,14 +90,14 @@ pub(crate) async fn pods(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<
     found.into_iter().map(|pod| Ok((pod.name_any(), pod.uid().context("a Pod has no UID")?))).collect()
 }
 
-/// Prints each member that has restarted, until all have and are healthy.
+/// Prints each member that has restarted, and what may hold up the others, until all have and are healthy.
 async fn follow(
     host: &Host,
     cluster: &str,
     mut waiting: BTreeMap<String, String>,
     longest: Duration,
 ) -> anyhow::Result<Exit> {
-    let begun = Instant::now();
+    let (begun, mut reported) = (Instant::now(), None);
     while begun.elapsed() < longest {
         tokio::time::sleep(LOOK).await;
         let now = pods(host, cluster).await?;
@@ -112,6 +112,11 @@ async fn follow(
             terminal::print("all members are healthy\n")?;
             return Ok(Exit::Done);
         }
+        let stalled = conditions.into_iter().find(|one| one.type_ == STALLED && one.status == "True");
+        if let Some(new) = stalled.as_ref().filter(|one| reported.as_ref() != Some(&one.reason)) {
+            terminal::print(&format!("{cluster} is Stalled ({}): {}\n", new.reason, new.message))?;
+        }
+        reported = stalled.map(|one| one.reason);
     }
     let more = format!("not done in {} s; it continues: kubectl get ec {cluster}", longest.as_secs_f64());
     terminal::print_error(&more);

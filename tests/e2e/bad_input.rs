@@ -12,7 +12,7 @@ use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::support::{Story, eventually, identities, story};
+use crate::support::{Story, eventually, identities, quorate, story};
 
 #[tokio::test]
 async fn the_apiserver_refuses_every_bad_input_with_the_fix() {
@@ -125,6 +125,9 @@ async fn damaged_secrets_are_reported_and_leaf_certificates_issued_again() {
         secrets.replace("main-ca", &PostParams::default(), &damaged).await.unwrap();
         let said = story.condition("Stalled", "SecretDamaged").await;
         assert!(said.contains("main-ca") && said.contains("client-ca.crt"), "{said}");
+        let (_, said, wrong) = quorate(&["restart", "main", "main-2", "-n", &story.namespace, "--wait=3s"]);
+        assert_eq!(said.matches("main is Stalled (SecretDamaged)").count(), 1, "{said}{wrong}");
+        assert!(!said.contains("has a new Pod") && wrong.contains("not done"), "{said}{wrong}");
         let mut restored = whole.clone();
         restored.metadata.resource_version = None;
         secrets.replace("main-ca", &PostParams::default(), &restored).await.unwrap();

@@ -223,9 +223,9 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
         assert_eq!(
             problem_messages(&THREE, [&untrusted, &untrusted, &untrusted, &good], now()),
             [
-                "own-server: tls.crt is not signed by a CA in the ca.crt of own-operator",
-                "own-peer: tls.crt is not signed by a CA in the ca.crt of own-peer",
-                "own-operator: tls.crt is not signed by a CA in the ca.crt of own-server",
+                "own-server: tls.crt is not signed by a CA in the ca.crt of own-operator, so one of these two files is wrong",
+                "own-peer: tls.crt is not signed by a CA in the ca.crt of own-peer, so one of these two files is wrong",
+                "own-operator: tls.crt is not signed by a CA in the ca.crt of own-server, so one of these two files is wrong",
             ]
         );
     }
@@ -234,7 +234,7 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
         problem_messages(&["main-0"], [&good, &server_only, &good, &untrusted], now()),
         [
             "Members will refuse the certificate in own-peer: tls.crt lacks the usage clientAuth (extendedKeyUsage).",
-            "Members will refuse the certificate in own-client: tls.crt is not signed by a CA in the ca.crt of own-server.",
+            "Members will refuse the certificate in own-client: tls.crt is not signed by a CA in the ca.crt of own-server, so one of these two files is wrong.",
         ]
     );
 }

@@ -422,10 +422,8 @@ fn refusal(
         Use::Server | Use::Peer | Use::Operator | Use::Client => {
             let skipped = wrong_encoding(trusted, &["ca.crt"])
                 .map(|what| format!(", where one is ignored because {what}"));
-            Some(format!(
-                "tls.crt is not signed by a CA in the ca.crt of {verifier}{}",
-                skipped.unwrap_or_default()
-            ))
+            let cause = skipped.unwrap_or_else(|| ", so one of these two files is wrong".to_owned());
+            Some(format!("tls.crt is not signed by a CA in the ca.crt of {verifier}{cause}"))
         }
     }
 }
