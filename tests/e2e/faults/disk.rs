@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use super::harm::run;
-use crate::support::{Story, processes};
+use crate::support::{Story, eventually, processes};
 
 /// The file system of one volume.
 pub(crate) struct Device {
@@ -93,9 +93,8 @@ pub(crate) async fn starve(story: &Story, member: &str, on: bool) {
 async fn limit(story: &Story, member: &str, (controller, old): (&str, &[(&str, &str)]), new: (&str, &str)) {
     let uid = story.pod(member).await.and_then(|pod| pod.metadata.uid);
     let process = uid.and_then(|uid| processes(&uid, "--data-dir").pop());
-    let Some(groups) = process.and_then(|process| fs::read_to_string(process.join("cgroup")).ok()) else {
-        return;
-    };
+    let read = || fs::read_to_string(process.as_ref()?.join("cgroup")).ok();
+    let Some(groups) = read() else { return };
     let group = |wanted: &str| {
         groups.lines().find_map(|line| {
             let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
@@ -107,8 +106,13 @@ async fn limit(story: &Story, member: &str, (controller, old): (&str, &[(&str, &
     };
     let (directory, files) = group(controller)
         .map_or_else(|| (group("").unwrap(), vec![new]), |directory| (directory, old.to_vec()));
+    // Version 1 shows a process that is ending in the root group, which is not the test's.
+    if directory == Path::new("/sys/fs/cgroup").join(controller) {
+        return eventually("etcd has ended", async || read().is_none().then_some(())).await;
+    }
     for (file, value) in files {
-        // The container may have ended meanwhile.
-        assert!(fs::write(directory.join(file), value).is_ok() || !directory.exists(), "{file}: {value}");
+        let written = fs::write(directory.join(file), value);
+        let has_ended = read().as_ref() != Some(&groups);
+        assert!(written.is_ok() || has_ended, "{file} in {}: {value}: {written:?}", directory.display());
     }
 }
