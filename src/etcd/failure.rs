@@ -257,7 +257,7 @@ impl Failure {
 
     /// The newest known line decides: a Go panic repeats zap's line without its error.
     fn of_lines(lines: &[String]) -> Option<Self> {
-        let known = lines.iter().rev().find_map(|line| find(&DISK, line).or_else(|| find(&WORDS, line)));
+        let known = lines.iter().rev().find_map(|line| of_line(line));
         let unrepaired = || lines.iter().any(|line| line.contains(UNREPAIRED));
         known.or_else(|| unrepaired().then_some(Self::DiskFull))
     }
@@ -335,14 +335,19 @@ impl Failure {
     }
 }
 
+/// The error of an [`UNREPAIRED`] line describes the torn record, and may sound like a damaged WAL.
+fn of_line(line: &str) -> Option<Failure> {
+    find(&DISK, line).or_else(|| find(&WORDS, line).filter(|_| !line.contains(UNREPAIRED)))
+}
+
 fn find(table: &[(&str, Failure)], text: &str) -> Option<Failure> {
     table.iter().find(|(words, _)| text.contains(words)).map(|(_, failure)| failure.clone())
 }
 
 /// The line that best explains the failure: the newest known one, else the last.
 pub fn telling(lines: &[String]) -> Option<String> {
-    let known = |line: &&String| find(&DISK, line).or_else(|| find(&WORDS, line)).is_some();
-    let line = lines.iter().rev().find(known).cloned().or_else(|| last_word(lines))?;
+    let line =
+        lines.iter().rev().find(|line| of_line(line).is_some()).cloned().or_else(|| last_word(lines))?;
     Some(plain(&line).unwrap_or(line))
 }
 
@@ -402,5 +407,13 @@ mod tests {
             telling(&lines).as_deref(),
             Some("failed to copy: write 0.wal.broken: input/output error")
         );
+        // A full disk cuts a record off in its middle, and etcd describes that with the words of a damaged WAL.
+        let cut = lines[1].replace("unexpected EOF", "unexpected EOF: [wal] max entry size limit exceeded");
+        let full = [lines[0].replace("input/output error", "no space left on device"), cut.clone()];
+        assert_eq!(of(&full), Some(Failure::DiskFull));
+        assert!(telling(&full).unwrap().contains("no space left on device"));
+        assert_eq!(of(&full[1..]), Some(Failure::DiskFull));
+        let damaged = r#"{"level":"warn","msg":"failed to repair","error":"walpb: crc mismatch"}"#;
+        assert_eq!(of(&[damaged.to_owned(), cut]), Some(Failure::WalDamaged));
     }
 }
