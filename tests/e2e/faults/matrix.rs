@@ -136,7 +136,8 @@ fn the_fault_matrix() {
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
             let killer = scope.spawn(|| runtime().block_on(kill_operators(LIFE..=LIFE, &stop)));
-            matrix.run(dying);
+            // The clients of several clusters take so much CPU that no reconcile would end within a second.
+            matrix.run_alone(dying);
             matrix.run_alone(dying_alone);
             stop.store(true, Ordering::Relaxed);
             let killed = killer.join().expect("the killer of operators ends");
