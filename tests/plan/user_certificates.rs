@@ -337,6 +337,18 @@ fn a_missing_line_break_after_a_block_that_is_in_use_is_a_problem() {
     }
 }
 
+/// No member reads the operator's Secret, and rustls reads the first of two joined blocks.
+#[test]
+fn joined_blocks_that_the_operator_can_use_are_no_problem() {
+    let (old, new) = (ca("old"), ca("new"));
+    let good = old.leaf(&NAMES, &BOTH);
+    for name in ["ca.crt", "tls.crt", "tls.key"] {
+        let mut joined = good.clone();
+        joined.insert(name, format!("{}{}", good[name].trim_end(), new.pem));
+        assert_eq!(problem_messages(&THREE, [&good, &good, &joined, &good], now()), [""; 0], "{name}");
+    }
+}
+
 #[test]
 fn a_block_in_the_ca_crt_of_a_member_that_is_no_certificate_is_a_problem() {
     let ca = ca("old");

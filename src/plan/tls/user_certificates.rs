@@ -157,7 +157,8 @@ pub fn problems(
 pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Timestamp) -> Vec<String> {
     let mut found = Vec::new();
     for (one, secret) in supplied.iter().zip(secrets) {
-        let leaf = secret.as_ref().and_then(|secret| chain(secret, "tls.crt").ok()?.into_iter().next());
+        let leaf =
+            secret.as_ref().and_then(|secret| one.use_.chain(secret, "tls.crt").ok()?.into_iter().next());
         let Some((_, certificate)) = leaf.as_ref().and_then(|leaf| X509Certificate::from_der(leaf).ok())
         else {
             continue; // `problems` reports it.
@@ -210,40 +211,49 @@ impl Use {
             Self::Operator | Self::Client => Self::Server,
         }
     }
+
+    /// The text of a field, without the blocks that the program which uses it skips.
+    fn read(self, secret: &Secret, name: &str) -> Result<String, String> {
+        match self {
+            Self::Server | Self::Peer | Self::Client => field_as_etcd_reads_it(secret, name),
+            Self::Operator => field(secret, name),
+        }
+    }
+
+    /// The certificates in a field. Other PEM blocks are ignored.
+    fn chain(self, secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+        let pem = self.read(secret, name)?;
+        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+        all.map_err(|_| format!("{name} is not PEM"))
+    }
 }
 
 /// Checks a Secret on its own. Returns when its certificate expires.
 fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
-    let (leafs, key) = (chain(secret, "tls.crt")?, field_as_etcd_reads_it(secret, "tls.key")?);
+    let use_ = supplied.use_;
+    let (leafs, key) = (use_.chain(secret, "tls.crt")?, use_.read(secret, "tls.key")?);
     let leaf = leafs.first().ok_or("tls.crt is not a certificate in PEM")?;
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;
-    check_key(supplied.use_, &key, &certificate)?;
-    check_authorities(&chain(secret, "ca.crt")?, leaf)?;
-    if matches!(supplied.use_, Use::Server | Use::Peer) {
-        check_only_certificates(secret)?;
+    check_key(use_, &key, &certificate)?;
+    let authorities = use_.chain(secret, "ca.crt")?;
+    check_authorities(&authorities, leaf)?;
+    if matches!(use_, Use::Server | Use::Peer) {
+        check_only_certificates(&use_.read(secret, "ca.crt")?, &authorities)?;
     }
     check_names(supplied, &certificate).map_err(|why| format!("tls.crt {why}"))?;
     Timestamp::from_second(certificate.validity().not_after.timestamp()).map_err(|error| error.to_string())
 }
 
 /// etcd parses every block of its `ca.crt` as a certificate, and does not start if one is not (`tlsutil.NewCertPool`).
-fn check_only_certificates(secret: &Secret) -> Result<(), String> {
-    let pem = field_as_etcd_reads_it(secret, "ca.crt")?;
+fn check_only_certificates(pem: &str, authorities: &[CertificateDer]) -> Result<(), String> {
     let mut labels = pem.lines().filter_map(|line| line.strip_prefix("-----BEGIN "));
     if labels.any(|label| !label.contains("CERTIFICATE-----"))
-        || chain(secret, "ca.crt")?.iter().any(|one| X509Certificate::from_der(one).is_err())
+        || authorities.iter().any(|one| X509Certificate::from_der(one).is_err())
     {
         return Err("ca.crt has a block that is not a certificate, such as a key, and etcd does not start with it. Remove that block".to_owned());
     }
     Ok(())
-}
-
-/// The certificates in a field. Other PEM blocks are ignored.
-fn chain(secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = field_as_etcd_reads_it(secret, name)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    all.map_err(|_| format!("{name} is not PEM"))
 }
 
 /// Checks that the key belongs to the certificate. It may be PKCS#8, PKCS#1 or SEC1, as cert-manager, cfssl and openssl
@@ -381,7 +391,7 @@ fn refusal(
 ) -> Option<String> {
     let read = |use_: Use, name: &str| {
         let (found, secret) = supplied.iter().zip(secrets).find(|(supplied, _)| supplied.use_ == use_)?;
-        Some((found.secret, secret.as_ref()?, chain(secret.as_ref()?, name).ok()?))
+        Some((found.secret, secret.as_ref()?, use_.chain(secret.as_ref()?, name).ok()?))
     };
     let (.., chain) = read(one.use_, "tls.crt")?;
     let (verifier, trusted, authorities) = read(one.use_.verifier(), "ca.crt")?;
