@@ -126,19 +126,19 @@ fn the_fault_matrix() {
         "no fault is called {wanted}"
     );
     let matrix = Matrix::new(Some(page));
-    let [calm, dying] = beside;
+    let [calm, mut dying] = beside;
     let [calm_alone, dying_alone] = alone;
+    dying.extend(dying_alone);
     matrix.run(calm);
     // A fault of a node affects every cluster on it, and other clusters would affect the times of an ill member.
     // The pauses of the baselines are too long for that to matter.
     matrix.run_with(calm_alone, if baseline().is_some() { AT_ONCE } else { 1 });
-    if dying.len() + dying_alone.len() > 0 {
+    if !dying.is_empty() {
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
             let killer = scope.spawn(|| runtime().block_on(kill_operators(LIFE..=LIFE, &stop)));
             // The clients of several clusters take so much CPU that no reconcile would end within a second.
             matrix.run_alone(dying);
-            matrix.run_alone(dying_alone);
             stop.store(true, Ordering::Relaxed);
             let killed = killer.join().expect("the killer of operators ends");
             println!("operators were killed {killed} times");
