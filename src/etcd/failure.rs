@@ -169,7 +169,7 @@ const WORDS: [(&str, Failure); 60] = [
     (r#""error":"invalid database""#, Failure::DatabaseDamaged),
     (r#""error":"version mismatch""#, Failure::DatabaseDamaged),
     (r#""error":"checksum error""#, Failure::DatabaseDamaged),
-    (r#""error":"file size too small""#, Failure::DatabaseDamaged),
+    (r#""error":"file size too small"#, Failure::DatabaseDamaged),
     ("freepages: failed to get all reachable pages", Failure::DatabaseDamaged),
     ("assertion failed: Page expected to be: ", Failure::DatabaseDamaged),
     ("has unexpected type/flags: ", Failure::DatabaseDamaged),

@@ -133,6 +133,7 @@ fn damage_database(reports: &Reports, member: &Member, old: &TempDir) {
         }),
     );
     reports.take("DatabaseDamaged-cut", &damaged(&|bytes| bytes.truncate(100)));
+    reports.take("DatabaseDamaged-one-page", &damaged(&|bytes| bytes.truncate(4096)));
     reports.take("DatabaseUnreadable", &damaged(&|bytes| bytes.truncate(2 * 4096)));
 }
 
