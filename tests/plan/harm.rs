@@ -342,7 +342,7 @@ fn a_failed_test_of_the_users_ca_is_no_acceptance() {
 #[test]
 fn a_ca_that_etcd_skips_is_reported_while_the_members_serve() {
     let (desired, mut found) = (with_secrets(&json!({})), healthy());
-    found.credentials.skipped_ca = Some("etcd ignores a CA.".to_owned());
+    found.credentials.file_warning = Some("etcd ignores a CA.".to_owned());
     let plan = plan(&desired, &found);
     let (status, reason, _) = condition(&desired, &found, &plan, "CertificatesValid");
     assert_eq!((status.as_str(), reason.as_str()), ("False", "SecretDamaged"));

@@ -9,8 +9,8 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdCluster;
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
-use quorate_plan::tls::credentials::ClientCa;
-use quorate_plan::tls::user_certificates::{bypass, hints, problems, required, skipped_ca};
+use quorate_plan::tls::credentials::{ClientCa, operator_identity};
+use quorate_plan::tls::user_certificates::{bypass, file_warning, hints, problems, required, trust};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
 };
@@ -25,6 +25,9 @@ const SEC1: (&str, &str) =
     (include_str!("../fixtures/certificates/sec1.crt"), include_str!("../fixtures/certificates/sec1.key"));
 const P521: (&str, &str) =
     (include_str!("../fixtures/certificates/p521.crt"), include_str!("../fixtures/certificates/p521.key"));
+
+/// `AUTHORITY` after `openssl x509 -addtrust serverAuth`.
+const TRUSTED: &str = include_str!("../fixtures/certificates/trusted.crt");
 
 const NAMES: [&str; 4] =
     ["*.main-peers.test.svc", "*.main-peers.test.svc.cluster.local", "main.test.svc", "localhost"];
@@ -301,7 +304,7 @@ fn an_added_ca_that_etcd_skips_is_named_before_and_after_its_certificates_are_us
         (whole.trim_end(), "", Some(format!("joins two blocks in line {}", next - 1))),
     ] {
         let secrets = [Some(secret(&trusting(&old, first, before)))];
-        let said = skipped_ca(&required(&desired, &[]), &secrets);
+        let said = file_warning(&required(&desired, &[]), &secrets);
         assert_eq!(said.is_some(), expected.is_some(), "{before:?}: {said:?}");
         let Some((said, expected)) = said.zip(expected) else { continue };
         assert!(said.contains("own-server") && said.contains(&expected), "{said}");
@@ -337,29 +340,65 @@ fn a_missing_line_break_after_a_block_that_is_in_use_is_a_problem() {
     }
 }
 
-/// No member reads the operator's Secret, and rustls reads the first of two joined blocks.
+/// No member reads these Secrets, and rustls reads the first of two joined blocks.
 #[test]
-fn joined_blocks_that_the_operator_can_use_are_no_problem() {
-    let (old, new) = (ca("old"), ca("new"));
+fn joined_blocks_in_the_secret_of_a_client_are_only_warned_of() {
+    let (desired, old, new) = (desired(), ca("old"), ca("new"));
     let good = old.leaf(&NAMES, &BOTH);
     for name in ["ca.crt", "tls.crt", "tls.key"] {
         let mut joined = good.clone();
         joined.insert(name, format!("{}{}", good[name].trim_end(), new.pem));
-        assert_eq!(problem_messages(&THREE, [&good, &good, &joined, &good], now()), [""; 0], "{name}");
+        for (all, named) in
+            [([&good, &good, &joined, &good], "own-operator"), ([&good, &good, &good, &joined], "own-client")]
+        {
+            assert_eq!(problem_messages(&THREE, all, now()), [""; 0], "{name}");
+            let said = file_warning(&required(&desired, &[]), &all.map(|one| Some(secret(one)))).unwrap();
+            assert!(said.contains(named) && said.contains(&format!("{name} joins two blocks")), "{said}");
+        }
     }
 }
 
 #[test]
-fn a_block_in_the_ca_crt_of_a_member_that_is_no_certificate_is_a_problem() {
-    let ca = ca("old");
+fn a_block_in_a_ca_crt_that_is_no_plain_certificate_is_a_problem_for_members_and_a_warning_for_clients() {
+    let (desired, ca) = (desired(), ca("old"));
     let good = ca.leaf(&NAMES, &BOTH);
     let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-    for block in [good["tls.key"].as_str(), damaged] {
+    let without_settings = AUTHORITY.replace(" CERTIFICATE", " TRUSTED CERTIFICATE");
+    for (block, is_refused) in
+        [(good["tls.key"].as_str(), true), (damaged, true), (TRUSTED, true), (&without_settings, false)]
+    {
         let mut fields = good.clone();
         fields.insert("ca.crt", format!("{}{block}", ca.pem));
         let said = problem_messages(&THREE, [&fields; 4], now());
-        assert!(said.len() == 2 && said.iter().all(|one| one.contains("not a certificate")), "{said:?}");
+        assert_eq!(said.len(), if is_refused { 2 } else { 0 }, "{said:?}");
+        assert!(said.iter().all(|one| one.contains("not a plain certificate")), "{said:?}");
+        let all = [&good, &good, &fields, &good].map(|one| Some(secret(one)));
+        let warning = file_warning(&required(&desired, &[]), &all);
+        assert_eq!(warning.is_some_and(|said| said.contains("own-operator")), is_refused, "{block}");
     }
+}
+
+/// The ConfigMap and the Secrets of all tenants get this field.
+#[test]
+fn a_key_in_the_ca_crt_of_the_operator_is_not_published() {
+    let published = |pem: &str| {
+        let secret = secret(&fields(PKCS1, pem));
+        let for_users = operator_identity(Some(&secret)).unwrap().authority;
+        assert_eq!(trust(&secret).unwrap().as_bytes(), for_users);
+        assert_eq!(quorate_plan::mirror::observed::Fields::of(secret).0["ca.crt"], for_users);
+        String::from_utf8(for_users).unwrap()
+    };
+    let (one, two, key) = (AUTHORITY, PKCS1.0, PKCS1.1);
+    for file in [
+        format!("{key}{one}{two}"),
+        format!("{one}{}{two}", SEC1.1),
+        format!("{one}{}{key}", two.trim_end()),
+        format!("{one}{two}\u{feff}{key}"),
+    ] {
+        assert_eq!(published(&file), format!("{one}{two}"));
+    }
+    let commented = format!("# Each -----BEGIN CERTIFICATE----- is a CA\r\n{one}");
+    assert_eq!(published(&commented), commented);
 }
 
 #[test]

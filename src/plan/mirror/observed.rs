@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::kind::ObjectKind;
 use crate::names;
 use crate::observed::member_pod;
+use crate::tls::user_certificates;
 
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
 pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
@@ -58,9 +59,11 @@ impl std::fmt::Debug for Fields {
 }
 
 impl Fields {
-    /// The fields of `secret`.
+    /// The fields of `secret`. Its `ca.crt` is passed on to applications, so a key in that is left out.
     pub fn of(secret: Secret) -> Self {
-        let data = secret.data.unwrap_or_default();
+        let trust = user_certificates::trust(&secret);
+        let mut data = secret.data.unwrap_or_default();
+        data.extend(trust.map(|pem| ("ca.crt".to_owned(), ByteString(pem.into_bytes()))));
         Self(data.into_iter().map(|(key, ByteString(value))| (key, value)).collect())
     }
 

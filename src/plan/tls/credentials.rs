@@ -101,8 +101,8 @@ pub struct Credentials {
     pub users_failure: Option<String>,
     /// Why the user's own server certificate lets clients get past auth.
     pub bypass: Option<String>,
-    /// Why a CA in one of the user's own Secrets is ignored.
-    pub skipped_ca: Option<String>,
+    /// What is wrong with a file in the user's own Secrets, if the members can serve with it.
+    pub file_warning: Option<String>,
     /// IDs of the mirrors that have fenced the cluster's roles; `None` if no member was asked.
     pub fenced_by: Option<Vec<String>>,
     /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
@@ -328,6 +328,23 @@ pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<
 pub(super) fn each_certificate(pem: &str) -> impl Iterator<Item = String> {
     const END: &str = "-----END CERTIFICATE-----";
     pem.split_inclusive(END).filter(|one| one.ends_with(END)).map(|one| format!("{}\n", one.trim_start()))
+}
+
+/// Whether a PEM file has a block of another type than a certificate, such as a key.
+pub(super) fn has_other_blocks(pem: &str) -> bool {
+    let mut labels =
+        pem.split("-----BEGIN ").skip(1).filter_map(|block| block.lines().next()?.split_once("-----"));
+    labels.any(|(label, _)| !label.ends_with("CERTIFICATE"))
+}
+
+/// A user's `ca.crt` as it may be published: such a file often has the key of the CA, too. A file of certificates is unchanged.
+pub(super) fn only_certificates(pem: String) -> String {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    if !has_other_blocks(&pem) {
+        return pem;
+    }
+    let bodies = pem.split(BEGIN).skip(1).filter_map(|block| block.split_once("-----"));
+    bodies.map(|(body, _)| [BEGIN, body, "-----END CERTIFICATE-----\n"].concat()).collect()
 }
 
 /// The CA in a user's Secret, and when it expires. The CAs above it are left out, because members must not trust them.
@@ -611,7 +628,7 @@ pub struct SecretProblem {
 pub fn operator_identity(secret: Option<&Secret>) -> Option<ClientIdentity> {
     let secret = secret?;
     Some(ClientIdentity {
-        authority: field(secret, "ca.crt").ok()?.into_bytes(),
+        authority: only_certificates(field(secret, "ca.crt").ok()?).into_bytes(),
         certificate: field(secret, "tls.crt").ok()?.into_bytes(),
         key: field(secret, "tls.key").ok()?.into_bytes(),
     })

@@ -27,7 +27,10 @@ use rustls::{CertificateError, RootCertStore};
 use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-use super::credentials::{SecretProblem, common_name, field, field_as_etcd_reads_it, wrong_encoding};
+use super::credentials::{
+    SecretProblem, common_name, field, field_as_etcd_reads_it, has_other_blocks, only_certificates,
+    wrong_encoding,
+};
 use crate::desired::Desired;
 use crate::names;
 
@@ -107,12 +110,22 @@ pub fn bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
     })
 }
 
-/// Names a `ca.crt` with a certificate that is skipped without an error. If no certificate in use needs it, [`problems`] finds
-/// nothing until the next step of a change of the CA.
-pub fn skipped_ca(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -> Option<String> {
+/// Names a file with which the members serve, but which fails later or in another program. For example, if no certificate in use
+/// needs a skipped CA, [`problems`] finds nothing until the next step of a change of the CA.
+pub fn file_warning(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -> Option<String> {
     supplied.iter().zip(secrets).find_map(|(one, secret)| {
-        let what = wrong_encoding(secret.as_ref()?, &["ca.crt"])?;
-        Some(format!("A CA in the Secret {} is ignored, because {what}.", one.secret))
+        let (name, secret) = (one.secret, secret.as_ref()?);
+        if let Some(what) = wrong_encoding(secret, &["ca.crt"]) {
+            return Some(format!("A CA in the Secret {name} is ignored, because {what}."));
+        }
+        if one.use_.is_read_by_members() {
+            return None;
+        }
+        // A restore runs etcdctl with the operator's Secret.
+        let what = check_only_certificates(secret)
+            .err()
+            .or_else(|| wrong_encoding(secret, &["tls.crt", "tls.key"]))?;
+        Some(format!("etcdctl may fail with the Secret {name}, because {what}."))
     })
 }
 
@@ -123,7 +136,7 @@ pub fn is_complete(secret: &Secret) -> bool {
 
 /// The trusted authorities in a Secret, as PEM.
 pub fn trust(secret: &Secret) -> Option<String> {
-    field(secret, "ca.crt").ok()
+    field(secret, "ca.crt").ok().map(only_certificates)
 }
 
 /// Finds the problems that prevent members from serving, now or soon.
@@ -212,12 +225,13 @@ impl Use {
         }
     }
 
-    /// The text of a field, without the blocks that the program which uses it skips.
+    fn is_read_by_members(self) -> bool {
+        matches!(self, Self::Server | Self::Peer)
+    }
+
+    /// The text of a field. What only Go skips in the Secret of a client must not hold back the members' restarts.
     fn read(self, secret: &Secret, name: &str) -> Result<String, String> {
-        match self {
-            Self::Server | Self::Peer | Self::Client => field_as_etcd_reads_it(secret, name),
-            Self::Operator => field(secret, name),
-        }
+        if self.is_read_by_members() { field_as_etcd_reads_it(secret, name) } else { field(secret, name) }
     }
 
     /// The certificates in a field. Other PEM blocks are ignored.
@@ -236,22 +250,26 @@ fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, Stri
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;
     check_key(use_, &key, &certificate)?;
-    let authorities = use_.chain(secret, "ca.crt")?;
-    check_authorities(&authorities, leaf)?;
-    if matches!(use_, Use::Server | Use::Peer) {
-        check_only_certificates(&use_.read(secret, "ca.crt")?, &authorities)?;
+    check_authorities(&use_.chain(secret, "ca.crt")?, leaf)?;
+    if use_.is_read_by_members() {
+        check_only_certificates(secret)?;
     }
     check_names(supplied, &certificate).map_err(|why| format!("tls.crt {why}"))?;
     Timestamp::from_second(certificate.validity().not_after.timestamp()).map_err(|error| error.to_string())
 }
 
-/// etcd parses every block of its `ca.crt` as a certificate, and does not start if one is not (`tlsutil.NewCertPool`).
-fn check_only_certificates(pem: &str, authorities: &[CertificateDer]) -> Result<(), String> {
-    let mut labels = pem.lines().filter_map(|line| line.strip_prefix("-----BEGIN "));
-    if labels.any(|label| !label.contains("CERTIFICATE-----"))
-        || authorities.iter().any(|one| X509Certificate::from_der(one).is_err())
+/// etcd and etcdctl parse every block of `ca.crt` as a certificate, and do not start if one is not (`tlsutil.NewCertPool`).
+fn check_only_certificates(secret: &Secret) -> Result<(), String> {
+    // rustls skips this type. openssl appends its trust settings to the certificate, if there are any.
+    let pem =
+        field_as_etcd_reads_it(secret, "ca.crt")?.replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----");
+    let is_plain =
+        |one: CertificateDer| X509Certificate::from_der(&one).is_ok_and(|(rest, _)| rest.is_empty());
+    let mut blocks = pem.lines().filter(|line| line.starts_with("-----BEGIN "));
+    if blocks.any(has_other_blocks)
+        || !CertificateDer::pem_slice_iter(pem.as_bytes()).all(|one| one.is_ok_and(is_plain))
     {
-        return Err("ca.crt has a block that is not a certificate, such as a key, and etcd does not start with it. Remove that block".to_owned());
+        return Err("ca.crt has a block that is not a plain certificate, such as a key or a TRUSTED CERTIFICATE. Keep only blocks of the type CERTIFICATE".to_owned());
     }
     Ok(())
 }

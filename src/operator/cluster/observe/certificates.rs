@@ -142,7 +142,7 @@ async fn supplied_certificates(
         looked_at: now,
         problems: user_certificates::problems(&supplied, &secrets, desired.lives.renew_before, now),
         hints: user_certificates::hints(&supplied, &secrets, now),
-        skipped_ca: user_certificates::skipped_ca(&supplied, &secrets),
+        file_warning: user_certificates::file_warning(&supplied, &secrets),
         ..Credentials::default()
     };
     let mounted =

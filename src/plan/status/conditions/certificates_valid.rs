@@ -20,7 +20,7 @@ pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
         summary.first_of(&[Reason::SecretDamaged, Reason::CertificateRefused, Reason::CertificateExpired]);
     let of_clients = bypass(summary.inputs)
         .map(|message| Finding::waiting(Reason::NotEnforced, message))
-        .or_else(|| Some(Finding::waiting(Reason::SecretDamaged, observed.credentials.skipped_ca.clone()?)))
+        .or_else(|| Some(Finding::waiting(Reason::SecretDamaged, observed.credentials.file_warning.clone()?)))
         .or_else(|| users_ca(summary.inputs));
     if let Some(found) =
         broken.or(of_clients.as_ref()).or_else(|| summary.first_of(&[Reason::CertificateExpiring]))
