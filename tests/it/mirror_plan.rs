@@ -596,6 +596,12 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
     assert!(!format!("{plan:?}").contains("data"), "a logged plan shows no private key");
     assert_eq!(file(&plan).sites[0].endpoints[0], "https://main-0.main-peers.storage.svc:2379");
 
+    let (mut wide, mut cluster) = (observed.clone(), main_cluster("storage"));
+    cluster.client.as_mut().unwrap().1.as_mut().unwrap().0.insert("ca.crt".to_owned(), vec![0xff, 0xfe]);
+    wide.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
+    let refused = decide(&desired, &wide);
+    assert_eq!((refused.ensure.len(), refused.findings[0].reason), (0, Reason::SecretDamaged));
+
     // A certificate that cannot be renewed is kept. Without one, no agent starts.
     for has_certificate in [true, false] {
         let mut cluster =

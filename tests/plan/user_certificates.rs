@@ -391,6 +391,9 @@ fn a_key_in_the_ca_crt_of_the_operator_is_not_published() {
     let (one, two, key) = (AUTHORITY, PKCS1.0, PKCS1.1);
     for file in [
         format!("{key}{one}{two}"),
+        format!("{key}{one}{two}").replace('\n', "\r\n"),
+        format!("{one}# {}\n{two}{key}", SEC1.0.replace('\n', "\n# ")),
+        format!("{one}  {}\n{two}{key}", SEC1.0.replace('\n', "\n  ")),
         format!("{one}{}{two}", SEC1.1),
         format!("{one}{}{key}", two.trim_end()),
         format!("{one}{two}\u{feff}{key}"),

@@ -324,6 +324,13 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
             check_tls(secret, &site.name, fields)?;
             let copied = names::site_secret(&desired.name, &site.name);
             if !here {
+                // A key in it could not be left out of the copy.
+                if fields.text("ca.crt").is_none() {
+                    let message = format!(
+                        "The ca.crt of the Secret {namespace}/{secret} is not text. Save the file as ASCII."
+                    );
+                    return Err(MirrorFinding::stalled(Reason::SecretDamaged, message));
+                }
                 copy = Some((copied.clone(), fields.clone()));
             }
             Some((if here { secret.clone() } else { copied }, fields))

@@ -343,7 +343,10 @@ pub(super) fn only_certificates(pem: String) -> String {
     if !has_other_blocks(&pem) {
         return pem;
     }
-    let bodies = pem.split(BEGIN).skip(1).filter_map(|block| block.split_once("-----"));
+    // A block that does not begin a line is ignored, such as one that is commented out.
+    let lines = format!("\n{}", pem.replace("\r\n", "\n").replace('\r', "\n"));
+    let begin = format!("\n{BEGIN}");
+    let bodies = lines.split(&begin).skip(1).filter_map(|block| block.split_once("-----"));
     bodies.map(|(body, _)| [BEGIN, body, "-----END CERTIFICATE-----\n"].concat()).collect()
 }
 
