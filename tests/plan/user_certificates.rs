@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdCluster;
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
-use quorate_plan::tls::credentials::{ClientCa, operator_identity};
+use quorate_plan::tls::credentials::{ClientCa, has_ca, operator_identity};
 use quorate_plan::tls::user_certificates::{bypass, file_warning, hints, problems, required, trust};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
@@ -380,7 +380,7 @@ fn a_block_in_a_ca_crt_that_is_no_plain_certificate_is_a_problem_for_members_and
 
 /// The ConfigMap and the Secrets of all tenants get this field.
 #[test]
-fn a_key_in_the_ca_crt_of_the_operator_is_not_published() {
+fn only_certificates_of_the_ca_crt_of_the_operator_are_published() {
     let published = |pem: &str| {
         let secret = secret(&fields(PKCS1, pem));
         let for_users = operator_identity(Some(&secret)).unwrap().authority;
@@ -391,6 +391,8 @@ fn a_key_in_the_ca_crt_of_the_operator_is_not_published() {
     let (one, two, key) = (AUTHORITY, PKCS1.0, PKCS1.1);
     for file in [
         format!("{key}{one}{two}"),
+        format!("{one}{TRUSTED}{two}"),
+        format!("{one}{}{}", two.trim_end(), SEC1.0),
         format!("{key}{one}{two}").replace('\n', "\r\n"),
         format!("{one}# {}\n{two}{key}", SEC1.0.replace('\n', "\n# ")),
         format!("{one}  {}\n{two}{key}", SEC1.0.replace('\n', "\n  ")),
@@ -402,6 +404,9 @@ fn a_key_in_the_ca_crt_of_the_operator_is_not_published() {
     }
     let commented = format!("# Each -----BEGIN CERTIFICATE----- is a CA\r\n{one}");
     assert_eq!(published(&commented), commented);
+    for (pem, wanted) in [(one, true), (TRUSTED, false), (key, false), ("", false)] {
+        assert_eq!(has_ca(&operator_identity(Some(&secret(&fields(PKCS1, pem)))).unwrap()), wanted, "{pem}");
+    }
 }
 
 #[test]

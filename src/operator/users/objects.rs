@@ -141,7 +141,9 @@ pub(super) async fn certificates(
         };
         return Ok((root, Some(ca)));
     };
-    let root = credentials::operator_identity(named(&own.operator).await?.as_ref());
+    // Users get its CAs, and must keep theirs while it has none.
+    let root =
+        credentials::operator_identity(named(&own.operator).await?.as_ref()).filter(credentials::has_ca);
     let Some((ca, identity)) = desired.spec.tls.ca_secret_ref.as_ref().zip(root.as_ref()) else {
         return Ok((root, None));
     };

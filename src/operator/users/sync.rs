@@ -463,7 +463,7 @@ async fn change_etcd(
     let Some((cluster_id, identity)) =
         cluster.object.cluster_id().and_then(|id| id.parse().ok()).zip(cluster.root.clone())
     else {
-        return Ok(Err("the operator's certificate is missing".to_owned()));
+        return Ok(Err("the operator's certificate is missing or damaged".to_owned()));
     };
     let has_clients = !cluster.object.status.as_ref().is_some_and(EtcdClusterStatus::awaits_auth);
     let members = Members {
@@ -576,7 +576,9 @@ fn draft(
             let trust = [("ca.crt".to_owned(), String::from_utf8_lossy(&root.authority).into_owned())];
             return with(trust.into(), Vec::new(), InSecret::Written(None));
         }
-        (None, None) => return Err(InSecret::Failed("the operator's certificate is missing".to_owned())),
+        (None, None) => {
+            return Err(InSecret::Failed("the operator's certificate is missing or damaged".to_owned()));
+        }
     };
     if !cluster.answers.is_unanimous()
         && !user.is_revoked

@@ -10,6 +10,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use quorate_etcd::address::ClientIdentity;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -337,10 +339,12 @@ pub(super) fn has_other_blocks(pem: &str) -> bool {
     labels.any(|(label, _)| !label.ends_with("CERTIFICATE"))
 }
 
-/// A user's `ca.crt` as it may be published: such a file often has the key of the CA, too. A file of certificates is unchanged.
+/// A user's `ca.crt` as it may be published: only the certificates that the operator reads in it. Such a file often has the key
+/// of the CA too, or a block with which the operator works and etcdctl does not. Any other file is unchanged.
 pub(super) fn only_certificates(pem: String) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-    if !has_other_blocks(&pem) {
+    let stops_go = |line: &str| line.starts_with("-----BEGIN TRUSTED ") || text_after_marker(line).is_some();
+    if !has_other_blocks(&pem) && !pem.lines().any(stops_go) {
         return pem;
     }
     // A block that does not begin a line is ignored, such as one that is commented out.
@@ -635,6 +639,12 @@ pub fn operator_identity(secret: Option<&Secret>) -> Option<ClientIdentity> {
         certificate: field(secret, "tls.crt").ok()?.into_bytes(),
         key: field(secret, "tls.key").ok()?.into_bytes(),
     })
+}
+
+/// Whether an identity has a CA by which it can check a server.
+pub fn has_ca(identity: &ClientIdentity) -> bool {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&identity.authority).collect();
+    all.is_ok_and(|all| !all.is_empty())
 }
 
 /// A field of a Secret as text.

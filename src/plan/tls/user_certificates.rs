@@ -336,7 +336,7 @@ impl Ring {
 
 /// Checks the trusted authorities. Go also accepts a certificate that is itself among them.
 fn check_authorities(authorities: &[CertificateDer], leaf: &CertificateDer) -> Result<(), String> {
-    let first = authorities.first().ok_or("ca.crt has no certificate")?;
+    let first = authorities.first().ok_or("ca.crt has no certificate in a block of the type CERTIFICATE")?;
     let (_, certificate) =
         X509Certificate::from_der(first).map_err(|_| "ca.crt is not a certificate".to_owned())?;
     if certificate.is_ca() || authorities.contains(leaf) {
