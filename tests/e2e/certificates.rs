@@ -188,6 +188,9 @@ async fn authorities_are_replaced_under_load_and_each_member_is_restarted_once()
         // replacement is requested.
         story.create(if full() { seconds(60, 180, "600s") } else { seconds(10, 600, "10000h") }).await;
         story.healthy().await;
+        // A new cluster is Healthy when all members answer and the first Pod is ready. The others must not count as away.
+        let all_ready = async || (watch(story, &mut BTreeMap::new()).await == 0).then_some(());
+        eventually("all Pods are ready", all_ready).await;
         let (before, old) = (lives(story).await, story.identity().await);
         let ends = story.status().await.authority.unwrap().ends;
         let load = Load::begin(story);
