@@ -189,7 +189,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "certificates",
-        shows: "certificates that live for minutes are renewed, and authorities replaced, under load",
+        shows: "certificates that live for minutes are renewed, and CAs replaced, under load",
         run: Run::Stories("certificates::"),
         variables: &[],
         minutes: 60,
