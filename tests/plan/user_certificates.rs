@@ -7,10 +7,14 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdCluster;
+use quorate_plan::actions::Ensure;
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
-use quorate_plan::tls::credentials::{ClientCa, has_ca, operator_identity};
-use quorate_plan::tls::user_certificates::{bypass, file_warning, hints, problems, required, trust};
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::rules::plan;
+use quorate_plan::tls::credentials::{ClientCa, operator_identity};
+use quorate_plan::tls::pem::{has_certificate, trust};
+use quorate_plan::tls::user_certificates::{bypass, file_warning, hints, problems, required};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
 };
@@ -38,12 +42,16 @@ fn now() -> Timestamp {
 }
 
 fn desired() -> Desired {
+    with_tls(&json!({"mode": "Secrets", "secrets": {
+        "server": "own-server", "peer": "own-peer", "operator": "own-operator", "client": "own-client",
+    }}))
+}
+
+fn with_tls(tls: &serde_json::Value) -> Desired {
     let object = json!({
         "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster",
-        "metadata": {"name": "main", "namespace": "test", "uid": "uid"},
-        "spec": {"auth": {"enabled": true}, "tls": {"mode": "Secrets", "secrets": {
-            "server": "own-server", "peer": "own-peer", "operator": "own-operator", "client": "own-client",
-        }}},
+        "metadata": {"name": "main", "namespace": "test", "uid": quorate_fixtures::UID},
+        "spec": {"auth": {"enabled": true}, "tls": tls},
     });
     let object: EtcdCluster = serde_json::from_value(object).unwrap();
     Desired::of(&object, &Installation::of("quorate:test")).unwrap()
@@ -378,6 +386,31 @@ fn a_block_in_a_ca_crt_that_is_no_plain_certificate_is_a_problem_for_members_and
     }
 }
 
+/// The members go on serving with the certificates that they have, so applications must go on trusting them.
+#[test]
+fn the_config_map_keeps_its_ca_while_the_operator_reads_none() {
+    let applied = |desired: &Desired, trust: Option<&str>| {
+        let mut observed = quorate_fixtures::healthy();
+        observed.record = plan(desired, &observed).record.unwrap_or(observed.record);
+        observed.credentials.trust = trust.map(str::to_owned);
+        // It lacks the endpoints, so an apply is due. An earlier release has published a key.
+        let found = json!({"data": {"ca.crt": format!("{AUTHORITY}{}", PKCS1.1)}});
+        observed.children.insert((ObjectKind::ConfigMap, "main-connection".to_owned()), found);
+        let data = plan(desired, &observed).ensure.into_iter().find_map(|ensure| {
+            let Ensure::Apply { kind: ObjectKind::ConfigMap, manifest } = ensure else { return None };
+            Some(manifest["data"].clone())
+        });
+        data.unwrap()
+    };
+    for trust in [None, Some(""), Some("changeme")] {
+        let data = applied(&desired(), trust);
+        assert_eq!([&data["ca.crt"], &data["clientSecret"]], [AUTHORITY, "own-client"], "{trust:?}");
+    }
+    assert_eq!(applied(&desired(), Some(PKCS1.0))["ca.crt"], PKCS1.0);
+    let lost_its_ca = with_tls(&json!({"mode": "OperatorManaged"}));
+    assert_eq!(applied(&lost_its_ca, None)["ca.crt"], AUTHORITY);
+}
+
 /// The ConfigMap and the Secrets of all tenants get this field.
 #[test]
 fn only_certificates_of_the_ca_crt_of_the_operator_are_published() {
@@ -405,7 +438,7 @@ fn only_certificates_of_the_ca_crt_of_the_operator_are_published() {
     let commented = format!("# Each -----BEGIN CERTIFICATE----- is a CA\r\n{one}");
     assert_eq!(published(&commented), commented);
     for (pem, wanted) in [(one, true), (TRUSTED, false), (key, false), ("", false)] {
-        assert_eq!(has_ca(&operator_identity(Some(&secret(&fields(PKCS1, pem)))).unwrap()), wanted, "{pem}");
+        assert_eq!(has_certificate(published(pem).as_bytes()), wanted, "{pem}");
     }
 }
 

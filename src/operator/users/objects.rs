@@ -17,8 +17,8 @@ use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::names::is_name;
 use quorate_plan::observed::member_pod::MemberPod;
-use quorate_plan::tls::credentials;
 use quorate_plan::tls::credentials::{ClientCa, SecretState};
+use quorate_plan::tls::{credentials, pem};
 use quorate_plan::users::consent;
 use quorate_plan::users::status::Obstacle;
 use serde_json::Value;
@@ -142,8 +142,8 @@ pub(super) async fn certificates(
         return Ok((root, Some(ca)));
     };
     // Users get its CAs, and must keep theirs while it has none.
-    let root =
-        credentials::operator_identity(named(&own.operator).await?.as_ref()).filter(credentials::has_ca);
+    let root = credentials::operator_identity(named(&own.operator).await?.as_ref())
+        .filter(|root| pem::has_certificate(&root.authority));
     let Some((ca, identity)) = desired.spec.tls.ca_secret_ref.as_ref().zip(root.as_ref()) else {
         return Ok((root, None));
     };

@@ -12,6 +12,7 @@ use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::names;
 use crate::observed::Inputs;
+use crate::tls::pem::only_certificates;
 
 /// All manifests of this file, as (kind, manifest).
 pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
@@ -206,7 +207,9 @@ fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> 
             voters.iter().map(|name| url(tls, &desired.address(name), CLIENT_PORT)).collect();
         data.insert("memberEndpoints".to_owned(), urls.join(",").into());
     }
-    if let Some(authority) = authority {
+    // Members go on serving while the Secret with their CA is missing or damaged, so their clients keep that CA.
+    let published = || Some(only_certificates(found?.pointer("/data/ca.crt")?.as_str()?.to_owned()));
+    if let Some(authority) = authority.map(str::to_owned).or_else(published).filter(|_| desired.tls()) {
         data.insert("ca.crt".to_owned(), authority.into());
         if let Some(secret) = desired.client_secret() {
             data.insert("clientSecret".to_owned(), secret.into());

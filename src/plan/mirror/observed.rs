@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::kind::ObjectKind;
 use crate::names;
 use crate::observed::member_pod;
-use crate::tls::user_certificates;
+use crate::tls::pem;
 
 /// The mirrors that have this EtcdCluster as a site, as a list for users.
 pub fn using(mirrors: &[EtcdMirror], namespace: &str, cluster: &str) -> String {
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Fields {
 impl Fields {
     /// The fields of `secret`. Its `ca.crt` is passed on to applications, so a key in that is left out.
     pub fn of(secret: Secret) -> Self {
-        let trust = user_certificates::trust(&secret);
+        let trust = pem::trust(&secret);
         let mut data = secret.data.unwrap_or_default();
         data.extend(trust.map(|pem| ("ca.crt".to_owned(), ByteString(pem.into_bytes()))));
         Self(data.into_iter().map(|(key, ByteString(value))| (key, value)).collect())

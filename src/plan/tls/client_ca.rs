@@ -6,9 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 
 use super::credentials::{
-    CertificateAuthority, ClientCa, KeyPairPem, check_signature, each_certificate, field, have_same_key,
-    needs_no_renewal, signed_until, signing_ca, with_certificate,
+    CertificateAuthority, ClientCa, KeyPairPem, check_signature, have_same_key, needs_no_renewal,
+    signed_until, signing_ca,
 };
+use super::pem::{each_certificate, field, with_certificate};
 
 /// The fields of a Secret with a client certificate.
 pub const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];

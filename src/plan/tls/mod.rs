@@ -2,6 +2,7 @@
 
 pub mod client_ca;
 pub mod credentials;
+pub mod pem;
 pub mod revocation;
 pub mod rotation;
 pub mod user_certificates;

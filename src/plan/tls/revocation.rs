@@ -17,7 +17,8 @@ use quorate_api::EtcdUser;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::credentials::{CLOCK_SKEW, common_name, end_of, with_certificate};
+use super::credentials::{CLOCK_SKEW, common_name, end_of};
+use super::pem::with_certificate;
 use crate::manifests::common::digest;
 use crate::names;
 

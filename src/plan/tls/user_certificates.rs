@@ -27,10 +27,8 @@ use rustls::{CertificateError, RootCertStore};
 use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-use super::credentials::{
-    SecretProblem, common_name, field, field_as_etcd_reads_it, has_other_blocks, only_certificates,
-    wrong_encoding,
-};
+use super::credentials::{SecretProblem, common_name};
+use super::pem::{certificates, field, field_as_etcd_reads_it, has_other_blocks, wrong_encoding};
 use crate::desired::Desired;
 use crate::names;
 
@@ -134,11 +132,6 @@ pub fn is_complete(secret: &Secret) -> bool {
     ["tls.crt", "tls.key", "ca.crt"].iter().all(|name| field(secret, name).is_ok())
 }
 
-/// The trusted authorities in a Secret, as PEM.
-pub fn trust(secret: &Secret) -> Option<String> {
-    field(secret, "ca.crt").ok().map(only_certificates)
-}
-
 /// Finds the problems that prevent members from serving, now or soon.
 pub fn problems(
     supplied: &[UserCertificates],
@@ -236,9 +229,7 @@ impl Use {
 
     /// The certificates in a field. Other PEM blocks are ignored.
     fn chain(self, secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-        let pem = self.read(secret, name)?;
-        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-        all.map_err(|_| format!("{name} is not PEM"))
+        certificates(self.read(secret, name)?.as_bytes()).ok_or_else(|| format!("{name} is not PEM"))
     }
 }
 

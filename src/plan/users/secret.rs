@@ -11,7 +11,8 @@ use crate::desired::Desired;
 use crate::manifests::common::{digest, labels, owner};
 use crate::names;
 use crate::tls::client_ca::{self, CERTIFICATE, Fields, unit};
-use crate::tls::credentials::{self, ClientCa, field};
+use crate::tls::credentials::{self, ClientCa};
+use crate::tls::pem::field;
 
 const PASSWORD: &str = "password";
 const GATEWAY: &str = "gatewayPort";

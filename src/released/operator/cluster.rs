@@ -7,7 +7,7 @@ pub mod apply {
         issue_old_client}; }
 }
 pub mod brought { pub use quorate_plan::tls::user_certificates::{Use, UserCertificates, UserCertificates as Brought, hints, is_complete,
-    problems, required, required as brought, trust}; }
+    problems, required, required as brought}; pub use quorate_plan::tls::pem::trust; }
 pub mod choice { pub use quorate_plan::versions::choice::{Release, VersionChoice, VersionChoice as Choice}; }
 pub mod comparison {
     pub use quorate_operator::cluster::observe::hashes::HashRounds as Verification;

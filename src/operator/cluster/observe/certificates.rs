@@ -26,7 +26,7 @@ use quorate_plan::ownership::{Holder, holder};
 use quorate_plan::tls::credentials::{
     Auth, ClientCa, Credentials, LeafKind, LeafState, Presented, RotationStage, SecretState,
 };
-use quorate_plan::tls::{credentials, user_certificates};
+use quorate_plan::tls::{credentials, pem, user_certificates};
 
 use crate::cluster::apply::issue::issue_old_client;
 use crate::context::Context;
@@ -157,7 +157,7 @@ async fn supplied_certificates(
         found.stored.extend(members.iter().map(|member| (member.clone(), stored.clone())));
     }
     found.operator = credentials::operator_identity(secrets.get(2).and_then(Option::as_ref));
-    found.trust = secrets.get(2).and_then(Option::as_ref).and_then(user_certificates::trust);
+    found.trust = secrets.get(2).and_then(Option::as_ref).and_then(pem::trust);
     let server = secrets.first().and_then(Option::as_ref);
     found.bypass = user_certificates::bypass(desired, server);
     if let Some(SecretRef { name }) = &desired.spec.tls.ca_secret_ref {

@@ -10,6 +10,7 @@ use crate::facts::budget;
 use crate::manifests::network;
 use crate::observed::Inputs;
 use crate::steps::objects::{taken_names, want};
+use crate::tls::pem;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
@@ -19,7 +20,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             observed.credentials.problems.iter().map(|problem| secret_problem(observed, problem)),
         );
         plan.report_all(unknown_ca(inputs));
-        observed.credentials.trust.clone()
+        observed.credentials.trust.clone().filter(|trust| pem::has_certificate(trust.as_bytes()))
     } else if desired.tls() {
         certificates(cluster, plan)
     } else {
