@@ -55,8 +55,11 @@ fn desired(more: &Value) -> Desired {
     Desired::of(&object(more), &Installation::of("quorate:test")).unwrap()
 }
 
+const CA: &str = include_str!("../fixtures/certificates/authority.crt");
+
 fn fields(keys: &[&str]) -> Fields {
-    Fields(keys.iter().map(|key| ((*key).to_owned(), format!("text of {key}").into_bytes())).collect())
+    let text = |key: &str| if key == "ca.crt" { CA.to_owned() } else { format!("text of {key}") };
+    Fields(keys.iter().map(|key| ((*key).to_owned(), text(key).into_bytes())).collect())
 }
 
 fn main_cluster(namespace: &str) -> Cluster {
@@ -240,13 +243,15 @@ fn a_new_mirror_gets_its_file_its_agent_and_its_active_site() {
     expect![[r#"
         {
           "ETCDCTL_ENDPOINTS": "https://main.team.svc:2379",
-          "ca.crt": "text of ca.crt",
+          "ca.crt": CA,
           "clientSecret": "main-client",
           "endpoints": "https://main.team.svc:2379",
           "site": "south"
         }"#]]
     .assert_eq(
-        &serde_json::to_string_pretty(&manifest(&plan, ObjectKind::ConfigMap, "dc-active")["data"]).unwrap(),
+        &serde_json::to_string_pretty(&manifest(&plan, ObjectKind::ConfigMap, "dc-active")["data"])
+            .unwrap()
+            .replace(&json!(CA).to_string(), "CA"),
     );
 }
 
@@ -596,11 +601,15 @@ fn a_cluster_of_another_namespace_is_used_only_with_consent_and_through_a_copy_o
     assert!(!format!("{plan:?}").contains("data"), "a logged plan shows no private key");
     assert_eq!(file(&plan).sites[0].endpoints[0], "https://main-0.main-peers.storage.svc:2379");
 
-    let (mut wide, mut cluster) = (observed.clone(), main_cluster("storage"));
-    cluster.client.as_mut().unwrap().1.as_mut().unwrap().0.insert("ca.crt".to_owned(), vec![0xff, 0xfe]);
-    wide.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
-    let refused = decide(&desired, &wide);
-    assert_eq!((refused.ensure.len(), refused.findings[0].reason), (0, Reason::SecretDamaged));
+    // Neither the copy nor the ConfigMap gets a file that applications cannot load.
+    let cut = CA.replace(&format!("{}\n", CA.lines().nth(2).unwrap()), "");
+    for file in [&[0xff, 0xfe], "changeme".as_bytes(), cut.as_bytes()] {
+        let (mut damaged, mut cluster) = (observed.clone(), main_cluster("storage"));
+        cluster.client.as_mut().unwrap().1.as_mut().unwrap().0.insert("ca.crt".to_owned(), file.to_vec());
+        damaged.clusters.insert("south".to_owned(), ClusterSeen::Formed(cluster));
+        let refused = decide(&desired, &damaged);
+        assert_eq!((refused.ensure.len(), refused.findings[0].reason), (0, Reason::SecretDamaged));
+    }
 
     // A certificate that cannot be renewed is kept. Without one, no agent starts.
     for has_certificate in [true, false] {

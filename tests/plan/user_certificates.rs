@@ -13,7 +13,7 @@ use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::rules::plan;
 use quorate_plan::tls::credentials::{ClientCa, operator_identity};
-use quorate_plan::tls::pem::{has_certificate, trust};
+use quorate_plan::tls::pem::{is_loadable, trust};
 use quorate_plan::tls::user_certificates::{bypass, file_warning, hints, problems, required};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
@@ -432,13 +432,26 @@ fn only_certificates_of_the_ca_crt_of_the_operator_are_published() {
         format!("{one}{}{two}", SEC1.1),
         format!("{one}{}{key}", two.trim_end()),
         format!("{one}{two}\u{feff}{key}"),
+        format!("{one}{two}{}", &key[1..]),
+        format!("{one}{}{two}", key.split_once('\n').unwrap().1),
+        format!("{one}{two}{}", key.replace("", "\0")),
+        format!("# Each -----BEGIN CERTIFICATE----- is a CA\r\n{one}{two}"),
     ] {
         assert_eq!(published(&file), format!("{one}{two}"));
     }
-    let commented = format!("# Each -----BEGIN CERTIFICATE----- is a CA\r\n{one}");
-    assert_eq!(published(&commented), commented);
-    for (pem, wanted) in [(one, true), (TRUSTED, false), (key, false), ("", false)] {
-        assert_eq!(has_certificate(published(pem).as_bytes()), wanted, "{pem}");
+    for file in [one.trim_end().to_owned(), format!("{one}\n{two}\n").replace('\n', "\r\n")] {
+        assert_eq!(published(&file), file);
+    }
+    let cut = one.replace(&format!("{}\n", one.lines().nth(2).unwrap()), "");
+    for (pem, wanted) in [
+        (one, true),
+        (TRUSTED, false),
+        (key, false),
+        ("", false),
+        (&cut, false),
+        (&format!("{two}{cut}"), false),
+    ] {
+        assert_eq!(is_loadable(published(pem).as_bytes()), wanted, "{pem}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use expect_test::expect;
 use http::{Request as HttpRequest, Response};
+use k8s_openapi::ByteString;
 use kube::client::Body;
 use kube::core::PartialObjectMeta;
 use quorate_api::EtcdMirror;
@@ -23,6 +24,10 @@ use crate::apiserver::{Answer, Apiserver, Key, Request, failure};
 
 const NAMESPACE: &str = "team";
 const NOW: &str = "2026-01-02T03:04:05Z";
+
+fn ca() -> ByteString {
+    ByteString(include_bytes!("../fixtures/certificates/authority.crt").to_vec())
+}
 
 /// The apiserver, and what was written to it.
 #[derive(Default)]
@@ -107,9 +112,9 @@ fn host() -> Shared {
         json!({"clusterID": "424b", "members": [{"name": "main-0"}, {"name": "main-1", "joining": true}]});
     host.make("EtcdCluster", "main", json!({"metadata": {}, "spec": {}, "status": status}));
     // "x", as a Secret holds it.
-    let pair = json!({"ca.crt": "eA==", "tls.crt": "eA==", "tls.key": "eA=="});
+    let pair = json!({"ca.crt": ca(), "tls.crt": "eA==", "tls.key": "eA=="});
     host.make("Secret", "main-client", json!({"metadata": {}, "data": pair}));
-    host.make("Secret", "north-client", json!({"metadata": {}, "data": {"ca.crt": "eA=="}}));
+    host.make("Secret", "north-client", json!({"metadata": {}, "data": {"ca.crt": ca()}}));
     let external =
         json!({"endpoints": ["https://north.example:2379"], "tlsSecretRef": {"name": "north-client"}});
     let sites = json!([
@@ -274,7 +279,7 @@ async fn what_goes_missing_is_told_and_cured_without_touching_the_agent() {
     assert_eq!(look(&context, &host).await, ["EtcdMirror dc/status"]);
     assert_eq!(lock(&host).condition("Stalled"), "True SecretDamaged");
     assert_eq!(lock(&host).condition("Reconciling"), "", "never beside Stalled");
-    lock(&host).make("Secret", "north-client", json!({"metadata": {}, "data": {"ca.crt": "eA=="}}));
+    lock(&host).make("Secret", "north-client", json!({"metadata": {}, "data": {"ca.crt": ca()}}));
     assert_eq!(look(&context, &host).await, ["EtcdMirror dc/status"]);
     let conditions = ["Stalled", "Ready"].map(|type_| lock(&host).condition(type_));
     assert_eq!(conditions, ["", "False AgentStarting"]);

@@ -143,7 +143,7 @@ pub(super) async fn certificates(
     };
     // Users get its CAs, and must keep theirs while it has none.
     let root = credentials::operator_identity(named(&own.operator).await?.as_ref())
-        .filter(|root| pem::has_certificate(&root.authority));
+        .filter(|root| pem::is_loadable(&root.authority));
     let Some((ca, identity)) = desired.spec.tls.ca_secret_ref.as_ref().zip(root.as_ref()) else {
         return Ok((root, None));
     };

@@ -208,7 +208,7 @@ fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> 
         data.insert("memberEndpoints".to_owned(), urls.join(",").into());
     }
     // Members go on serving while the Secret with their CA is missing or damaged, so their clients keep that CA.
-    let published = || Some(only_certificates(found?.pointer("/data/ca.crt")?.as_str()?.to_owned()));
+    let published = || Some(only_certificates(found?.pointer("/data/ca.crt")?.as_str()?));
     if let Some(authority) = authority.map(str::to_owned).or_else(published).filter(|_| desired.tls()) {
         data.insert("ca.crt".to_owned(), authority.into());
         if let Some(secret) = desired.client_secret() {

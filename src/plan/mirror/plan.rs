@@ -33,6 +33,7 @@ use crate::kind::ObjectKind;
 use crate::manifests::common::{is_as_sealed, judged, name_of};
 use crate::names;
 use crate::observed::member_pod::{is_image_trouble, may_be_pulled, may_wait};
+use crate::tls::pem;
 
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
 const HAND_OVER_AGAIN_SECONDS: i64 = 10;
@@ -324,13 +325,6 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
             check_tls(secret, &site.name, fields)?;
             let copied = names::site_secret(&desired.name, &site.name);
             if !here {
-                // A key in it could not be left out of the copy.
-                if fields.text("ca.crt").is_none() {
-                    let message = format!(
-                        "The ca.crt of the Secret {namespace}/{secret} is not text. Save the file as ASCII."
-                    );
-                    return Err(MirrorFinding::stalled(Reason::SecretDamaged, message));
-                }
                 copy = Some((copied.clone(), fields.clone()));
             }
             Some((if here { secret.clone() } else { copied }, fields))
@@ -377,6 +371,14 @@ fn missing(secret: &str, site: &str) -> MirrorFinding {
 }
 
 fn check_tls(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFinding> {
+    // Applications would get this file in the place of their CAs.
+    if fields.0.get("ca.crt").is_some_and(|cas| !pem::is_loadable(cas)) {
+        let message = format!(
+            "The ca.crt in the Secret {secret} of the site {site} has no certificate in PEM, or a damaged one. The operator \
+             checks again every few seconds. Store the CAs of the servers in it, as ASCII."
+        );
+        return Err(MirrorFinding::stalled(Reason::SecretDamaged, message));
+    }
     let problem = match (fields.has("ca.crt"), fields.has("tls.crt"), fields.has("tls.key")) {
         (true, true, true) | (true, false, false) => return Ok(()),
         (false, _, _) => "has no ca.crt with the CAs of the servers",

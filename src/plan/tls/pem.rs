@@ -53,32 +53,36 @@ pub(super) fn has_other_blocks(pem: &str) -> bool {
 
 /// The CAs that a Secret trusts, as they may be published.
 pub fn trust(secret: &Secret) -> Option<String> {
-    field(secret, "ca.crt").ok().map(only_certificates)
+    Some(only_certificates(&String::from_utf8_lossy(&secret.data.as_ref()?.get("ca.crt")?.0)))
 }
 
-/// Whether a client can read a PEM file and finds a certificate in it.
-pub fn has_certificate(pem: &[u8]) -> bool {
-    certificates(pem).is_some_and(|all| !all.is_empty())
+/// Whether clients can load a file with CAs. One damaged certificate stops both etcdctl and the operator.
+pub fn is_loadable(pem: &[u8]) -> bool {
+    certificates(pem).is_some_and(|all| !all.is_empty() && all.iter().all(is_plain))
 }
 
-/// The certificates in a PEM file, without its other blocks; `None` if it is not PEM.
+/// Whether a block is a certificate and nothing more.
+pub(super) fn is_plain(block: &CertificateDer) -> bool {
+    X509Certificate::from_der(block).is_ok_and(|(rest, _)| rest.is_empty())
+}
+
+/// The blocks of the type CERTIFICATE in a file; `None` if it is not PEM.
 pub(super) fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().ok()
 }
 
 /// A user's `ca.crt` as it may be published: only the certificates that the operator reads in it. Such a file often has the key
-/// of the CA too, or a block with which the operator works and etcdctl does not. Any other file is unchanged.
-pub(crate) fn only_certificates(pem: String) -> String {
+/// of the CA too, and what looks like a comment may be a key whose first line is damaged.
+pub(crate) fn only_certificates(pem: &str) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-    let stops_go = |line: &str| line.starts_with("-----BEGIN TRUSTED ") || text_after_marker(line).is_some();
-    if !has_other_blocks(&pem) && !pem.lines().any(stops_go) {
-        return pem;
-    }
     // A block that does not begin a line is ignored, such as one that is commented out.
     let lines = format!("\n{}", pem.replace("\r\n", "\n").replace('\r', "\n"));
     let begin = format!("\n{BEGIN}");
     let bodies = lines.split(&begin).skip(1).filter_map(|block| block.split_once("-----"));
-    bodies.map(|(body, _)| [BEGIN, body, "-----END CERTIFICATE-----\n"].concat()).collect()
+    let only: String =
+        bodies.map(|(body, _)| [BEGIN, body, "-----END CERTIFICATE-----\n"].concat()).collect();
+    // Copies that earlier releases have made are not written again for their line ends.
+    if pem.lines().filter(|line| !line.is_empty()).eq(only.lines()) { pem.to_owned() } else { only }
 }
 
 /// Names a field that looks right in an editor, but has a PEM block that Go (`encoding/pem`) skips without an error. The block

@@ -28,7 +28,7 @@ use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certi
 use x509_parser::public_key::PublicKey;
 
 use super::credentials::{SecretProblem, common_name};
-use super::pem::{certificates, field, field_as_etcd_reads_it, has_other_blocks, wrong_encoding};
+use super::pem::{certificates, field, field_as_etcd_reads_it, has_other_blocks, is_plain, wrong_encoding};
 use crate::desired::Desired;
 use crate::names;
 
@@ -254,11 +254,9 @@ fn check_only_certificates(secret: &Secret) -> Result<(), String> {
     // rustls skips this type. openssl appends its trust settings to the certificate, if there are any.
     let pem =
         field_as_etcd_reads_it(secret, "ca.crt")?.replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----");
-    let is_plain =
-        |one: CertificateDer| X509Certificate::from_der(&one).is_ok_and(|(rest, _)| rest.is_empty());
     let mut blocks = pem.lines().filter(|line| line.starts_with("-----BEGIN "));
     if blocks.any(has_other_blocks)
-        || !CertificateDer::pem_slice_iter(pem.as_bytes()).all(|one| one.is_ok_and(is_plain))
+        || !certificates(pem.as_bytes()).is_some_and(|all| all.iter().all(is_plain))
     {
         return Err("ca.crt has a block that is not a plain certificate, such as a key or a TRUSTED CERTIFICATE. Keep only blocks of the type CERTIFICATE".to_owned());
     }

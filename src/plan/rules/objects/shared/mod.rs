@@ -20,7 +20,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             observed.credentials.problems.iter().map(|problem| secret_problem(observed, problem)),
         );
         plan.report_all(unknown_ca(inputs));
-        observed.credentials.trust.clone().filter(|trust| pem::has_certificate(trust.as_bytes()))
+        observed.credentials.trust.clone().filter(|trust| pem::is_loadable(trust.as_bytes()))
     } else if desired.tls() {
         certificates(cluster, plan)
     } else {
