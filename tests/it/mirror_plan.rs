@@ -889,6 +889,25 @@ fn a_target_that_differs_has_no_lag_and_no_synced_keys() {
 }
 
 #[test]
+fn a_site_that_refuses_the_agent_is_not_given_up_before_its_secret_is_checked() {
+    let desired = desired(&json!({}));
+    let advice = |reason| {
+        let problem = Some(Problem { reason, message: "south fails.".to_owned() });
+        let failover = serde_json::from_value(json!({"site": "south", "term": 1})).unwrap();
+        let agent = AgentStatus { phase: AgentPhase::Stopped, problem, failover, ..streaming() };
+        conditions(&told(&desired, &answering(&desired, agent)))
+    };
+    assert!(advice(ProblemReason::SourceUnreachable).contains("south fails. To go on at north"));
+    for reason in [ProblemReason::CertificateRefused, ProblemReason::CredentialsRefused] {
+        let text = advice(reason);
+        assert!(
+            text.contains("south fails. First check the Secrets") && text.contains("--gives-up south"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn the_agents_report_becomes_conditions() {
     let desired = desired(&json!({}));
     let problem = |reason, message: &str| Some(Problem { reason, message: message.to_owned() });

@@ -248,6 +248,14 @@ fn a_certificate_that_would_be_refused_is_reported_with_the_missing_usage_or_aut
             "Members will refuse the certificate in own-client: tls.crt is not signed by a CA in the ca.crt of own-server, so one of these two files is wrong.",
         ]
     );
+    let mut mixed_up = good.clone();
+    mixed_up.insert("ca.crt", other.pem.clone());
+    assert_eq!(
+        problem_messages(&THREE, [&good, &good, &good, &mixed_up], now()),
+        [
+            "The ca.crt in own-client lacks the CA of the certificate in own-server, so mirrors and other clients that use that file cannot connect."
+        ]
+    );
 }
 
 #[test]

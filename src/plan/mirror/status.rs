@@ -299,8 +299,16 @@ impl StatusInputs<'_> {
     /// The problem that the agent reports, and whether it is temporary.
     fn problem(&self) -> Option<(bool, Reason, String)> {
         let problem = self.agent?.problem.as_ref()?;
+        // Something answers at that site, so it may be well.
+        let is_refused =
+            matches!(problem.reason, ProblemReason::CertificateRefused | ProblemReason::CredentialsRefused);
+        let first = if is_refused {
+            "First check the Secrets of that site, since correcting them loses no write. "
+        } else {
+            ""
+        };
         let message = match self.failover().filter(|_| problem.reason != ProblemReason::FailoverRefused) {
-            Some(failover) => format!("{}. {failover}", problem.message.trim_end_matches('.')),
+            Some(failover) => format!("{}. {first}{failover}", problem.message.trim_end_matches('.')),
             None => problem.message.clone(),
         };
         Some((problem.reason.may_pass(), api_reason(problem.reason), message))

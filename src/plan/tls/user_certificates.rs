@@ -148,7 +148,7 @@ pub fn problems(
                 (secret.as_ref().and_then(named).unwrap_or(what), None)
             }
             Some(Ok(end)) if end <= now => (format!("tls.crt ended at {end}"), Some(end)),
-            Some(Ok(end)) => match refusal(one, supplied, secrets, now) {
+            Some(Ok(end)) => match refusal(one, one.use_.verifier(), supplied, secrets, now) {
                 Some(why) if one.is_needed_by_members() => (why, None),
                 Some(_) | None if end <= now + renew_before => (format!("tls.crt ends at {end}"), Some(end)),
                 Some(_) | None => continue,
@@ -187,10 +187,22 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
                 one.secret
             ));
         }
+        let refused_by = |verifier| refusal(one, verifier, supplied, secrets, now);
         if !one.is_needed_by_members()
-            && let Some(why) = refusal(one, supplied, secrets, now)
+            && let Some(why) = refused_by(one.use_.verifier())
         {
             found.push(format!("Members will refuse the certificate in {}: {why}.", one.secret));
+        }
+        // Applications may take their CA from the ConfigMap instead.
+        if one.use_ == Use::Server
+            && refused_by(Use::Operator).is_none()
+            && refused_by(Use::Client).is_some()
+            && let Some(client) = supplied.iter().find(|other| other.use_ == Use::Client)
+        {
+            found.push(format!(
+                "The ca.crt in {} lacks the CA of the certificate in {}, so mirrors and other clients that use that file cannot connect.",
+                client.secret, one.secret
+            ));
         }
     }
     found
@@ -326,8 +338,8 @@ impl Ring {
 /// Checks the trusted authorities. Go also accepts a certificate that is itself among them.
 fn check_authorities(authorities: &[CertificateDer], leaf: &CertificateDer) -> Result<(), String> {
     let first = authorities.first().ok_or("ca.crt has no certificate in a block of the type CERTIFICATE")?;
-    let (_, certificate) =
-        X509Certificate::from_der(first).map_err(|_| "ca.crt is not a certificate".to_owned())?;
+    let (_, certificate) = X509Certificate::from_der(first)
+        .map_err(|_| "the first certificate in ca.crt is damaged".to_owned())?;
     if certificate.is_ca() || authorities.contains(leaf) {
         Ok(())
     } else {
@@ -392,6 +404,7 @@ fn covers(own: &str, name: &str) -> bool {
 /// reported elsewhere.
 fn refusal(
     one: &UserCertificates,
+    verifier: Use,
     supplied: &[UserCertificates],
     secrets: &[Option<Secret>],
     now: Timestamp,
@@ -401,7 +414,7 @@ fn refusal(
         Some((found.secret, secret.as_ref()?, use_.chain(secret.as_ref()?, name).ok()?))
     };
     let (.., chain) = read(one.use_, "tls.crt")?;
-    let (verifier, trusted, authorities) = read(one.use_.verifier(), "ca.crt")?;
+    let (verifier, trusted, authorities) = read(verifier, "ca.crt")?;
     let (leaf, between) = chain.split_first()?;
     check_authorities(&authorities, leaf).ok()?;
     let (_, certificate) = X509Certificate::from_der(leaf).ok()?;

@@ -153,7 +153,7 @@ pub(super) enum TlsProblem<'a> {
         "The Secret {kept} of spec.tls.caSecretRef {why}, so clients would not trust a cluster that is created again. Copy client-ca.crt and client-ca.key of the Secret {secret} to its tls.crt and tls.key."
     )]
     KeptCaDiffers { kept: &'a str, why: String, secret: &'a str },
-    #[error("The Secret {secret} of spec.tls.secrets cannot be used: {what}. New connections may fail within two minutes, or when a member restarts, so roll-outs wait. Correct the file. The operator checks it again within a minute.", secret = .0.secret, what = .0.what)]
+    #[error("The Secret {secret} of spec.tls.secrets cannot be used: {what}. New connections may fail within two minutes, or when a member restarts, so roll-outs wait. Correct or create the Secret. The operator checks it again within a minute.", secret = .0.secret, what = .0.what)]
     Unusable(&'a SecretProblem),
     #[error("The certificate in the Secret {secret} of spec.tls.secrets has expired: {what}. Connections with it are refused. Renew it; members need no restart.", secret = .0.secret, what = .0.what)]
     Expired(&'a SecretProblem),
