@@ -38,8 +38,10 @@ fn start(world: &mut World, name: &str, initial_cluster: Vec<(String, String)>, 
         max_learners: 1,
         minor: Minor::V3_6,
     };
-    if let Err((line, _)) = world.etcd.start(world.now, name.to_owned(), &start, disk) {
+    if let Err((line, disk)) = world.etcd.start(world.now, name.to_owned(), &start, disk) {
         world.note(&format!("{name} does not start: {line}"));
+        // Its volume stays, so it can be started again.
+        world.guest_disks.insert(name.to_owned(), disk);
     }
 }
 
@@ -362,6 +364,15 @@ fn a_handover_is_called_off_in_every_state() {
 fn a_handover_ends_after_a_guest_has_joined_by_a_stale_member_list() {
     run(
         "guests begin 3; work 13; guests wipe old-0; work 13; delete-pod main-0; wait 2500ms; guests finish Take",
+    );
+}
+
+/// Two removed guests add themselves again. The second asks a member that does not list it yet, and fails at its first start.
+#[test]
+fn a_handover_ends_after_a_returning_guest_has_failed_to_start() {
+    run(
+        "guests begin 5; guests goal Take; work 12; guests obey now; work 4; guests obey now; work 7; guests obey now; pass B; \
+         guests start old-3; kill main-0; guests finish Take; expect events old-2 does not start",
     );
 }
 
