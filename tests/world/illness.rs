@@ -385,3 +385,11 @@ fn a_member_that_stays_ill_is_replaced_also_if_its_pod_cannot_end() {
          log-level Debug; work 60; expect log-levels debug info debug debug"
     ));
 }
+
+#[test]
+fn a_removed_member_that_hangs_on_its_disk_delays_no_defragmentation() {
+    run(
+        "create 5 3.5; settle; data 20 500; hours 25; ill stall main-1; occupy main-1 90; replicas 3; work 90; \
+         expect pods main-0 main-1 main-2 main-3; expect events main-0 is defragmented",
+    );
+}

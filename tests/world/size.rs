@@ -96,7 +96,14 @@ pub(crate) fn defragments(world: &mut World, process: &str) -> Result<Millis, St
     let status = world.etcd.status(process).map_err(|error| error.message().to_owned())?;
     let is_needed = |world: &World| {
         let leads = world.etcd.status(process).is_ok_and(|status| status.leader == Some(status.member));
-        let is_another_busy = world.etcd.running().any(|other| world.etcd.is_occupied(other));
+        // A removed member whose process hangs on its disk has no vote and no clients.
+        let is_removed = |other: &str| {
+            Truth::of(world).zip(world.etcd.data(other)).is_some_and(|(truth, data)| {
+                !truth.voters.contains_key(&data.member) && !truth.learners.contains_key(&data.member)
+            })
+        };
+        let is_another_busy =
+            world.etcd.running().any(|other| world.etcd.is_occupied(other) && !is_removed(other));
         world.sizes.keeps_clients_waiting(process) || leads || is_another_busy
     };
     if is_needed(world)
