@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
 use crate::tally::Tally;
 use crate::{process, workspace};
@@ -24,16 +24,14 @@ pub(crate) fn run(minutes: u64) -> Result<()> {
     let mut steps = Vec::new();
     for (target, filter) in SEARCHES {
         let mut command = workspace::test(Some(target))?;
-        command.args(["--include-ignored", "--nocapture"]);
+        command.args(["--include-ignored", "--show-output"]);
         command.args(workspace::list(target)?.only(&[filter])?.arguments()?);
         command.env("QUORATE_EXPLORE_MINUTES", minutes.to_string()).env("QUORATE_THOROUGH", "1");
-        steps.push((target, command));
+        steps.push((filter, command));
     }
     let deadline = Duration::from_secs(minutes.saturating_mul(60)).saturating_add(BESIDES);
     let mut tally = Tally::new();
     tally.steps_at_once(deadline, &*process::stop_flag()?, &mut steps)?;
-    if tally.has_failed() {
-        bail!("an invariant is broken: what led to it is printed above");
-    }
-    Ok(())
+    // The report ends with the search and the seed of each failure. Seeds are random, so a lost one does not come back.
+    tally.report()
 }
