@@ -1,5 +1,6 @@
 //! Runs the tests of many seeds on all cores.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Calls `tell` for these seeds until it returns true for one or all are done. Returns the number of calls.
@@ -17,11 +18,12 @@ pub fn each(seeds: std::ops::Range<u64>, tell: impl Fn(u64) -> bool + Sync) -> u
                     if seed >= seeds.end || stopped.load(Ordering::Relaxed) {
                         return;
                     }
-                    let stop = tell(seed);
+                    let stop = catch_unwind(AssertUnwindSafe(|| tell(seed))).ok();
                     told.fetch_add(1, Ordering::Relaxed);
-                    if stop {
+                    if stop != Some(false) {
                         stopped.store(true, Ordering::Relaxed);
                     }
+                    assert!(stop.is_some(), "seed {seed} has caused the panic above");
                 }
             });
         }

@@ -31,7 +31,8 @@ pub(crate) fn run(minutes: u64) -> Result<()> {
     }
     let deadline = Duration::from_secs(minutes.saturating_mul(60)).saturating_add(BESIDES);
     let mut tally = Tally::new();
-    tally.steps_at_once(deadline, &*process::stop_flag()?, &mut steps)?;
+    let outcome = tally.steps_at_once(deadline, &*process::stop_flag()?, &mut steps);
+    tally.ended(outcome);
     // The report ends with the search and the seed of each failure. Seeds are random, so a lost one does not come back.
     tally.report()
 }
