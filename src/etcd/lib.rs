@@ -1,6 +1,7 @@
 //! etcd's rules as plain data: quorum, versions, flags, IDs, and what members answer. `quorate-client` makes the requests.
 
 pub mod address;
+pub mod credential_files;
 pub mod error;
 pub mod failure;
 pub mod flags;

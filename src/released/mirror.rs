@@ -47,7 +47,7 @@ pub mod resync { pub use quorate_mirror::engine::resync::{Compared, Counts, Diff
     PageEntry as Entry, behind, compare, owned_after, remedy}; }
 pub mod run { pub use quorate_mirror::run::{Ended, Report, RunRequest, RunRequest as Order, SharedReport, SharedReport as Board, Trouble,
     run}; }
-pub mod saved { pub use quorate_mirror::client::credential_files::{InvalidCredentialFile, InvalidCredentialFile as Unusable, certificates,
+pub mod saved { pub use quorate_etcd::credential_files::{InvalidCredentialFile, InvalidCredentialFile as Unusable, certificates,
     key, text}; }
 pub mod serve { pub use quorate_mirror::serve::serve; }
 pub mod stop { pub use quorate_mirror::stop::{SiteConflict, Stop}; }

@@ -426,7 +426,10 @@ fn only_certificates_of_the_ca_crt_of_the_operator_are_published() {
         let secret = secret(&fields(PKCS1, pem));
         let for_users = operator_identity(Some(&secret)).unwrap().authority;
         assert_eq!(trust(&secret).unwrap().as_bytes(), for_users);
-        assert_eq!(quorate_plan::mirror::observed::Fields::of(secret).0["ca.crt"], for_users);
+        // A mirror's agent also reads an indented certificate.
+        if !pem.contains("  -----BEGIN") {
+            assert_eq!(quorate_plan::mirror::observed::Fields::of(secret).0["ca.crt"], for_users);
+        }
         String::from_utf8(for_users).unwrap()
     };
     let (one, two, key) = (AUTHORITY, PKCS1.0, PKCS1.1);
@@ -458,8 +461,28 @@ fn only_certificates_of_the_ca_crt_of_the_operator_are_published() {
         ("", false),
         (&cut, false),
         (&format!("{two}{cut}"), false),
+        (&format!("{two}{}", &one[..200]), false),
+        (&format!("{}\n{two}", &one[..200]), false),
     ] {
         assert_eq!(is_loadable(published(pem).as_bytes()), wanted, "{pem}");
+    }
+}
+
+/// The agents of all releases read these files, so their mirrors must not stall.
+#[test]
+fn a_mirror_has_all_cas_and_no_key_of_a_file_however_an_editor_has_saved_it() {
+    let cas = format!("{AUTHORITY}{}", PKCS1.0);
+    let text = format!("\u{feff}{cas}{}", PKCS1.1);
+    let files: [Vec<u8>; 4] = [
+        text.clone().into(),
+        text.replace('\n', "\n    ").into(),
+        text.replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ];
+    for file in files {
+        let secret =
+            Secret { data: Some([("ca.crt".to_owned(), ByteString(file))].into()), ..Secret::default() };
+        assert_eq!(quorate_plan::mirror::observed::Fields::of(secret).text("ca.crt").as_ref(), Some(&cas));
     }
 }
 

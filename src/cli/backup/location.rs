@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use quorate_backup::catalog::looks_like_snapshot;
 use quorate_backup::jobs::location::Location;
 use quorate_backup::store::{Store, StoreSettings, WORKLOAD_IDENTITY};
-use quorate_mirror::client::credential_files::text;
+use quorate_etcd::credential_files::text;
 
 use crate::problem::Problem;
 use crate::reach::{Target, credential_file};

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::{LocalBoxFuture, join_all};
 use jiff::Timestamp;
+use quorate_etcd::credential_files;
 
 use super::config::{AgentConfig, Requests, RunState};
 use super::duty::{Duty, Sight};
@@ -18,7 +19,6 @@ use super::status::{AgentPhase, AgentStatus, Problem, ProblemReason, SwitchResul
 use super::withdraw::withdraw;
 use super::{engine_settings, report};
 use crate::client::connect::Access;
-use crate::client::credential_files;
 use crate::config::{Config, MirrorId};
 use crate::run::{Ended, Report, RunRequest, SharedReport, run};
 use crate::stop::Stop;

@@ -16,12 +16,12 @@ use etcd_client::{
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use quorate_client::error::{EtcdError, classify, error_message};
+use quorate_etcd::credential_files::{self, InvalidCredentialFile};
 use tokio::sync::OnceCell;
 
-use super::credential_files::InvalidCredentialFile;
 use super::denial::Denial;
+use super::discover;
 use super::error::{ErrorKind, RequestError};
-use super::{credential_files, discover};
 use crate::keyspace::OWN_KEYS;
 
 /// How long the TCP and TLS handshakes and the login may take together.

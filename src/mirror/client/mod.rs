@@ -3,7 +3,6 @@
 pub mod changes;
 pub mod compaction;
 pub mod connect;
-pub mod credential_files;
 pub mod denial;
 pub mod discover;
 pub(crate) mod error;

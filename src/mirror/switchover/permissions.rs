@@ -13,11 +13,11 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_client::auth::is_on;
 use quorate_client::error::{EtcdError, classify};
 use quorate_client::users::{grant_of, permission_of};
+use quorate_etcd::credential_files;
 use quorate_etcd::users::marked;
 
 use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
 use crate::client::connect::{Access, UserName, describe_error, line, reach, read};
-use crate::client::credential_files;
 use crate::client::target::within;
 use crate::config::MirrorId;
 use crate::engine::transaction::OwnKey;

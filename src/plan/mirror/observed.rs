@@ -61,9 +61,10 @@ impl std::fmt::Debug for Fields {
 impl Fields {
     /// The fields of `secret`. Its `ca.crt` is passed on to applications, so a key in that is left out.
     pub fn of(secret: Secret) -> Self {
-        let trust = pem::trust(&secret);
         let mut data = secret.data.unwrap_or_default();
-        data.extend(trust.map(|pem| ("ca.crt".to_owned(), ByteString(pem.into_bytes()))));
+        if let Some(ByteString(file)) = data.get_mut("ca.crt") {
+            *file = pem::trust_of_agent(file).into_bytes();
+        }
         Self(data.into_iter().map(|(key, ByteString(value))| (key, value)).collect())
     }
 

@@ -1,6 +1,7 @@
 //! PEM files in Secrets: what the operator reads in them, and where Go, and thus etcd and etcdctl, reads them differently.
 
 use k8s_openapi::api::core::v1::Secret;
+use quorate_etcd::credential_files;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -56,6 +57,13 @@ pub fn trust(secret: &Secret) -> Option<String> {
     Some(only_certificates(&String::from_utf8_lossy(&secret.data.as_ref()?.get("ca.crt")?.0)))
 }
 
+/// The CAs that a mirror's agent reads in a `ca.crt`, as they may be published. It also reads files with a byte-order mark, in UTF-16
+/// or with indented lines.
+pub(crate) fn trust_of_agent(file: &[u8]) -> String {
+    let read = credential_files::certificates(file).unwrap_or_default();
+    keep_if_same(&String::from_utf8_lossy(file), only_certificates(&read))
+}
+
 /// Whether clients can load a file with CAs. One damaged certificate stops both etcdctl and the operator.
 pub fn is_loadable(pem: &[u8]) -> bool {
     certificates(pem).is_some_and(|all| !all.is_empty() && all.iter().all(is_plain))
@@ -78,11 +86,15 @@ pub(crate) fn only_certificates(pem: &str) -> String {
     // A block that does not begin a line is ignored, such as one that is commented out.
     let lines = format!("\n{}", pem.replace("\r\n", "\n").replace('\r', "\n"));
     let begin = format!("\n{BEGIN}");
-    let bodies = lines.split(&begin).skip(1).filter_map(|block| block.split_once("-----"));
-    let only: String =
-        bodies.map(|(body, _)| [BEGIN, body, "-----END CERTIFICATE-----\n"].concat()).collect();
-    // Copies that earlier releases have made are not written again for their line ends.
-    if pem.lines().filter(|line| !line.is_empty()).eq(only.lines()) { pem.to_owned() } else { only }
+    // A block without an end stays as an empty one, so that a file that was cut off is not loadable.
+    let bodies =
+        lines.split(&begin).skip(1).map(|block| block.split_once("-----").map_or("\n", |(body, _)| body));
+    keep_if_same(pem, bodies.map(|body| [BEGIN, body, "-----END CERTIFICATE-----\n"].concat()).collect())
+}
+
+/// Copies that earlier releases have made are not written again for their line ends.
+fn keep_if_same(file: &str, filtered: String) -> String {
+    if file.lines().filter(|line| !line.is_empty()).eq(filtered.lines()) { file.to_owned() } else { filtered }
 }
 
 /// Names a field that looks right in an editor, but has a PEM block that Go (`encoding/pem`) skips without an error. The block
