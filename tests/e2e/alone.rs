@@ -91,6 +91,11 @@ async fn a_member_on_a_dead_node_leaves_the_service_before_kubernetes_knows() {
     story_alone("dead-node", async |story| {
         story.create(json!({})).await;
         let status = story.healthy().await;
+        // Healthy needs only one ready Pod. One that has never been ready is not in the Service, and keeps its label.
+        for member in &status.members {
+            let is_ready = async || story.pod(&member.name).await.filter(crate::support::pod_is_ready);
+            eventually("its Pod is ready", is_ready).await;
+        }
         let lease = Api::<Lease>::namespaced(story.client.clone(), "quorate-system")
             .get("quorate-operator")
             .await

@@ -80,6 +80,9 @@ async fn are_added_together_and_then_cost_no_request() {
         let changes = admin.auth_revision().await.unwrap() - before;
         assert_eq!(changes, 5 * USERS as u64, "marker, role, permission, user and its role, and nothing twice");
 
+        // The writes above cause one more status when they are measured, which may take more than a minute.
+        let size = async || story.api::<EtcdUser>().get("first").await.ok()?.status?.size_bytes;
+        eventually("the size of the first user's keys is reported", size).await;
         story.others_are_gone().await;
         let requests_after = async |seconds| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
