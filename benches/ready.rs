@@ -90,14 +90,20 @@ impl Bench {
             Api::<EtcdCluster>::namespaced(self.client.clone(), namespace).get("main").await.unwrap();
         let status = cluster.status.unwrap_or_default();
         let selector = ListParams::default().labels("quorate.dev/role=voter");
+        // Healthy needs only one ready Pod, and the baseline waits for three.
+        let is_ready = |pod: &&Pod| {
+            let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+            conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+        };
         status.summary.as_deref() == Some("Healthy")
             && status.ready.as_deref() == Some("3/3")
             && Api::<Pod>::namespaced(self.client.clone(), namespace)
                 .list(&selector)
                 .await
                 .unwrap()
-                .items
-                .len()
+                .iter()
+                .filter(is_ready)
+                .count()
                 == 3
     }
 
