@@ -393,3 +393,9 @@ fn a_removed_member_that_hangs_on_its_disk_delays_no_defragmentation() {
          expect pods main-0 main-1 main-2 main-3; expect events main-0 is defragmented",
     );
 }
+
+#[test]
+fn a_voter_whose_pod_was_deleted_after_the_observation_is_no_witness() {
+    run("create 3 3.6; settle; pass A held before request 10; cut main-1 main-0; evict main-2; pass A");
+    run("create 5 3.6; settle; evict main-3; pass A held before request 2; stop main-2; drain n2; pass A");
+}

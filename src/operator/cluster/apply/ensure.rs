@@ -66,7 +66,7 @@ pub(super) async fn ensure(
         }
         Ensure::Disconnect { member, uid, order, witnesses } => {
             context.may_write()?;
-            if all_commit(context, observed, witnesses).await {
+            if all_commit(context, inputs, witnesses).await {
                 annotate(context, inputs, (member, uid), (names::DISCONNECT, &order.text()), &mut applied)
                     .await?;
             }

@@ -70,9 +70,8 @@ pub(super) async fn still_unlisted(
 
 /// Reads the Pods again, and asks all members that answered, because the other writes of this reconcile have taken time.
 pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
-    let Inputs { desired, observed } = inputs;
-    let Ok(pods) = pods(context, desired).await else { return Err(cancelled(Stays::PodsUnknown)) };
-    safety::same_pods(observed, &pods).map_err(cancelled)?;
+    let observed = inputs.observed;
+    has_same_pods(context, inputs).await.map_err(cancelled)?;
     let answered = |name: &String| observed.survey.get(name).is_some_and(Result::is_ok);
     let members = observed.addresses.iter().filter(|(name, _)| answered(name));
     let members: BTreeMap<_, _> = members.map(|(name, address)| (name.clone(), address.clone())).collect();
@@ -87,8 +86,15 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
     safety::same_answers(observed, &now).map_err(cancelled)
 }
 
-/// Whether each of these members commits an entry now.
-pub(super) async fn all_commit(context: &Context, observed: &Observed, members: &[String]) -> bool {
+async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), Stays> {
+    let now = pods(context, inputs.desired).await.map_err(|_| Stays::PodsUnknown)?;
+    safety::same_pods(inputs.observed, &now)
+}
+
+/// Whether each of these members commits an entry now, and no Pod was deleted since the observation. An etcd still commits for
+/// some seconds after the eviction of its Pod.
+pub(super) async fn all_commit(context: &Context, inputs: Inputs<'_>, members: &[String]) -> bool {
+    let observed = inputs.observed;
     let commits = async |name: &String| {
         let Some(address) = observed.addresses.get(name) else { return false };
         context
@@ -98,6 +104,7 @@ pub(super) async fn all_commit(context: &Context, observed: &Observed, members: 
             .is_ok()
     };
     join_all(members.iter().map(commits)).await.into_iter().all(|commits| commits)
+        && has_same_pods(context, inputs).await.is_ok()
 }
 
 pub(super) fn refused(error: &ChangeError) -> Finding {

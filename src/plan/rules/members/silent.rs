@@ -3,7 +3,7 @@
 //!
 //! **Invariant (I-16):** a member is stopped only
 //! - if it does not vote: the leader does not hear it, or it is slow and its Pod is not ready;
-//! - while the other voters are a quorum, and each of those has just committed an entry (`Ensure::Disconnect`);
+//! - while the other voters are a quorum, and each of those has just committed an entry and still has its Pod (`Ensure::Disconnect`);
 //! - one at a time, and each at most once in ten minutes.
 
 use std::time::Duration;
