@@ -390,3 +390,13 @@ fn with_a_short_log_an_unseen_copy_is_no_witness() {
 fn no_schedule_spreads_damage() {
     search::run("schedules with silent damage", story, quorate_support::size::quick_or_thorough(25, 600));
 }
+
+#[test]
+fn a_roll_out_does_not_restart_a_member_whose_replacement_begins() {
+    let edited = "create 5 3.6; settle; contents churn now; contents change leader; log-level Debug; work 3";
+    for replacement in
+        ["surge; cordon n4", "work 2; replace main-3 Auto Auto", "work 2; replace main-3 RemoveFirst Keep"]
+    {
+        super::guests::run(&format!("{edited}; {replacement}; work 9; settle; contents verify now"));
+    }
+}

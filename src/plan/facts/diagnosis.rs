@@ -86,7 +86,7 @@ pub(crate) fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Dia
     if member.healthy {
         let goes = volume.is_some_and(|volume| volume.deleting);
         let why = goes.then_some(Symptom::VolumeDeleting(name));
-        let node = || unfit_node::must_move(inputs, member).map(Symptom::Node);
+        let node = || unfit_node::must_move(inputs, name).map(Symptom::Node);
         if let Some(why) = why.or_else(node).or_else(|| slow_for_too_long(inputs, name)) {
             return of(ReplacementCause::Moves, ReplacementVolume::New, why);
         }

@@ -1,8 +1,11 @@
 //! Why a member must be restarted. When it is restarted is in the rule `restart`.
 
 use jiff::SignedDuration;
+use quorate_api::cluster::RepairMode;
 
 use super::defragmentation::must_restart;
+use super::replacement::Running;
+use super::unfit_node::must_move;
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
@@ -47,6 +50,17 @@ pub(crate) fn cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<Resta
         .or_else(free)
         .or_else(expansion)
         .or_else(resources)
+}
+
+/// Whether a member is not restarted, because it is being replaced or must leave its node. Its Pod might not return to that node,
+/// and its replacement needs it to serve until the data are compared and the new member votes.
+pub(crate) fn is_replaced_instead(inputs: Inputs, name: &str, pod: &MemberPod) -> bool {
+    let Inputs { desired, observed } = inputs;
+    let is_replaced =
+        Running::of(observed).is_some_and(|it| observed.record.members.get(name) == Some(&it.id));
+    let moves = desired.spec.repair.mode == RepairMode::Auto && must_move(inputs, name).is_some();
+    // No data are compared before a defragmentation that has begun has ended.
+    (is_replaced || moves) && !must_restart(observed, name, pod)
 }
 
 /// A kubelet enlarges a mounted file system within this time, if the storage driver can do that.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 use quorate_api::cluster::PlacementSpec;
 
-use super::roster::Member;
+use super::owned::is_ours;
 use crate::manifests::affinity;
 use crate::observed::{Inputs, NodeState};
 
@@ -21,18 +21,19 @@ use crate::observed::{Inputs, NodeState};
 const OF_KUBERNETES: &str = "node.kubernetes.io/";
 
 /// The reason to replace a healthy member by one on another node.
-pub(crate) fn must_move(inputs: Inputs, member: &Member) -> Option<UnfitNode> {
+pub(crate) fn must_move(inputs: Inputs, member: &str) -> Option<UnfitNode> {
     let Inputs { desired, observed } = inputs;
     if !desired.spec.disruption.surge {
         return None;
     }
-    let pod = member.pod?;
+    let pod = observed.pods.get(member)?;
     let name = pod.node.as_ref()?;
     let node = observed.nodes.as_ref().ok()?.get(name)?;
     if node.cordoned {
         return Some(UnfitNode { name: name.clone(), why: Unfit::Cordoned });
     }
-    let own = member.volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
+    let volume = observed.volumes.get(member).filter(|volume| is_ours(desired, volume));
+    let own = volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
     // Admission may add tolerations, so that the new Pod could be scheduled to the same node again.
     let tolerations = [desired.spec.placement.tolerations.as_slice(), &pod.tolerations].concat();
     let why = unfit(name, node, &desired.spec.placement, own, &tolerations)?;

@@ -92,7 +92,12 @@ pub(crate) fn roll_out(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
         .map(|(name, _)| *name)
         .collect();
     let members = recorded.len();
-    if !asked.is_empty() {
+    let is_replaced = |name: &&str| {
+        observed.pods.get(*name).is_some_and(|pod| restart_cause::is_replaced_instead(inputs, name, pod))
+    };
+    if !asked.is_empty() && asked.iter().all(is_replaced) {
+        Some(RollOut::Replaced(asked))
+    } else if !asked.is_empty() {
         let why = match edited {
             0 => "A user has requested a restart".to_owned(),
             _ => format!("The roll-out has reached {} of {members} members", members - edited),
@@ -175,6 +180,8 @@ pub(super) enum RollOut<'a> {
     Restarts { why: String, names: Vec<&'a str> },
     #[error("{} of {members} members have the resources of the spec. The others get them one at a time, without a restart where Kubernetes can resize them: {}.", .done, .names.join(", "))]
     Resizes { done: usize, members: usize, names: Vec<&'a str> },
+    #[error("Members that are being replaced, or must leave their node, are not restarted: {}. Their successors start with the current spec.", .0.join(", "))]
+    Replaced(Vec<&'a str>),
     #[error("{0} is the last member that restarts.")]
     LastRestart(&'a str),
     #[error("spec.storage asks for another storage class or access mode. Still to be replaced by members with new volumes, one at a time, and only while all members are healthy: {}.", .0.join(", "))]
@@ -204,6 +211,7 @@ impl From<RollOut<'_>> for Finding {
             | RollOut::ResizePending { .. }
             | RollOut::Restarts { .. }
             | RollOut::Resizes { .. }
+            | RollOut::Replaced(_)
             | RollOut::LastRestart(_)
             | RollOut::NewVolumes(_) => Self::waiting(Reason::RollingOut, state),
         }

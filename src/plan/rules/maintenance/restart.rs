@@ -3,9 +3,10 @@
 //!
 //! None of this is urgent. So a member is restarted only while every member serves, no Pod is ending, nothing else is
 //! planned, and nothing waits for a user that a restart could make worse. The leader comes last, after the leadership
-//! has moved to a restarted member.
+//! has moved to a restarted member. A member that is being replaced, or must leave its node, is not restarted.
 
 use quorate_api::reason::Reason;
+use quorate_api::replacement::Phase;
 use quorate_etcd::flags::most_entries_of_a_snapshot;
 use quorate_etcd::membership::Call;
 use quorate_etcd::version::Minor;
@@ -18,7 +19,7 @@ use crate::desired::settings;
 use crate::facts::canary::{has_less, has_passed, runs_spec};
 use crate::facts::defragmentation::must_restart;
 use crate::facts::maintenance::delays_roll_outs;
-use crate::facts::restart_cause::{RestartCause, cause};
+use crate::facts::restart_cause::{RestartCause, cause, is_replaced_instead};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety;
 use crate::facts::safety::Disruption;
@@ -34,7 +35,11 @@ const MOST_ENTRIES: u32 = 2_000;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.settled() else { return };
-    let due = |member: &Member| cause(roster.inputs, &member.name, member.pod?);
+    let due = |member: &Member| {
+        let pod = member.pod?;
+        let leaves = is_replaced_instead(roster.inputs, &member.name, pod) || begins_to_leave(plan, member);
+        cause(roster.inputs, &member.name, pod).filter(|why| *why == RestartCause::Resources || !leaves)
+    };
     let outdated: Vec<(&Member, RestartCause)> =
         roster.voters.iter().filter_map(|member| Some((member, due(member)?))).collect();
     if outdated.is_empty() || plan.is_busy() || safety::allows(roster, Disruption::Restart).is_err() {
@@ -89,6 +94,13 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         (_, Some(pod)) => plan.step = Some(Step::Restart(pod.precondition(&next.name, why))),
         (_, None) => {}
     }
+}
+
+/// Whether this plan starts the replacement of a member, which the observation does not show yet.
+fn begins_to_leave(plan: &Plan, member: &Member) -> bool {
+    plan.replacements.iter().any(|update| {
+        update.status.phase == Some(Phase::Running) && update.status.member_id == Some(member.id.to_string())
+    })
 }
 
 /// Gives a member the resources of the spec while it runs. With less memory than etcd needs, it would end: so one member
