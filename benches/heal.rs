@@ -12,6 +12,8 @@
 
 #[path = "shared/members.rs"]
 mod members;
+#[path = "shared/pods.rs"]
+mod pods;
 mod shared;
 
 use std::fmt::Write as _;
@@ -27,7 +29,8 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, ResourceExt};
-use members::{dial, is_ready};
+use members::dial;
+use pods::is_ready;
 use quorate::api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
 use serde_json::{Value, json};

@@ -12,6 +12,8 @@
 
 #[path = "shared/floor.rs"]
 mod floor;
+#[path = "shared/pods.rs"]
+mod pods;
 mod shared;
 
 use std::time::Instant;
@@ -91,10 +93,6 @@ impl Bench {
         let status = cluster.status.unwrap_or_default();
         let selector = ListParams::default().labels("quorate.dev/role=voter");
         // Healthy needs only one ready Pod, and the baseline waits for three.
-        let is_ready = |pod: &&Pod| {
-            let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-            conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
-        };
         status.summary.as_deref() == Some("Healthy")
             && status.ready.as_deref() == Some("3/3")
             && Api::<Pod>::namespaced(self.client.clone(), namespace)
@@ -102,7 +100,7 @@ impl Bench {
                 .await
                 .unwrap()
                 .iter()
-                .filter(is_ready)
+                .filter(|pod| pods::is_ready(pod))
                 .count()
                 == 3
     }

@@ -12,6 +12,8 @@
 
 #[path = "shared/members.rs"]
 mod members;
+#[path = "shared/pods.rs"]
+mod pods;
 mod shared;
 
 use std::cell::Cell;
@@ -25,7 +27,8 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, ResourceExt};
-use members::{dial, is_ready};
+use members::dial;
+use pods::is_ready;
 use quorate::api::EtcdCluster;
 use quorate_plan::names;
 use serde_json::{Value, json};

@@ -18,8 +18,3 @@ pub(crate) async fn dial(client: &Client, cluster: &str, pod: &Pod) -> Result<Et
     let name = format!("{}.{cluster}-peers.{namespace}.svc", pod.name_any());
     connect(&Address { dial: format!("{ip}:2379"), name }, Some(&identity)).await
 }
-
-pub(crate) fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
-}

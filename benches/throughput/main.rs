@@ -15,6 +15,8 @@ mod apiserver;
 mod kubernetes;
 #[path = "../shared/members.rs"]
 mod members;
+#[path = "../shared/pods.rs"]
+mod pods;
 mod report;
 #[path = "../shared/rows.rs"]
 mod rows;

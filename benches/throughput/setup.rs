@@ -13,7 +13,8 @@ use quorate_etcd::version::{Minor, Version};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::members::{dial, is_ready};
+use crate::members::dial;
+use crate::pods::is_ready;
 use crate::shared::{Bench, until};
 
 /// The keys that reads and lists ask for. They are there in an otherwise empty cluster, too.

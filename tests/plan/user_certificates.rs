@@ -427,9 +427,12 @@ fn only_certificates_of_the_ca_crt_of_the_operator_are_published() {
         let for_users = operator_identity(Some(&secret)).unwrap().authority;
         assert_eq!(trust(&secret).unwrap().as_bytes(), for_users);
         // A mirror's agent also reads an indented certificate.
-        if !pem.contains("  -----BEGIN") {
-            assert_eq!(quorate_plan::mirror::observed::Fields::of(secret).0["ca.crt"], for_users);
-        }
+        let for_mirrors = if pem.contains("  -----BEGIN") {
+            [AUTHORITY, SEC1.0, PKCS1.0].concat().into_bytes()
+        } else {
+            for_users.clone()
+        };
+        assert_eq!(quorate_plan::mirror::observed::Fields::of(secret).0["ca.crt"], for_mirrors);
         String::from_utf8(for_users).unwrap()
     };
     let (one, two, key) = (AUTHORITY, PKCS1.0, PKCS1.1);

@@ -97,8 +97,9 @@ pub(crate) fn defragments(world: &mut World, process: &str) -> Result<Millis, St
     let is_needed = |world: &World| {
         let leads = world.etcd.status(process).is_ok_and(|status| status.leader == Some(status.member));
         // A removed member whose process hangs on its disk has no vote and no clients.
+        let truth = Truth::of(world);
         let is_removed = |other: &str| {
-            Truth::of(world).zip(world.etcd.data(other)).is_some_and(|(truth, data)| {
+            truth.as_ref().zip(world.etcd.data(other)).is_some_and(|(truth, data)| {
                 !truth.voters.contains_key(&data.member) && !truth.learners.contains_key(&data.member)
             })
         };
