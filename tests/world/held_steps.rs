@@ -50,3 +50,12 @@ fn no_held_step_breaks_an_invariant() {
     let seeds = first_seed()..first_seed() + quick_or_thorough(40, 600);
     search(seeds, story, checked_plan, || false).unwrap_or_else(|failure| panic!("{failure}"));
 }
+
+#[test]
+fn a_member_that_may_still_vote_keeps_its_pod_if_another_one_has_failed_meanwhile() {
+    super::guests::run(
+        "create 3 3.6; settle; delete-pod main-2; sever main-1; replace main-1 RemoveFirst Auto; wait 1000ms; \
+         pass A held before request 31; wait 4000ms; pass A held before request 32; wipe main-2; work 2; \
+         expect events held before: survey; expect stops 0",
+    );
+}

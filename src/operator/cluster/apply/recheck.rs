@@ -20,8 +20,8 @@ use crate::read::read;
 
 /// Checks that the Pod may still be deleted; the observation may be half a minute old. If the member served then, all
 /// members that answered are asked again, because the others must have quorum without it. If it did not serve, it keeps
-/// its Pod if it serves now. All other reasons for a deletion are visible in the Pod itself, whose resourceVersion must
-/// be the observed one.
+/// its Pod if it serves now, or if it may still vote and the others have changed. All other reasons for a deletion are
+/// visible in the Pod itself, whose resourceVersion must be the observed one.
 pub(super) async fn still_expendable(
     context: &Context,
     inputs: Inputs<'_>,
@@ -34,7 +34,11 @@ pub(super) async fn still_expendable(
     let Some(address) = observed.addresses.get(member) else { return Ok(()) };
     let members = BTreeMap::from([(member.to_owned(), address.clone())]);
     let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
-    safety::silent(&now, member).map_err(cancelled)
+    safety::silent(&now, member).map_err(cancelled)?;
+    // It may still vote, if only the operator and its kubelet are cut off from it.
+    let may_vote =
+        observed.pods.get(member).is_some_and(|pod| pod.running) && now.values().all(Result::is_err);
+    if may_vote { still_answer(context, inputs).await } else { Ok(()) }
 }
 
 /// Reads the EtcdCluster again, for steps that no member list confirms. It was read before its Pods and volumes, so in a
