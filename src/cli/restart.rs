@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
+use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::condition::{ALL_MEMBERS_HEALTHY, STALLED, is_true};
 use quorate_plan::names;
 use serde_json::json;
@@ -107,7 +108,14 @@ async fn follow(
             terminal::print(&format!("{name} has a new Pod\n"))?;
         }
         let object = clusters::read(host, cluster).await?;
-        let conditions = object.status.unwrap_or_default().conditions;
+        let EtcdClusterStatus { members, conditions, .. } = object.status.unwrap_or_default();
+        let has_left = |name: &String, _: &mut String| {
+            !members.is_empty() && members.iter().all(|member| member.name != *name)
+        };
+        let left: Vec<String> = waiting.extract_if(.., has_left).map(|(name, _)| name).collect();
+        for name in left {
+            terminal::print(&format!("{name} has left the cluster, so it needs no restart\n"))?;
+        }
         if waiting.is_empty() && is_true(&conditions, ALL_MEMBERS_HEALTHY) {
             terminal::print("all members are healthy\n")?;
             return Ok(Exit::Done);

@@ -3,11 +3,13 @@
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kube::ResourceExt;
+use quorate_plan::names;
 use serde_json::json;
 
 use crate::replace::lowest_margin;
 use crate::scaling::watch;
-use crate::support::{Story, cluster_tool, identities, measured, story_alone};
+use crate::support::{Story, cluster_tool, eventually, identities, kubectl, measured, quorate, story_alone};
 
 /// A node under `kubectl drain`. It is uncordoned at the end, whatever happens.
 pub(crate) struct Drained(String);
@@ -122,6 +124,32 @@ async fn with_surge_a_single_member_moves_to_another_node_without_loss() {
             even.as_secs_f64(),
             verdict.summary()
         ));
+    })
+    .await;
+}
+
+/// Its Pod would not return to the cordoned node. The pause lets the operator see the cordon and the request at once.
+#[tokio::test]
+async fn with_surge_a_member_on_a_cordoned_node_is_replaced_instead_of_restarted() {
+    story_alone("cordon", async |story| {
+        story.create(json!({"replicas": 1, "disruption": {"surge": true}})).await;
+        let (_, node) = places(story).await.remove(0);
+        story.write("before-", 50).await;
+        story.patch(json!({"paused": true})).await;
+        let _cordoned = Drained(node.clone());
+        kubectl(&["cordon", &node]);
+        let namespace = story.namespace.clone();
+        let restart =
+            tokio::task::spawn_blocking(move || quorate(&["restart", "main", "-n", &namespace, "--wait=2m"]));
+        eventually("the restart is requested", async || {
+            story.pod("main-0").await?.annotations().contains_key(names::RESTART).then_some(())
+        })
+        .await;
+        story.patch(json!({"paused": false})).await;
+        let (code, said, wrong) = restart.await.unwrap();
+        assert_eq!(code, Some(0), "{said}{wrong}");
+        assert!(said.contains("main-0 has left the cluster") && !said.contains("has a new Pod"), "{said}");
+        assert_eq!(story.count("main-1", "before-").await, 50);
     })
     .await;
 }

@@ -7,7 +7,7 @@ use quorate_plan::desired::{Desired, settings};
 use quorate_plan::facts::slot::{SlotChange, change};
 use quorate_plan::installation::RollOutLimit;
 use quorate_plan::manifests::pod::template_hash;
-use quorate_plan::observed::{Inputs, Observed};
+use quorate_plan::observed::{Inputs, NodeState, Observed};
 use quorate_plan::rules::plan;
 use serde_json::{Value, json};
 
@@ -86,4 +86,15 @@ fn a_revert_a_requested_restart_and_the_remedy_for_a_member_do_not_wait() {
     assert_eq!([next(&waits, &requested), next(&waits, &down)], ["take"; 2]);
     waits.slot = Some(RollOutSlot { since: None, former: Some(settings::hash(&waits)) });
     assert_eq!(next(&waits, &running()), "take");
+}
+
+#[test]
+fn members_that_wait_for_another_node_hold_no_slot() {
+    let edit = json!({"logLevel": "Warn", "disruption": {"surge": true}});
+    let (has, mut observed) = (limited(&edit, true), running());
+    observed.now += SOAK;
+    observed.pods.values_mut().for_each(|pod| pod.node = Some("n1".to_owned()));
+    assert_eq!(next(&has, &observed), "nothing");
+    observed.nodes = Ok([("n1".to_owned(), NodeState { cordoned: true, ..NodeState::default() })].into());
+    assert_eq!(next(&has, &observed), "release");
 }

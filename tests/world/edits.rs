@@ -7,7 +7,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::search::search;
-use super::story::{Act, CLASSES, LEVELS, MEMORY, VERSIONS};
+use super::story::{Act, CLASSES, LEVELS, MEMORY, VERSIONS, run_story};
 
 /// One sequence in so many uses certificates, since that takes four times as long.
 const TLS: u64 = 10;
@@ -85,4 +85,34 @@ fn every_sequence_of_edits_that_is_taken_back_ends_as_it_began() {
     let totals =
         search(0..sequences, sequence, checked_plan, || false).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(totals, sequences);
+}
+
+/// Every move fails for lack of a volume, and a Pod that is deleted does not return to its cordoned node.
+#[test]
+fn with_surge_no_member_on_a_cordoned_node_is_restarted() {
+    let cordon = "quota PersistentVolumeClaim; cordon n1; cordon n2; cordon n3";
+    for cause in [
+        format!("{cordon}; restart main-1"),
+        format!("{cordon}; log-level Debug"),
+        format!("{cordon}; ill slow main-1"),
+        format!("data 1400 500; {cordon}; hours 2"),
+    ] {
+        let restarts = |surge: &str| {
+            let story =
+                format!("create 3 3.6; settle; set repair {{}}; {surge}; {cause}; work 30; hours 1; work 60");
+            let acts: Vec<Act> = story.split("; ").map(|line| Act::parse(line).unwrap()).collect();
+            let report = run_story(&acts, checked_plan);
+            assert_eq!(report.violation, None, "{story}");
+            (0..3).any(|serial| report.journal.concat().contains(&format!("Pod main-{serial} was deleted")))
+        };
+        assert_eq!([restarts("no-surge"), restarts("surge")], [true, false], "{cause}");
+    }
+}
+
+#[test]
+fn the_successor_of_a_member_that_is_not_restarted_gets_no_spec_that_has_failed() {
+    super::guests::run(
+        "create 1 3.6; settle; put; surge; cordon n1; bad-flag; work 60; hours 1; work 60; hours 1; work 60; \
+         expect conditions RollOutStopped; expect voters 1; uncordon n1; good-flags; settle",
+    );
 }

@@ -54,13 +54,13 @@ pub(crate) fn cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<Resta
 
 /// Whether a member is not restarted, because it is being replaced or must leave its node. Its Pod might not return to that node,
 /// and its replacement needs it to serve until the data are compared and the new member votes.
-pub(crate) fn is_replaced_instead(inputs: Inputs, name: &str, pod: &MemberPod) -> bool {
+pub(crate) fn is_replaced_instead(inputs: Inputs, name: &str) -> bool {
     let Inputs { desired, observed } = inputs;
     let is_replaced =
         Running::of(observed).is_some_and(|it| observed.record.members.get(name) == Some(&it.id));
-    let moves = desired.spec.repair.mode == RepairMode::Auto && must_move(inputs, name).is_some();
-    // No data are compared before a defragmentation that has begun has ended.
-    (is_replaced || moves) && !must_restart(observed, name, pod)
+    // Hibernation waits for a roll-out, so it would wait for ever for a member that finds no other node.
+    let may_move = desired.spec.repair.mode == RepairMode::Auto && !desired.stops_members();
+    is_replaced || may_move && must_move(inputs, name).is_some()
 }
 
 /// A kubelet enlarges a mounted file system within this time, if the storage driver can do that.

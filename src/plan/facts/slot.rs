@@ -4,13 +4,14 @@
 //! **Invariants:**
 //! - The status has the slot before a member is restarted for the edit, or a recreated Pod takes the edit.
 //! - No repair, requested restart or revert waits for a slot, nor does a database that nears its quota.
-//! - A healthy cluster that cannot roll out, because of its window, a pause or its canary Pod, holds no slot.
+//! - A healthy cluster that cannot roll out, because of its window, a pause, its canary Pod or a member that cannot move, holds no slot.
 
 use quorate_api::cluster::RollOutSlot;
 
 use super::canary::{failure, has_passed, runs_spec};
 use super::maintenance::{awaits_window, lacks_slot, nears_quota, outdated_volumes};
-use super::restart_cause::{RestartCause, cause};
+use super::replacement::Running;
+use super::restart_cause::{RestartCause, cause, is_replaced_instead};
 use crate::desired::settings;
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
@@ -74,7 +75,9 @@ fn pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
 }
 
 fn restarts(inputs: Inputs) -> bool {
-    pods(inputs).any(|(name, pod)| cause(inputs, name, pod) == Some(RestartCause::Edited))
+    // A successor gets the edit only with a slot. Between two attempts to move a member, other clusters may have it.
+    let is_stuck = |name: &str| is_replaced_instead(inputs, name) && Running::of(inputs.observed).is_none();
+    pods(inputs).any(|(name, pod)| cause(inputs, name, pod) == Some(RestartCause::Edited) && !is_stuck(name))
 }
 
 /// Whether members wait for an edit that nothing but a slot holds back.

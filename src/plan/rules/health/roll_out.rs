@@ -86,17 +86,14 @@ pub(crate) fn roll_out(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
         .count();
     let larger: Vec<&str> =
         due.iter().filter(|(_, cause)| *cause == RestartCause::Resources).map(|(name, _)| *name).collect();
-    let asked: Vec<&str> = due
+    let (replaced, asked): (Vec<&str>, Vec<&str>) = due
         .iter()
         .filter(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Requested))
         .map(|(name, _)| *name)
-        .collect();
+        .partition(|name| restart_cause::is_replaced_instead(inputs, name));
     let members = recorded.len();
-    let is_replaced = |name: &&str| {
-        observed.pods.get(*name).is_some_and(|pod| restart_cause::is_replaced_instead(inputs, name, pod))
-    };
-    if !asked.is_empty() && asked.iter().all(is_replaced) {
-        Some(RollOut::Replaced(asked))
+    if asked.is_empty() && !replaced.is_empty() {
+        Some(RollOut::Replaced(replaced))
     } else if !asked.is_empty() {
         let why = match edited {
             0 => "A user has requested a restart".to_owned(),
@@ -180,7 +177,7 @@ pub(super) enum RollOut<'a> {
     Restarts { why: String, names: Vec<&'a str> },
     #[error("{} of {members} members have the resources of the spec. The others get them one at a time, without a restart where Kubernetes can resize them: {}.", .done, .names.join(", "))]
     Resizes { done: usize, members: usize, names: Vec<&'a str> },
-    #[error("Members that are being replaced, or must leave their node, are not restarted: {}. Their successors start with the current spec.", .0.join(", "))]
+    #[error("Members that are being replaced, or must leave their node, are not restarted. The roll-out waits for the replacement of {}.", .0.join(", "))]
     Replaced(Vec<&'a str>),
     #[error("{0} is the last member that restarts.")]
     LastRestart(&'a str),

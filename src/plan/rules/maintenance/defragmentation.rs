@@ -29,7 +29,7 @@ use crate::cluster::Cluster;
 use crate::desired::mebibytes;
 use crate::facts::defragmentation::{RARELY, is_requested, must_restart, recorded};
 use crate::facts::maintenance::{is_closed, is_full, nears_quota};
-use crate::facts::restart_cause::cause;
+use crate::facts::restart_cause::{cause, is_replaced_instead};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety;
 use crate::facts::safety::Disruption;
@@ -107,7 +107,10 @@ fn beginning(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
             is_urgent: is_full(observed),
         });
     }
-    let next = due.into_iter().min_by_key(|member| Some(member.id) == roster.leader)?;
+    let is_possible = |member: &&Member| {
+        !needs_restart(roster, member) || !is_replaced_instead(roster.inputs, &member.name)
+    };
+    let next = due.into_iter().filter(is_possible).min_by_key(|member| Some(member.id) == roster.leader)?;
     // A restart would bring a waiting edit to the member.
     let waits =
         |member: &Member| member.pod.is_some_and(|pod| cause(roster.inputs, &member.name, pod).is_some());
@@ -169,8 +172,10 @@ fn ending(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
         since.parse().ok().is_none_or(|since: Timestamp| observed.now.duration_since(since).abs() >= LONGEST);
     let is_voter = observed.record.members.contains_key(name) && !observed.record.joining.contains(name);
     let idle = roster.and_then(|roster| Some((roster, roster.member(name).filter(|member| member.healthy)?)));
+    let never_restarts = is_replaced_instead(inputs, name)
+        && observed.pods.get(name).is_some_and(|pod| !pod.deleting && must_restart(observed, name, pod));
     let outcome = match (&observed.defragmentation, idle) {
-        _ if !is_voter || desired.stops_members() => None,
+        _ if !is_voter || desired.stops_members() || never_restarts => None,
         (Some(Request::Done), _) => Some(State::Done(name)),
         (Some(Request::Failed(why)), _) => Some(State::Failed { name, why }),
         _ if is_late => Some(State::Failed { name, why: "it has not finished within an hour" }),

@@ -35,11 +35,7 @@ const MOST_ENTRIES: u32 = 2_000;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.settled() else { return };
-    let due = |member: &Member| {
-        let pod = member.pod?;
-        let leaves = is_replaced_instead(roster.inputs, &member.name, pod) || begins_to_leave(plan, member);
-        cause(roster.inputs, &member.name, pod).filter(|why| *why == RestartCause::Resources || !leaves)
-    };
+    let due = |member: &Member| cause(roster.inputs, &member.name, member.pod?);
     let outdated: Vec<(&Member, RestartCause)> =
         roster.voters.iter().filter_map(|member| Some((member, due(member)?))).collect();
     if outdated.is_empty() || plan.is_busy() || safety::allows(roster, Disruption::Restart).is_err() {
@@ -58,13 +54,18 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             && !is_broken(member)
             && delays_roll_outs(roster.inputs)
     };
+    let leaves =
+        |member: &Member| is_replaced_instead(roster.inputs, &member.name) || begins_to_leave(plan, member);
     let Some((next, why)) = restarts()
-        .min_by_key(|(member, why)| (is_delayed(member, *why), !is_broken(member), leads(member)))
+        .min_by_key(|(member, why)| {
+            (leaves(member), is_delayed(member, *why), !is_broken(member), leads(member))
+        })
         .copied()
     else {
         plan.ensure.extend(resize(roster, &outdated));
         return;
     };
+    let is_spared = leaves(next);
     if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_verified(roster, plan) {
         return;
     }
@@ -83,6 +84,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
     if let Some(lacking) = entries_before_3_7(roster) {
         change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], "");
+        return;
+    }
+    // Only now, because its successor needs the canary Pod and the other preparations, too.
+    if is_spared {
         return;
     }
     let successor = roster.successor(|member| member.id != next.id);

@@ -21,7 +21,7 @@ use crate::actions::{Draft, Step, store};
 use crate::cluster::Cluster;
 use crate::facts::illness::{PROBATION, SlowMember, avoided, measured};
 use crate::facts::owned::owns;
-use crate::facts::restart_cause::cause;
+use crate::facts::restart_cause::{cause, is_replaced_instead};
 use crate::facts::roster::Roster;
 use crate::facts::safety;
 use crate::facts::safety::Disruption;
@@ -105,6 +105,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         && plan.step.is_none()
         && !plan.needs_user()
         && is_up_to_date(roster)
+        && !is_replaced_instead(roster.inputs, &member.name)
         && safety::allows(roster, Disruption::RestartOfSlow(member)).is_ok()
     {
         plan.step = Some(Step::Restart(pod.precondition(&member.name, ClientsMove)));
