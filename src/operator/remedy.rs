@@ -38,6 +38,12 @@ pub fn cure(refusal: &Status) -> String {
         FIELDS.iter().find(|(theirs, _)| cause.field.starts_with(theirs)).map(|(_, ours)| *ours)
     });
     if let Some(quota) = after("exceeded quota: ") {
+        // The apiserver names only the limits that are exceeded.
+        if ["pods=", "persistentvolumeclaims=", "count/"].iter().any(|count| said.contains(count)) {
+            return format!(
+                "Raise the ResourceQuota {quota}, because it limits the number of these objects."
+            );
+        }
         return format!(
             "Raise the ResourceQuota {quota}, or request less in spec.resources or spec.storage.size."
         );
@@ -95,7 +101,11 @@ mod tests {
         let said = [
             (
                 r#"pods "main-1" is forbidden: exceeded quota: team, requested: pods=1, used: pods=3"#,
-                "the ResourceQuota team,",
+                "the ResourceQuota team, because it limits the number",
+            ),
+            (
+                r#"pods "main-1" is forbidden: exceeded quota: team, requested: limits.memory=1Gi"#,
+                "the ResourceQuota team, or request less",
             ),
             (
                 r#"pods "main-0" is forbidden: failed quota: team: must specify limits.cpu for: guard"#,
