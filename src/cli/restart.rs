@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
-use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::cluster::{EtcdClusterStatus, RepairMode};
 use quorate_api::condition::{ALL_MEMBERS_HEALTHY, STALLED, is_true};
 use quorate_plan::names;
 use serde_json::json;
@@ -77,6 +77,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         _ => "restart one at a time, the leader last, while",
     };
     terminal::print(&format!("{} {how} all members are healthy\n", names.join(", ")))?;
+    if cluster.spec.disruption.surge && cluster.spec.repair.mode == RepairMode::Auto {
+        terminal::print("A member that must leave its node, as after a cordon, is replaced instead.\n")?;
+    }
     let Some(longest) = arguments.wait else {
         terminal::print(&format!("Watch it with: kubectl get ec {} --watch\n", arguments.cluster))?;
         return Ok(Exit::Done);

@@ -682,6 +682,14 @@ fn a_roll_out_lasts_while_the_last_old_pod_is_ending() {
     assert!(findings.iter().any(|finding| finding.reason == Reason::RollingOut), "{findings:?}");
 }
 
+#[test]
+fn a_requested_restart_is_no_progress_of_a_roll_out() {
+    let (spec, mut observed) = (edited(&json!({"logLevel": "Warn"})), running());
+    observed.pods.get_mut("main-2").unwrap().restart_requested = true;
+    let findings = plan(&spec, &observed).findings;
+    assert!(findings.iter().any(|finding| finding.message.contains("reached 0 of 3")), "{findings:?}");
+}
+
 const UNTRIED: &str = "restarts a member for an edit that was never tried";
 const TWO_RESIZES: &str = "resizes a member while the resize of another one is pending";
 

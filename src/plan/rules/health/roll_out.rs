@@ -92,16 +92,23 @@ pub(crate) fn roll_out(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
         .map(|(name, _)| *name)
         .partition(|name| restart_cause::is_replaced_instead(inputs, name));
     let members = recorded.len();
+    // The cause `Requested` hides that a member also lacks the edit.
+    let lacks_edit = |pod: &MemberPod| {
+        let unrequested = || MemberPod { restart_requested: false, ..pod.clone() };
+        pod.restart_requested
+            && matches!(Drift::of(desired, &unrequested()), Some(Drift::Edited | Drift::Resources))
+    };
+    let done = members - edited - pods.iter().filter(|(_, pod)| lacks_edit(pod)).count();
     if asked.is_empty() && !replaced.is_empty() {
         Some(RollOut::Replaced(replaced))
     } else if !asked.is_empty() {
         let why = match edited {
             0 => "A user has requested a restart".to_owned(),
-            _ => format!("The roll-out has reached {} of {members} members", members - edited),
+            _ => format!("The roll-out has reached {done} of {members} members"),
         };
         Some(RollOut::Restarts { why, names: asked })
     } else if !larger.is_empty() {
-        Some(RollOut::Resizes { done: members - edited, members, names: larger })
+        Some(RollOut::Resizes { done, members, names: larger })
     } else if let Some((name, _)) = last {
         Some(RollOut::LastRestart(name))
     } else if let Some(moving) = other_volumes(inputs) {
