@@ -31,7 +31,7 @@ use super::delay::{Excuse, Read, excuses};
 use super::etcd::{Data, Millis};
 use super::invariants::{Truth, is_beyond_repair};
 use super::operator::{Operator, Shared, lock, process};
-use super::story::{Act, FORGED};
+use super::story::{Act, FORGED, acts};
 use super::{CLUSTER, NAMESPACE, World, kubelet, rest, search};
 
 /// Within this time the operator must notice different revisions, or comparisons that fail.
@@ -364,10 +364,6 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
     acts(&format!(
         "create {replicas} {version}; settle; data {size} 0; put; contents churn now; {lines}; settle; contents verify now"
     ))
-}
-
-fn acts(lines: &str) -> Vec<Act> {
-    lines.split("; ").map(|line| Act::parse(line).unwrap_or_else(|| panic!("{line:?} is no act"))).collect()
 }
 
 #[test]

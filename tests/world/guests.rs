@@ -321,7 +321,7 @@ fn story(seed: u64) -> Vec<Act> {
 }
 
 pub(crate) fn run(lines: &str) {
-    let report = run_story(&lines.split("; ").map(act).collect::<Vec<_>>(), checked_plan);
+    let report = run_story(&super::story::acts(lines), checked_plan);
     assert_eq!(report.violation, None, "{lines}\n{}", report.journal.join("\n"));
 }
 

@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::search::{first_seed, search};
-use super::story::Act;
+use super::story::{Act, acts};
 
 /// A change, and what reverts it.
 const CHANGES: [(&str, &str); 9] = [
@@ -42,7 +42,7 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
         }
         lines += "go-on A; ";
     }
-    (lines + "settle").split("; ").map(|line| Act::parse(line).unwrap()).collect()
+    acts(&(lines + "settle"))
 }
 
 #[test]
@@ -53,9 +53,12 @@ fn no_held_step_breaks_an_invariant() {
 
 #[test]
 fn a_member_that_may_still_vote_keeps_its_pod_if_another_one_has_failed_meanwhile() {
-    super::guests::run(
-        "create 3 3.6; settle; delete-pod main-2; sever main-1; replace main-1 RemoveFirst Auto; wait 1000ms; \
-         pass A held before request 31; wait 4000ms; pass A held before request 32; wipe main-2; work 2; \
-         expect events held before: survey; expect stops 0",
-    );
+    // In the second case the member answers again, but fails its read during the election. The former leader is then repaired.
+    for (meanwhile, stops) in [("wipe main-2", 0), ("wipe main-0; wait 200ms; see main-1", 1)] {
+        super::guests::run(&format!(
+            "create 3 3.6; settle; delete-pod main-2; sever main-1; replace main-1 RemoveFirst Auto; wait 1000ms; \
+             pass A held before request 31; wait 4000ms; pass A held before request 32; {meanwhile}; work 2; \
+             expect events held before: survey; expect stops {stops}"
+        ));
+    }
 }

@@ -25,7 +25,7 @@ use super::delay::{Excuse, Read, excuses};
 use super::etcd::Millis;
 use super::guests::run;
 use super::invariants::Truth;
-use super::story::Act;
+use super::story::{Act, acts};
 use super::{World, kubelet, search};
 
 /// The time for which a member is avoided.
@@ -305,10 +305,7 @@ fn no_member_is_stopped_without_need() {
         never,
         "set paused true; ill stall main-1",
     ] {
-        let acts: Vec<Act> = format!("{SERVING}; {fault}; work 30")
-            .split("; ")
-            .map(|line| Act::parse(line).unwrap())
-            .collect();
+        let acts = acts(&format!("{SERVING}; {fault}; work 30"));
         let report = super::story::run_story(&acts, quorate_plan::invariants::checked_plan);
         assert_eq!(report.violation, None);
         assert!(!report.journal.iter().any(|line| line.contains("stops etcd")), "{fault}");
@@ -338,7 +335,7 @@ fn a_slow_member_loses_the_leadership_and_its_clients_and_an_edit_still_reaches_
 fn a_leader_under_which_no_read_ends_in_time_gives_up_the_leadership() {
     let each = ["main-0", "main-1", "main-2"].map(|member| format!("{SERVING}; ill crawl {member}; work 20; expect Ready Healthy; expect AllMembersHealthy MemberSlow"));
     let resigns = |story: &String| {
-        let acts: Vec<Act> = story.split("; ").map(|line| Act::parse(line).unwrap()).collect();
+        let acts = acts(story);
         let report = super::story::run_story(&acts, quorate_plan::invariants::checked_plan);
         assert_eq!(report.violation, None);
         report.journal.iter().any(|line| line.contains("move leadership to"))

@@ -9,7 +9,7 @@ use quorate_plan::mode::Mode;
 use quorate_plan::observed::{Inputs, Observed};
 
 use super::guests::run;
-use super::story::{Act, run_story};
+use super::story::{acts, run_story};
 
 /// Faults of a member, its volume, its node, the network, Kubernetes and the operator; and requests of a user.
 const FAULTS: [&str; 33] = [
@@ -77,10 +77,6 @@ thread_local! {
 fn noting_the_mode(desired: &Desired, observed: &Observed) -> Plan {
     LAST.set(Some(Mode::of(Inputs { desired, observed })));
     checked_plan(desired, observed)
-}
-
-fn acts(lines: &str) -> Vec<Act> {
-    lines.split("; ").map(|line| Act::parse(line).unwrap()).collect()
 }
 
 #[test]

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::bugs::{change, learners, precondition, restarts_after_a_write, rewritten, rolls_without_looking};
 use super::search::{rule_of, scenario};
-use super::story::{Act, run_story, run_story_from};
+use super::story::{Act, acts, run_story, run_story_from};
 use super::{StatusBug, World, contents_bugs, illness, size_bugs, status};
 
 pub(crate) struct Scripted {
@@ -417,7 +417,7 @@ fn every_planted_bug_is_found_in_its_story() {
     let mut wrong = Vec::new();
     for bug in SCRIPTED {
         let mut acts = match bug.story {
-            Story::Acts(lines) => lines.split("; ").map(|line| Act::parse(line).unwrap()).collect(),
+            Story::Acts(lines) => acts(lines),
             Story::Scenario(name) => {
                 scenario(format!("{}/../scenarios/{name}.txt", env!("CARGO_MANIFEST_DIR")).as_ref())
             }

@@ -759,6 +759,11 @@ async fn perform(world: &Shared, operators: &mut [Operator; 2], act: &Act) {
     }
 }
 
+/// Parses a story whose acts are separated by semicolons.
+pub(crate) fn acts(lines: &str) -> Vec<Act> {
+    lines.split("; ").map(|line| Act::parse(line).unwrap_or_else(|| panic!("{line:?} is no act"))).collect()
+}
+
 fn orphan(world: &mut World) {
     let Some((_, uid)) = world.cluster().map(identity) else { return };
     for kind in ["Pod", "PersistentVolumeClaim", "Secret", "Service", "ConfigMap", "PodDisruptionBudget"] {

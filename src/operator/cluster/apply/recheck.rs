@@ -35,9 +35,8 @@ pub(super) async fn still_expendable(
     let members = BTreeMap::from([(member.to_owned(), address.clone())]);
     let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
     safety::silent(&now, member).map_err(cancelled)?;
-    // It may still vote, if only the operator and its kubelet are cut off from it.
-    let may_vote =
-        observed.pods.get(member).is_some_and(|pod| pod.running) && now.values().all(Result::is_err);
+    // It may still vote: a member also fails a read during an election, or if only the operator and its kubelet are cut off from it.
+    let may_vote = observed.pods.get(member).is_some_and(|pod| pod.running);
     if may_vote { still_answer(context, inputs).await } else { Ok(()) }
 }
 
