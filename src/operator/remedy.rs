@@ -39,7 +39,16 @@ pub fn cure(refusal: &Status) -> String {
     });
     if let Some(quota) = after("exceeded quota: ") {
         // The apiserver names only the limits that are exceeded.
-        if ["pods=", "persistentvolumeclaims=", "count/"].iter().any(|count| said.contains(count)) {
+        let counts = [
+            "count/",
+            "pods=",
+            "persistentvolumeclaims=",
+            "secrets=",
+            "configmaps=",
+            "services=",
+            "services.",
+        ];
+        if counts.iter().any(|count| said.contains(count)) {
             return format!(
                 "Raise the ResourceQuota {quota}, because it limits the number of these objects."
             );
@@ -101,6 +110,10 @@ mod tests {
         let said = [
             (
                 r#"pods "main-1" is forbidden: exceeded quota: team, requested: pods=1, used: pods=3"#,
+                "the ResourceQuota team, because it limits the number",
+            ),
+            (
+                r#"secrets "main-ca" is forbidden: exceeded quota: team, requested: secrets=1"#,
                 "the ResourceQuota team, because it limits the number",
             ),
             (
