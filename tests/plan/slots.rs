@@ -97,4 +97,6 @@ fn members_that_wait_for_another_node_hold_no_slot() {
     assert_eq!(next(&has, &observed), "nothing");
     observed.nodes = Ok([("n1".to_owned(), NodeState { cordoned: true, ..NodeState::default() })].into());
     assert_eq!(next(&has, &observed), "release");
+    observed.pods.values_mut().for_each(|pod| pod.restart_requested = true);
+    assert_eq!([next(&has, &observed), next(&limited(&edit, false), &observed)], ["release", "nothing"]);
 }

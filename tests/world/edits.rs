@@ -7,7 +7,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::search::search;
-use super::story::{Act, CLASSES, LEVELS, MEMORY, VERSIONS, run_story};
+use super::story::{Act, CLASSES, LEVELS, MEMORY, VERSIONS, acts, run_story};
 
 /// One sequence in so many uses certificates, since that takes four times as long.
 const TLS: u64 = 10;
@@ -94,13 +94,14 @@ fn with_surge_no_member_on_a_cordoned_node_is_restarted() {
     for cause in [
         format!("{cordon}; restart main-1"),
         format!("{cordon}; log-level Debug"),
+        format!("{cordon}; log-level Debug; asleep"),
         format!("{cordon}; ill slow main-1"),
         format!("data 1400 500; {cordon}; hours 2"),
     ] {
         let restarts = |surge: &str| {
             let story =
                 format!("create 3 3.6; settle; set repair {{}}; {surge}; {cause}; work 30; hours 1; work 60");
-            let acts: Vec<Act> = story.split("; ").map(|line| Act::parse(line).unwrap()).collect();
+            let acts = acts(&story);
             let report = run_story(&acts, checked_plan);
             assert_eq!(report.violation, None, "{story}");
             (0..3).any(|serial| report.journal.concat().contains(&format!("Pod main-{serial} was deleted")))
@@ -114,5 +115,23 @@ fn the_successor_of_a_member_that_is_not_restarted_gets_no_spec_that_has_failed(
     super::guests::run(
         "create 1 3.6; settle; put; surge; cordon n1; bad-flag; work 60; hours 1; work 60; hours 1; work 60; \
          expect conditions RollOutStopped; expect voters 1; uncordon n1; good-flags; settle",
+    );
+}
+
+#[test]
+fn hibernation_waits_for_the_move_of_a_member_that_lacks_an_edit() {
+    for remedy in ["permit", "uncordon n1"] {
+        super::guests::run(&format!(
+            "create 3 3.6; settle; put; surge; quota PersistentVolumeClaim; cordon n1; log-level Debug; asleep; work 60; hours 1; \
+             work 60; expect in-service main-0 main-1 main-2; {remedy}; hours 1; work 60; hours 1; work 120; \
+             expect Paused Hibernated; expect pods ; awake; settle"
+        ));
+    }
+}
+
+#[test]
+fn a_member_that_waits_for_another_node_holds_up_no_resize() {
+    super::guests::run(
+        r#"create 3 3.6; settle; surge; quota PersistentVolumeClaim; cordon n1; restart main-0; work 60; hours 1; work 30; set resources {"requests": {"memory": "1Gi"}}; work 30; expect events PATCH Pod main-1/resize; expect events PATCH Pod main-2/resize; expect stops 0"#,
     );
 }

@@ -58,9 +58,7 @@ pub(crate) fn is_replaced_instead(inputs: Inputs, name: &str) -> bool {
     let Inputs { desired, observed } = inputs;
     let is_replaced =
         Running::of(observed).is_some_and(|it| observed.record.members.get(name) == Some(&it.id));
-    // Hibernation waits for a roll-out, so it would wait for ever for a member that finds no other node.
-    let may_move = desired.spec.repair.mode == RepairMode::Auto && !desired.stops_members();
-    is_replaced || may_move && must_move(inputs, name).is_some()
+    is_replaced || desired.spec.repair.mode == RepairMode::Auto && must_move(inputs, name).is_some()
 }
 
 /// A kubelet enlarges a mounted file system within this time, if the storage driver can do that.

@@ -4,7 +4,7 @@
 //! **Invariants:**
 //! - The status has the slot before a member is restarted for the edit, or a recreated Pod takes the edit.
 //! - No repair, requested restart or revert waits for a slot, nor does a database that nears its quota.
-//! - A healthy cluster that cannot roll out, because of its window, a pause, its canary Pod or a member that cannot move, holds no slot.
+//! - A healthy cluster that cannot roll out, because of its window, a pause, its canary Pod or a member that waits for the next attempt to move, holds no slot.
 
 use quorate_api::cluster::RollOutSlot;
 
@@ -39,7 +39,7 @@ pub fn change(inputs: Inputs) -> Option<SlotChange> {
             .then(|| SlotChange::Release(RollOutSlot { since: None, ..held.clone() }));
     }
     let limit = limit.filter(|_| lacks_slot(inputs))?;
-    let former = older(inputs).find_map(|pod| pod.settings.clone());
+    let former = older(inputs).find_map(|(_, pod)| pod.settings.clone());
     let slot = RollOutSlot { since: Some(observed.now.to_string()), former };
     let is_revert = desired.slot.as_ref().is_some_and(|last| last.former == Some(settings::hash(desired)));
     if cannot_wait(inputs) || (rolls_out(inputs) && (is_revert || nears_quota(inputs))) {
@@ -60,13 +60,14 @@ fn cannot_wait(inputs: Inputs) -> bool {
         let cannot_start = !pod.may_wait && (pod.finds_no_room() || pod.lacks_image().is_some());
         !pod.ready && !pod.deleting && (ends || cannot_start || pod.awaits_sidecar)
     };
-    !desired.spec.paused && older(inputs).any(|pod| pod.restart_requested || fails(pod))
+    !desired.spec.paused
+        && older(inputs).any(|(name, pod)| pod.restart_requested && !is_stuck(inputs, name) || fails(pod))
 }
 
 /// The Pods with other settings than those of the spec.
-fn older(inputs: Inputs<'_>) -> impl Iterator<Item = &MemberPod> {
+fn older(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
     let wanted = Some(settings::hash(inputs.desired));
-    pods(inputs).map(|(_, pod)| pod).filter(move |pod| pod.settings != wanted)
+    pods(inputs).filter(move |(_, pod)| pod.settings != wanted)
 }
 
 fn pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
@@ -74,10 +75,14 @@ fn pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
     observed.record.members.keys().filter_map(|name| observed.pods.get_key_value(name))
 }
 
+/// Whether a member waits for the next attempt to move it. During an attempt the cluster needs its slot, because the successor gets the edit.
+fn is_stuck(inputs: Inputs, name: &str) -> bool {
+    is_replaced_instead(inputs, name) && Running::of(inputs.observed).is_none()
+}
+
 fn restarts(inputs: Inputs) -> bool {
-    // A successor gets the edit only with a slot. Between two attempts to move a member, other clusters may have it.
-    let is_stuck = |name: &str| is_replaced_instead(inputs, name) && Running::of(inputs.observed).is_none();
-    pods(inputs).any(|(name, pod)| cause(inputs, name, pod) == Some(RestartCause::Edited) && !is_stuck(name))
+    pods(inputs)
+        .any(|(name, pod)| cause(inputs, name, pod) == Some(RestartCause::Edited) && !is_stuck(inputs, name))
 }
 
 /// Whether members wait for an edit that nothing but a slot holds back.

@@ -184,7 +184,7 @@ pub(super) enum RollOut<'a> {
     Restarts { why: String, names: Vec<&'a str> },
     #[error("{} of {members} members have the resources of the spec. The others get them one at a time, without a restart where Kubernetes can resize them: {}.", .done, .names.join(", "))]
     Resizes { done: usize, members: usize, names: Vec<&'a str> },
-    #[error("Members that are being replaced, or must leave their node, are not restarted. The roll-out waits for the replacement of {}.", .0.join(", "))]
+    #[error("Members that are being replaced, or must leave their node, are not restarted. The roll-out waits for the replacement of {}. If that cannot succeed, make room for one more member, or undo the cordon, taint or placement that makes it move.", .0.join(", "))]
     Replaced(Vec<&'a str>),
     #[error("{0} is the last member that restarts.")]
     LastRestart(&'a str),

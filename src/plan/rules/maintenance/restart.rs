@@ -56,16 +56,16 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     };
     let leaves =
         |member: &Member| is_replaced_instead(roster.inputs, &member.name) || begins_to_leave(plan, member);
-    let Some((next, why)) = restarts()
+    let next = restarts()
         .min_by_key(|(member, why)| {
             (leaves(member), is_delayed(member, *why), !is_broken(member), leads(member))
         })
-        .copied()
-    else {
+        .copied();
+    let restarts_none = next.is_none_or(|(member, _)| leaves(member));
+    if restarts_none {
         plan.ensure.extend(resize(roster, &outdated));
-        return;
-    };
-    let is_spared = leaves(next);
+    }
+    let Some((next, why)) = next else { return };
     if !can_open(roster.inputs.observed, roster.inputs.desired.version.minor) || !is_verified(roster, plan) {
         return;
     }
@@ -86,8 +86,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], "");
         return;
     }
-    // Only now, because its successor needs the canary Pod and the other preparations, too.
-    if is_spared {
+    // Only now, because the successor of a member that leaves needs the canary Pod and the other preparations, too.
+    if restarts_none {
         return;
     }
     let successor = roster.successor(|member| member.id != next.id);
@@ -114,7 +114,8 @@ fn resize(roster: &Roster, due: &[(&Member, RestartCause)]) -> Option<Ensure> {
     let Inputs { desired, observed } = roster.inputs;
     let waits = |name: &String| observed.pods.get(name).is_some_and(|pod| pod.resizing.is_some());
     let leads = |member: &Member| Some(member.id) == roster.leader;
-    let (member, _) = due.iter().min_by_key(|(member, _)| (!waits(&member.name), leads(member)))?;
+    let due = due.iter().filter(|(_, why)| *why == RestartCause::Resources);
+    let (member, _) = due.min_by_key(|(member, _)| (!waits(&member.name), leads(member)))?;
     if observed.pods.keys().any(|name| *name != member.name && waits(name)) {
         return None;
     }
