@@ -2,7 +2,8 @@
 //!
 //! The rules are those of client-go's leaderelection. A Lease has expired if it has not changed for its duration by
 //! this replica's own clock, so clocks are never compared. Every write has the resourceVersion that was read. The
-//! identity is the Pod's name, so a restarted container continues at once with its own Lease.
+//! identity is the Pod's name, so a restarted container can release its own Lease at once. It then lets the other
+//! replicas go first, because it may crash again.
 //!
 //! A Lease does not guarantee that only one replica writes, because a paused process may resume in the middle of a
 //! request. So writes that could do harm also have the UID and the resourceVersion of their object.
@@ -25,6 +26,8 @@ const LEASE: Duration = Duration::from_secs(15);
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(2);
+/// A restarted replica waits this long after it has released its Lease, in which every other replica makes an attempt.
+const HEAD_START: Duration = Duration::from_secs(3);
 /// Deadline of one request: so short that a second attempt fits in before the permit ends.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(3);
 /// Name of the Lease.
@@ -55,6 +58,10 @@ impl Candidate {
 
     /// Returns when this replica holds the Lease.
     pub async fn acquire(&mut self) {
+        if self.release_if_held().await {
+            tracing::info!("this replica held the lease before its restart; another one may take it first");
+            tokio::time::sleep(HEAD_START).await;
+        }
         loop {
             match self.attempt().await {
                 Ok(true) => return,
@@ -93,32 +100,34 @@ impl Candidate {
 
     /// Releases the Lease, so that another replica can take over at once. Call this only after the last write.
     pub async fn release(&self) {
+        self.release_if_held().await;
+    }
+
+    /// Returns whether the Lease had this replica's identity, and is free now.
+    async fn release_if_held(&self) -> bool {
         self.authority.revoke();
-        let give_up = async {
-            let mut lease = self.leases.get(NAME).await?;
-            let ours =
-                lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()) == Some(&self.identity);
-            if let Some(spec) = lease.spec.as_mut().filter(|_| ours) {
-                spec.holder_identity = None;
-                spec.lease_duration_seconds = Some(1);
-                self.leases.replace(NAME, &parameters(), &lease).await?;
+        let release = async {
+            let Some(mut lease) = self.leases.get_opt(NAME).await? else { return Ok(false) };
+            let spec = lease.spec.get_or_insert_default();
+            if spec.holder_identity.as_ref() != Some(&self.identity) {
+                return Ok(false);
             }
-            Ok::<(), kube::Error>(())
+            spec.holder_identity = None;
+            spec.lease_duration_seconds = Some(1);
+            self.leases.replace(NAME, &parameters(), &lease).await?;
+            Ok(true)
         };
-        match timeout(REQUEST_DEADLINE, give_up).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::warn!(error = %quorate_client::error::chain(&error), "cannot release the lease");
-            }
-            Err(_) => tracing::warn!("cannot release the lease in time"),
-        }
+        in_time(Box::pin(release)).await.unwrap_or_else(|error| {
+            tracing::warn!(error = %quorate_client::error::chain(&error), "cannot read or release the lease");
+            false
+        })
     }
 
     /// Takes or renews the Lease if it is free or held by this replica. The right to write counts from before the
     /// request.
     async fn attempt(&mut self) -> Result<bool, LeadError> {
         let begun = Instant::now();
-        let held = self.take().await?;
+        let held = Box::pin(self.take()).await?;
         if held {
             self.authority.extend(begun + RENEW_DEADLINE);
         }

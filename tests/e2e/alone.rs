@@ -9,7 +9,8 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use crate::support::{cluster_tool, eventually, identities, measured, story_alone};
+use crate::operator::Operator;
+use crate::support::{cluster_tool, eventually, identities, kill_in_pod, measured, story_alone};
 
 /// After a restart of the apiserver the operator must see an edit within this time.
 const SEEN_WITHIN: Duration = Duration::from_secs(30);
@@ -119,6 +120,34 @@ async fn a_member_on_a_dead_node_leaves_the_service_before_kubernetes_knows() {
             story.pod(&member.name).await?.labels().contains_key("quorate.dev/role").then_some(())
         })
         .await;
+        story.healthy().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_replica_that_keeps_crashing_loses_the_lease_to_a_healthy_one() {
+    story_alone("crash-loop", async |story| {
+        let operators: Api<Pod> = Api::namespaced(story.client.clone(), "quorate-system");
+        let leases: Api<Lease> = Api::namespaced(story.client.clone(), "quorate-system");
+        let crashing = Operator::find(&story.client).await.pod;
+        let uid = operators.get(&crashing).await.unwrap().uid().unwrap();
+        let (mut last_renewal, mut crashes) = (None, 0);
+        let has_moved = async || {
+            let lease = leases.get("quorate-operator").await.unwrap().spec?;
+            if lease.holder_identity? != crashing {
+                return Some(());
+            }
+            // It crashes whenever it has taken the lease.
+            if lease.renew_time != last_renewal {
+                last_renewal = lease.renew_time;
+                crashes += kill_in_pod(&uid, "quorate operator");
+                assert!(crashes <= 3, "{crashing} has taken the lease again after each crash");
+            }
+            None
+        };
+        eventually("the other replica holds the lease", has_moved).await;
+        story.create(json!({"replicas": 1})).await;
         story.healthy().await;
     })
     .await;

@@ -24,7 +24,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// The replica that holds the lease.
 pub(crate) struct Operator {
     client: Client,
-    pod: String,
+    pub(crate) pod: String,
     process: PathBuf,
 }
 
