@@ -19,8 +19,8 @@ pub struct Cache(Mutex<BTreeMap<String, Answers>>);
 #[derive(Default)]
 struct Answers {
     /// JSON, which takes a fraction of the memory of the parsed objects; by the name or the selector that was asked for.
-    /// `None` while the answer is outdated or under way.
-    json: BTreeMap<String, Option<Arc<[u8]>>>,
+    /// `None` while the answer is outdated or under way. It is text, as in kube, so that the parsers are compiled only once.
+    json: BTreeMap<String, Option<Arc<str>>>,
     /// Number of events so far. An answer that was under way during one may be older than it, and is not kept.
     events: u64,
 }
@@ -69,12 +69,12 @@ impl Cache {
                 answers.events,
             )
         };
-        if let Some(known) = known.and_then(|json| serde_json::from_slice(&json).ok()) {
+        if let Some(known) = known.and_then(|json| serde_json::from_str(&json).ok()) {
             return Ok(known);
         }
         let mut found = request.await?;
         found.trim();
-        if let Ok(json) = serde_json::to_vec(&found)
+        if let Ok(json) = serde_json::to_string(&found)
             && let Some(answers) = lock(&self.0).get_mut(kind).filter(|answers| answers.events == events)
         {
             answers.json.insert(what.to_owned(), Some(json.into()));

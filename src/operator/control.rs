@@ -127,7 +127,7 @@ pub(crate) async fn installed<K>(scope: &Scope, context: &Context)
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + std::fmt::Debug,
 {
-    let (objects, one) = (scope.api::<Seen<K>>(&context.client), ListParams::default().limit(1));
+    let (objects, one) = (scope.metadata::<K>(&context.client), ListParams::default().limit(1));
     let plural = K::plural(&());
     while let Err(error) = read(&plural, objects.list(&one)).await
         && (error.is_missing() || error.is_forbidden())

@@ -1,5 +1,6 @@
 //! Reads from the apiserver: each has a deadline, and its error names the object.
 
+use futures::future::BoxFuture;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
@@ -15,10 +16,17 @@ use crate::failure::ObserveError;
 use crate::requests::REQUEST_DEADLINE;
 
 /// Sends one read request.
-pub(crate) async fn read<T>(
-    what: &str,
-    request: impl Future<Output = kube::Result<T>>,
-) -> Result<T, ObserveError> {
+///
+/// The future of a request has several KiB. It is boxed before an `async fn` gets it, because each caller's future would
+/// otherwise contain copies of it, and without optimisation their stack frames, too.
+pub(crate) fn read<'a, T>(
+    what: &'a str,
+    request: impl Future<Output = kube::Result<T>> + Send + 'a,
+) -> impl Future<Output = Result<T, ObserveError>> {
+    read_boxed(what, Box::pin(request))
+}
+
+async fn read_boxed<T>(what: &str, request: BoxFuture<'_, kube::Result<T>>) -> Result<T, ObserveError> {
     match tokio::time::timeout(REQUEST_DEADLINE, request).await {
         Err(_) => Err(ObserveError::Deadline { what: what.to_owned() }),
         Ok(Err(source)) => Err(ObserveError::Read { what: what.to_owned(), source }),

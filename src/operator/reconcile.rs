@@ -165,9 +165,9 @@ pub async fn reconcile<K: Kind>(
             status.take();
         }
         let Ok(current) = found.clone().try_parse::<K>() else {
-            return unless_cached(report_unreadable::<K>(&context, &found).await);
+            return unless_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
         };
-        match current.pass(&context, scope.as_deref()).await {
+        match Box::pin(current.pass(&context, scope.as_deref())).await {
             Ok(Pass::Again) => {}
             Ok(Pass::Done(action)) => return Ok(action),
             Err(ReconcileError::Apply(error)) if error.is_conflict() => {

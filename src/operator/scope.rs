@@ -1,7 +1,7 @@
 //! What the operator sees by its watches: which namespaces, and which part of an object.
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::core::{ApiResource, DynamicObject, PartialObjectMeta};
+use kube::core::{ApiResource, DynamicObject, DynamicResourceScope, PartialObjectMeta};
 use kube::{Api, Client, Resource};
 
 /// The namespaces that the operator watches.
@@ -35,6 +35,21 @@ impl Scope {
 
     /// The same, not parsed.
     pub(crate) fn untyped(&self, client: &Client, resource: &ApiResource) -> Api<DynamicObject> {
+        self.of_resource(client, resource)
+    }
+
+    /// Their metadata. The type is the same for all kinds, so that its requests are compiled only once.
+    pub(crate) fn metadata<K: Resource<DynamicType = ()>>(
+        &self,
+        client: &Client,
+    ) -> Api<Seen<DynamicObject>> {
+        self.of_resource(client, &ApiResource::erase::<K>(&()))
+    }
+
+    fn of_resource<T>(&self, client: &Client, resource: &ApiResource) -> Api<T>
+    where
+        T: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
+    {
         match self {
             Self::All => Api::all_with(client.clone(), resource),
             Self::One(namespace) => Api::namespaced_with(client.clone(), namespace, resource),

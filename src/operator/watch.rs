@@ -8,6 +8,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::{ApiResource, DynamicObject};
@@ -20,7 +21,7 @@ use serde_json::Value;
 
 use crate::change::{Change, Key, Revision, Watches};
 use crate::reconcile::Kind;
-use crate::scope::{Scope, Seen};
+use crate::scope::Scope;
 
 /// Longest pause after a watch has failed. A restart of the apiserver ends every watch two or three times: the connection is
 /// refused, the client is not authorized yet, or the history is gone. With growing pauses, events would be missing for minutes.
@@ -89,7 +90,7 @@ where
     Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
 {
     let ours = watcher::Config::default().labels(K::LABEL);
-    watches.and((&Child::kind(&()), scope.api::<Seen<Child>>(client)), ours, |child, sight| {
+    watches.and((&Child::kind(&()), scope.metadata::<Child>(client)), ours, |child, sight| {
         owner::<K>(&Child::kind(&()), child).filter(|_| sight != Sight::Listed)
     })
 }
@@ -98,6 +99,49 @@ where
 pub(crate) fn owner<K: Kind>(kind: &str, child: &impl ResourceExt) -> Option<Change> {
     let name = child.labels().get(K::LABEL).filter(|name| !name.is_empty())?.clone();
     Some(Change::Child { kind: kind.to_owned(), owner: Key { namespace: child.namespace()?, name } })
+}
+
+/// What an event of an object means. It is a trait object, so that a watch is compiled once for each type, not for each use.
+type ToChanges<T> = Box<dyn Fn(&T, Sight) -> Vec<Change> + Send>;
+
+fn watch_changes<T>(
+    kind: &str,
+    api: Api<T>,
+    config: watcher::Config,
+    change: ToChanges<T>,
+) -> BoxStream<'static, Change>
+where
+    T: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+{
+    let (kind, mut was_refused) = (kind.to_owned(), false);
+    let changes = watcher(api, config.page_size(PAGE).timeout(RENEWAL)).map(move |event| {
+            let mut pause = None;
+            let change: Vec<Change> = match event {
+                Ok(Event::Init) => Vec::new(),
+                Ok(Event::InitApply(object)) => change(&object, Sight::Listed),
+                Ok(Event::InitDone) => vec![Change::Watched { kind: kind.clone() }],
+                Ok(Event::Apply(object)) => change(&object, Sight::Changed),
+                Ok(Event::Delete(object)) => change(&object, Sight::Deleted),
+                Err(error) => {
+                    let is_refused = is_refused(&error);
+                    if !(is_refused && was_refused) {
+                        tracing::warn!(kind, error = %chain(&error), "a watch has failed; each check reads this kind until it works");
+                    }
+                    was_refused = is_refused;
+                    pause = Some(if is_refused { REFUSED_PAUSE } else { PAUSE.mul_f64(rand::random_range(0.5..1.0)) });
+                    vec![Change::Unwatched { kind: kind.clone() }]
+                }
+            };
+            (change, pause)
+        });
+    let paused = changes.flat_map(|(change, pause)| {
+        let rest = futures::stream::iter(pause).filter_map(async |pause| {
+            tokio::time::sleep(pause).await;
+            None
+        });
+        futures::stream::iter(change).chain(rest)
+    });
+    paused.boxed()
 }
 
 impl<K: Kind> Watches<K> {
@@ -115,44 +159,17 @@ impl<K: Kind> Watches<K> {
     where
         T: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     {
-        let (kind, mut was_refused) = (kind.to_owned(), false);
-        let changes = watcher(api, config.page_size(PAGE).timeout(RENEWAL)).map(move |event| {
-            let mut pause = None;
-            let change: Vec<Change> = match event {
-                Ok(Event::Init) => Vec::new(),
-                Ok(Event::InitApply(object)) => change(&object, Sight::Listed).into_iter().collect(),
-                Ok(Event::InitDone) => vec![Change::Watched { kind: kind.clone() }],
-                Ok(Event::Apply(object)) => change(&object, Sight::Changed).into_iter().collect(),
-                Ok(Event::Delete(object)) => change(&object, Sight::Deleted).into_iter().collect(),
-                Err(error) => {
-                    let is_refused = is_refused(&error);
-                    if !(is_refused && was_refused) {
-                        tracing::warn!(kind, error = %chain(&error), "a watch has failed; each check reads this kind until it works");
-                    }
-                    was_refused = is_refused;
-                    pause = Some(if is_refused { REFUSED_PAUSE } else { PAUSE.mul_f64(rand::random_range(0.5..1.0)) });
-                    vec![Change::Unwatched { kind: kind.clone() }]
-                }
-            };
-            (change, pause)
-        });
-        let paused = changes.flat_map(|(change, pause)| {
-            let rest = futures::stream::iter(pause).filter_map(async |pause| {
-                tokio::time::sleep(pause).await;
-                None
-            });
-            futures::stream::iter(change).chain(rest)
-        });
-        self.0.push(paused.boxed());
+        let change = move |object: &T, sight| change(object, sight).into_iter().collect();
+        self.0.push(watch_changes(kind, api, config, Box::new(change)));
         self
     }
 
     /// Adds a watch of objects that belong to none of the custom resources, but that some of them read.
-    pub(crate) fn and_shared<T>(self, api: Api<Seen<T>>) -> Self
+    pub(crate) fn and_shared<T>(self, scope: &Scope, client: &Client) -> Self
     where
         T: Resource<DynamicType = ()> + Clone + Debug + Send + 'static,
     {
-        self.and((&T::kind(&()), api), watcher::Config::default(), |object, sight| {
+        self.and((&T::kind(&()), scope.metadata::<T>(client)), watcher::Config::default(), |object, sight| {
             let (kind, namespace, name) = (T::kind(&()).into_owned(), object.namespace(), object.name_any());
             (sight != Sight::Listed).then_some(Change::Shared { kind, namespace, name })
         })

@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use futures::future::BoxFuture;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Resource, ResourceExt};
@@ -17,12 +18,21 @@ use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::requests::REQUEST_DEADLINE;
 
-/// Sends a write request, if this reconcile may write.
-pub(crate) async fn write<T>(
+/// Sends a write request, if this reconcile may write. It is boxed for the same reason as in [`crate::read::read`].
+pub(crate) fn write<'a, T>(
+    context: &'a Context,
+    verb: &'static str,
+    what: String,
+    request: impl Future<Output = kube::Result<T>> + Send + 'a,
+) -> impl Future<Output = Result<T, ApplyError>> {
+    write_boxed(context, verb, what, Box::pin(request))
+}
+
+async fn write_boxed<T>(
     context: &Context,
     verb: &'static str,
     what: String,
-    request: impl Future<Output = kube::Result<T>>,
+    request: BoxFuture<'_, kube::Result<T>>,
 ) -> Result<T, ApplyError> {
     context.may_write()?;
     report(context, verb, what, request).await
@@ -33,7 +43,7 @@ async fn report<T>(
     context: &Context,
     verb: &'static str,
     what: String,
-    request: impl Future<Output = kube::Result<T>>,
+    request: BoxFuture<'_, kube::Result<T>>,
 ) -> Result<T, ApplyError> {
     context.authority.check()?;
     match tokio::time::timeout(REQUEST_DEADLINE, request).await {
@@ -150,7 +160,7 @@ where
         "status": status,
     }));
     let parameters = PatchParams::apply(names::MANAGER).force();
-    let request = api.patch_status(name, &parameters, &patch);
+    let request = Box::pin(api.patch_status(name, &parameters, &patch));
     let written = report(context, "write the status of", format!("{kind} {name}"), request).await?;
     Ok(written.resource_version())
 }
@@ -185,7 +195,7 @@ where
             secondary: None,
         };
         let reference = object.object_ref(&());
-        let request = context.recorder.publish(&event, &reference);
+        let request = Box::pin(context.recorder.publish(&event, &reference));
         if let Err(error) = report(context, "publish an event of", object.name_any(), request).await {
             tracing::warn!(error = %chain(&error), "cannot publish an event");
         }

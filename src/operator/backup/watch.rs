@@ -8,7 +8,7 @@ use quorate_api::EtcdCluster;
 
 use crate::change::Watches;
 use crate::reconcile::Kind;
-use crate::scope::{Scope, Seen};
+use crate::scope::Scope;
 use crate::watch::{children, objects};
 
 /// Watches the objects of a kind, and what belongs to them.
@@ -16,7 +16,5 @@ pub(super) fn watch<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let backups = children::<_, Pod>(objects(scope, client), scope, client);
     let backups = children::<_, Job>(backups, scope, client);
     let backups = children::<_, Deployment>(backups, scope, client);
-    children::<_, CronJob>(backups, scope, client)
-        .and_shared(scope.api::<Seen<EtcdCluster>>(client))
-        .on_demand()
+    children::<_, CronJob>(backups, scope, client).and_shared::<EtcdCluster>(scope, client).on_demand()
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher;
-use kube::{Api, ResourceExt};
 use quorate_api::{EtcdCluster, EtcdMemberReplacement};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
@@ -34,9 +34,7 @@ pub(super) fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluste
     let watches = children::<_, PodDisruptionBudget>(watches, scope, client);
     let replacements = scope.untyped(client, &ApiResource::erase::<EtcdMemberReplacement>(&()));
     let replacements = (ObjectKind::EtcdMemberReplacement.name(), replacements);
-    watches
-        .and(replacements, watcher::Config::default(), replaced)
-        .and_shared::<Node>(Api::all(client.clone()))
+    watches.and(replacements, watcher::Config::default(), replaced).and_shared::<Node>(&Scope::All, client)
 }
 
 /// The change for the cluster that a replacement names. The spec is not parsed, so an invalid replacement does not hide others.
