@@ -72,6 +72,7 @@
 //! Not detectable from inside a node: a rollback of the whole node, including its emptyDirs.
 
 pub mod check;
+pub mod command;
 pub mod config;
 pub mod decide;
 pub mod disconnect;

@@ -267,7 +267,7 @@ fn check_cargo(words: &[&str]) -> Result<(), String> {
     let Some(alias) = alias else {
         return if OWN.contains(&name) { Ok(()) } else { Err(format!("cargo has no `{name}`")) };
     };
-    if !alias.contains("quorate-cluster") {
+    if !alias.contains("quorate-launcher") {
         return Ok(());
     }
     // The tool's source must at least contain the names of its arguments.

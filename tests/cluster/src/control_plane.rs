@@ -118,7 +118,7 @@ rules:
   - level: None
 ";
 
-/// Uses only built-in plugins. Answers are cached for a short time only, since Pods are re-created often.
+/// Uses only built-in plugins. Answers are not cached, since Pods are re-created often.
 fn dns(cluster: &Cluster) -> Result<()> {
     let file = cluster.path("Corefile");
     let text = COREFILE
@@ -140,11 +140,6 @@ const COREFILE: &str = "\
   kubernetes cluster.local in-addr.arpa ip6.arpa {
     kubeconfig KUBECONFIG CONTEXT
     ttl 5
-  }
-  cache 5 {
-    denial 1
-    disable success cluster.local
-    disable denial cluster.local
   }
 }
 ";

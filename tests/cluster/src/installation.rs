@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::images::{self, Image};
 use crate::parts::INSTALLATION;
-use crate::process::{self, finish_aloud, run};
+use crate::process::{self, finish, run};
 use crate::programs::{self, checkout};
 use crate::root::Root;
 use crate::selection::Selection;
-use crate::{kind, packages, stories, workspace};
+use crate::{kind, packages, progress, stories, workspace};
 
 /// The stand-in for the image in which the Dockerfile compiles.
 const RUST_IMAGE: &str = "quorate/rust:local";
@@ -23,6 +23,7 @@ const RUST_IMAGE: &str = "quorate/rust:local";
 pub(crate) struct Stories {
     program: PathBuf,
     arguments: Vec<String>,
+    node_image: String,
     rust_image: PathBuf,
     /// Directories with programs, for the PATH.
     programs: Vec<PathBuf>,
@@ -34,10 +35,11 @@ pub(crate) struct Stories {
 }
 
 impl Stories {
-    pub(crate) fn build(root: &Root, programs: &Path) -> Result<Self> {
+    pub(crate) fn build(root: &Root, image: &kind::NodeImage) -> Result<Self> {
+        let programs = &image.programs;
         let (program, installs) = (workspace::stories()?, checkout()?.join("target/installs"));
         let mut script = Command::new(checkout()?.join("tests/cluster/installs"));
-        finish_aloud("installing the command line", process::as_user(script.arg(&installs)))?;
+        progress::step("installing the command line", || finish(process::as_user(script.arg(&installs))))?;
         let toolchain = PathBuf::from(run(&["rustc", "--print", "sysroot"])?.trim());
         let cargo = std::env::var_os("CARGO_HOME").map(PathBuf::from);
         let cargo = cargo.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
@@ -45,6 +47,7 @@ impl Stories {
         Ok(Self {
             arguments: Selection::list(&program)?.only(&[INSTALLATION])?.arguments()?,
             program,
+            node_image: image.name.clone(),
             rust_image: rust_image(root, &toolchain, &crates)?,
             programs: vec![
                 programs.to_owned(),
@@ -61,15 +64,13 @@ impl Stories {
     /// Runs them as root, in Docker's network.
     pub(crate) fn run(&self) -> Result<()> {
         let mut load = Command::new("docker");
-        finish_aloud(
-            "loading Rust's image into Docker",
-            load.args(["load", "--input"]).arg(&self.rust_image),
-        )?;
+        load.args(["load", "--input"]).arg(&self.rust_image);
+        progress::step("loading Rust's image into Docker", || finish(&mut load))?;
         let path = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths(self.programs.iter().cloned().chain(std::env::split_paths(&path)))?;
         let mut stories = stories::command(&self.program)?;
         stories.arg("--test-threads=1").args(&self.arguments).env("PATH", path);
-        stories.env("QUORATE_KIND_IMAGE", kind::IMAGE).env("QUORATE_RUST_IMAGE", RUST_IMAGE);
+        stories.env("QUORATE_KIND_IMAGE", &self.node_image).env("QUORATE_RUST_IMAGE", RUST_IMAGE);
         stories.env("QUORATE_INSTALLS", &self.installs);
         stories.env("QUORATE_TOOLCHAIN", &self.toolchain).env("QUORATE_CRATES", &self.crates);
         if !stories.status()?.success() {

@@ -13,7 +13,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -21,20 +21,17 @@ use sha2::{Digest, Sha256};
 
 use crate::demo::OnKind;
 use crate::images::Image;
-use crate::kubernetes::Kubernetes;
-use crate::process::{aloud, finish, finish_aloud, run, start, tail, wait};
+use crate::process::{finish, run, start, stop_flag, tail, wait};
 use crate::programs::{Extent, Go, cache, checkout, short};
 use crate::root::Root;
 use crate::selection::Selection;
 use crate::session::{self, Job};
 use crate::state::{Cluster, Kind, lock};
 use crate::tally::Tally;
-use crate::{demo, images, lifecycle, network, node, programs, setup, stories, workspace};
+use crate::{demo, images, lifecycle, network, node, programs, progress, setup, stories, workspace};
 
 /// The name of the cluster that contains the Docker started here.
 pub(crate) const NAME: &str = "kind";
-const VERSION: &str = include_str!("../kind/node/kind/version");
-pub(crate) const IMAGE: &str = concat!("quorate/kind-node:", include_str!("../kind/node/kind/version"));
 
 /// The paths at which a node's services expect the programs.
 const PROGRAMS: [&str; 7] = [
@@ -68,14 +65,17 @@ const PODS: &str = "10.244.0.0/16";
 /// The image for the nodes.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct NodeImage {
+    pub(crate) name: String,
     pub(crate) programs: PathBuf,
     archive: PathBuf,
 }
 
 impl NodeImage {
     pub(crate) fn build(root: &Root) -> Result<Self> {
-        let programs = programs::ensure(Some(Kubernetes::Built), Extent::Kind)?;
-        Ok(Self { archive: archive(root, &programs)?, programs })
+        let programs = programs::ensure(Some(programs::sooner()), Extent::Kind)?;
+        let version = finish(Command::new(programs.join("kubeadm")).args(["version", "--output=short"]))?;
+        let name = format!("quorate/kind-node:{}", version.trim());
+        Ok(Self { archive: archive(root, &programs, &name, version.trim())?, name, programs })
     }
 
     /// Loads it into Docker, as root.
@@ -84,8 +84,9 @@ impl NodeImage {
             Some(docker) => inside(&docker, "docker"),
             None => Command::new("docker"),
         };
-        finish_aloud("loading the image into Docker", load.args(["load", "--input"]).arg(&self.archive))?;
-        println!("cargo demo --kind --kind-image {IMAGE}");
+        load.args(["load", "--input"]).arg(&self.archive);
+        progress::step("loading the image into Docker", || finish(&mut load))?;
+        println!("cargo demo --kind --kind-image {}", self.name);
         Ok(())
     }
 }
@@ -99,7 +100,7 @@ pub(crate) fn load(name: &str, images: &[PathBuf]) -> Result<()> {
 }
 
 /// Builds the image's archive.
-fn archive(root: &Root, programs: &Path) -> Result<PathBuf> {
+fn archive(root: &Root, programs: &Path, name: &str, version: &str) -> Result<PathBuf> {
     let here = checkout()?.join("tests/cluster");
     let mut module = Go::find()?.command();
     module.args(["mod", "download", "-json", "sigs.k8s.io/kind"]);
@@ -115,12 +116,15 @@ fn archive(root: &Root, programs: &Path) -> Result<PathBuf> {
         files.insert(path.to_owned(), programs.join(path.rsplit('/').next().unwrap_or(path)));
     }
     files.insert("usr/bin/quorate-cluster".to_owned(), std::env::current_exe()?);
+    let version_file = cache()?.join("kind-version");
+    fs::write(&version_file, version)?;
+    files.insert("kind/version".to_owned(), version_file);
     let debian = debian(root, &["--include=systemd-sysv,iptables,iproute2,mount", NO_SERVICES])?;
-    for (number, image) in preloaded(programs, &debian)?.into_iter().enumerate() {
+    for (number, image) in preloaded(programs, &debian, version)?.into_iter().enumerate() {
         files.insert(format!("kind/images/{number}.tar"), image);
     }
     let archive = images::image(&Image {
-        name: IMAGE,
+        name,
         entrypoint: &["/kind/begin"],
         base: Some(&debian),
         files: files.iter().map(|(to, from)| (from.clone(), to.as_str())).collect(),
@@ -144,20 +148,26 @@ pub(crate) fn lay(files: &mut BTreeMap<String, PathBuf>, folder: &Path, to: &str
 }
 
 /// The images that a node contains from the start: etcd's, and those that kubeadm needs, under the names that it uses.
-fn preloaded(programs: &Path, debian: &Path) -> Result<Vec<PathBuf>> {
+fn preloaded(programs: &Path, debian: &Path, version: &str) -> Result<Vec<PathBuf>> {
     let mut names = Command::new(programs.join("kubeadm"));
-    let names = finish(names.args(["config", "images", "list", "--kubernetes-version", VERSION]))?;
+    let names = finish(names.args(["config", "images", "list", "--kubernetes-version", version]))?;
     let mut images = [vec![images::pause()?], images::etcds(programs)?].concat();
     for name in names.lines().filter(|name| !name.contains("/pause:")) {
         let program = name.rsplit('/').next().and_then(|name| name.split(':').next()).unwrap_or(name);
         let folder = if program == "etcd" { programs.join("etcd-3.6") } else { programs.to_owned() };
         let path = format!("usr/local/bin/{program}");
+        let libraries = images::libraries(&folder.join(program));
+        let mut files = vec![(folder.join(program), path.as_str())];
+        // kube-proxy runs iptables, which needs many libraries.
+        let base = (program == "kube-proxy").then_some(debian);
+        if base.is_none() {
+            files.extend(libraries.iter().map(|library| images::at_its_path(library)));
+        }
         images.push(images::image(&Image {
             name,
             entrypoint: &[&format!("/{path}")],
-            // kube-proxy runs iptables, which needs many libraries.
-            base: (program == "kube-proxy").then_some(debian),
-            files: vec![(folder.join(program), &path)],
+            base,
+            files,
             ..Image::default()
         })?);
     }
@@ -178,8 +188,7 @@ pub(crate) fn debian(root: &Root, options: &[&str]) -> Result<PathBuf> {
         fs::create_dir_all(cache()?.join("images"))?;
         let mut make = root.command("mmdebstrap");
         make.arg("--format=tar").args(words).stdout(fs::File::create(&unfinished)?);
-        eprintln!("making a Debian for an image …");
-        aloud("mmdebstrap", || finish(&mut make))?;
+        progress::step("making a Debian for an image", || finish(&mut make))?;
         fs::rename(unfinished, &file)?;
     }
     Ok(file)
@@ -286,11 +295,10 @@ pub(crate) struct Stories {
 }
 
 impl Stories {
-    pub(crate) fn build() -> Result<Self> {
-        let (demo, program) = (OnKind::build(Some(IMAGE))?, workspace::stories()?);
+    pub(crate) fn build(image: &NodeImage) -> Result<Self> {
+        let (demo, program) = (OnKind::build(Some(&image.name))?, workspace::stories()?);
         let arguments = Selection::list(&program)?.only(&STORIES)?.arguments()?;
-        let programs = programs::ensure(Some(Kubernetes::Built), Extent::Kind)?;
-        Ok(Self { demo, program, arguments, programs })
+        Ok(Self { demo, program, arguments, programs: image.programs.clone() })
     }
 
     /// Runs them on a new kind cluster, as root, and deletes the cluster unless a story fails.
@@ -299,13 +307,7 @@ impl Stories {
         let delete = ["kind", "delete", "cluster", "--name", demo::KIND_NAME];
         run(&delete)
             .context("install Docker and kind, or run `cargo cluster kind-image`, which brings its own")?;
-        self.demo.up()?;
-        let begun = Instant::now();
-        self.demo.place.show()?;
-        println!(
-            "measured: the operator and a Ready EtcdCluster after {:.0} s",
-            begun.elapsed().as_secs_f64()
-        );
+        self.demo.show()?;
         // Stories connect to members directly from this machine.
         let link = ["docker", "network", "inspect", "--format=br-{{slice .Id 0 12}}", "kind"];
         run(&["ip", "route", "replace", PODS, "dev", run(&link)?.trim()])?;
@@ -336,6 +338,14 @@ pub(crate) struct Part {
 }
 
 impl Part {
+    /// `cargo e2e-kind`
+    pub(crate) fn run_and_report(self, root: &Root) -> Result<()> {
+        let mut tally = Tally::new();
+        let outcome = session::checks(root, &Job::KindPart(self), &*stop_flag()?, &mut tally);
+        tally.ended(outcome);
+        tally.report()
+    }
+
     /// Runs as root. Each step is a process, since the second one moves into the network that the first one creates.
     pub(crate) fn run(&self, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
         let image = Job::KindImage(self.image.clone());
@@ -360,9 +370,9 @@ mod tests {
     #[test]
     fn files_keep_their_paths_and_later_ones_replace_earlier_ones() {
         let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("kind/node");
-        let mut files = BTreeMap::from([("kind/version".to_owned(), "another".into())]);
+        let mut files = BTreeMap::from([("kind/begin".to_owned(), "another".into())]);
         lay(&mut files, &node, "").unwrap();
-        assert_eq!(files["kind/version"], node.join("kind/version"));
+        assert_eq!(files["kind/begin"], node.join("kind/begin"));
         assert!(files.contains_key("etc/containerd/config.toml"), "{files:?}");
     }
 }

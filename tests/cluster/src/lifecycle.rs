@@ -9,11 +9,11 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use crate::control_plane::{self, kubectl};
-use crate::process::{find, in_control_group, kill, marked, run, tail, wait};
+use crate::process::{find, in_control_group, kill, marked, run, tail, wait, with_argument};
 use crate::programs::Extent;
 use crate::root::User;
 use crate::state::{Cluster, Kind, check_name, lock};
-use crate::{certificates, disk, images, kind, network, node, programs, storage};
+use crate::{certificates, disk, images, kind, network, node, programs, progress, storage};
 
 /// The time limit for nodes to join.
 const DEADLINE: Duration = Duration::from_mins(2);
@@ -35,7 +35,7 @@ impl Blueprint {
     pub(crate) fn build(name: &str, mut kind: Kind, extent: Extent) -> Result<Self> {
         check_name(name)?;
         kind.check()?;
-        if let Some(cluster) = Cluster::load(name)?.filter(is_up) {
+        if let Some(cluster) = Cluster::load(name)?.filter(is_running) {
             kind.kubernetes = cluster.kind.kubernetes;
         }
         let programs = programs::ensure(Some(kind.kubernetes), extent)?;
@@ -45,13 +45,14 @@ impl Blueprint {
     }
 }
 
-/// Starts a cluster. If it runs already, it stays as it is and gets the programs that it lacks. If it is only partly
-/// up, it is removed first.
+/// Starts a cluster. If it runs already, it stays as it is and gets the programs that it lacks. The remains of one that
+/// does not run are removed first.
 pub(crate) fn up(blueprint: &Blueprint) -> Result<Cluster> {
     let Blueprint { name, kind, programs, images, owner } = blueprint;
     let _lock = lock(name)?;
     if let Some(mut cluster) = Cluster::load(name)? {
-        if is_up(&cluster) {
+        if is_running(&cluster) {
+            wait_for_nodes(&cluster)?;
             eprintln!("the cluster {name} is up already");
             if cluster.programs != *programs && cluster.kind.kubernetes == kind.kubernetes {
                 load(&cluster, images)?;
@@ -90,6 +91,7 @@ fn start(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
         }
         Ok::<(), anyhow::Error>(())
     })?;
+    fs::remove_file(cluster.incomplete_marker())?;
     // The controller manager creates this account first. A scheduler that cannot listen on its port ends at once.
     let account = ["-n", "default", "get", "serviceaccount", "default"];
     wait("the controller manager works", DEADLINE, || Ok(kubectl(cluster, &account).ok()))
@@ -97,8 +99,25 @@ fn start(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
     if find(&cluster.name, "kube-scheduler").is_empty() {
         bail!("the scheduler has ended: {}", tail(&cluster.log("scheduler")));
     }
-    wait("all nodes are ready", DEADLINE, || Ok(is_up(cluster).then_some(())))
-        .with_context(|| tail(&cluster.log("kubelet-n1")))
+    wait_for_nodes(cluster).with_context(|| tail(&cluster.log("kubelet-n1")))
+}
+
+fn wait_for_nodes(cluster: &Cluster) -> Result<()> {
+    let (name, nodes, mut ready) = (&cluster.name, usize::from(cluster.kind.nodes), 0);
+    let outcome = progress::step(&format!("waiting for the nodes of {name}"), || {
+        wait("all nodes are ready", DEADLINE, || {
+            ready = ready_nodes(cluster);
+            Ok((ready == nodes).then_some(()))
+        })
+    });
+    if outcome.is_err() {
+        bail!(
+            "the cluster {name} runs, but after {} s only {ready} of its {nodes} nodes are known to be ready: try again \
+             when the machine is less busy, or remove it and its data with `cargo cluster down --name {name}`",
+            DEADLINE.as_secs()
+        );
+    }
+    Ok(())
 }
 
 fn ready_nodes(cluster: &Cluster) -> usize {
@@ -106,8 +125,11 @@ fn ready_nodes(cluster: &Cluster) -> usize {
     list.lines().filter(|line| line.split_whitespace().nth(1) == Some("Ready")).count()
 }
 
-fn is_up(cluster: &Cluster) -> bool {
-    ready_nodes(cluster) == usize::from(cluster.kind.nodes)
+/// Whether the cluster was started completely, and its etcd or a kubelet still exists. It sends no request, because a slow
+/// cluster would then look like a dead one.
+fn is_running(cluster: &Cluster) -> bool {
+    let data_or_root_dir = format!("-dir={}", cluster.path("").display());
+    !cluster.incomplete_marker().exists() && !with_argument(&data_or_root_dir).is_empty()
 }
 
 /// Removes a cluster completely. It is no error if the cluster does not exist.
@@ -125,6 +147,8 @@ pub(crate) fn down(name: &str) -> Result<()> {
 
 /// Ends the processes first, since kubelets would restart containers, then removes what they used, and the record last.
 fn remove(cluster: &Cluster) -> Result<()> {
+    // On a full disk this may fail, and then the removal is needed most.
+    drop(fs::write(cluster.incomplete_marker(), ""));
     kill(|| find(&cluster.name, ""))?;
     kill(|| in_control_group(&format!("/quorate-{}.n", cluster.name)))?;
     unmount(cluster)?;

@@ -1,7 +1,7 @@
 //! A real Kubernetes without Docker, on one Linux machine, for the demo and the tests.
 //!
 //! The control plane runs as processes on the host. Each node is a network namespace with its own containerd, kubelet
-//! and kube-proxy. Everything is built from the Go modules that `programs/` pins, but for Kubernetes 1.34.
+//! and kube-proxy. What cannot be downloaded is built from the Go modules that `programs/` pins.
 //!
 //! The user builds and downloads everything. Only what creates or changes a cluster runs as root, see [`root`] and
 //! [`session`].
@@ -40,8 +40,10 @@ mod network;
 mod node;
 mod packages;
 mod parts;
+mod preflight;
 mod process;
 mod programs;
+mod progress;
 mod rights;
 mod root;
 mod selection;
@@ -58,6 +60,7 @@ mod verify;
 mod workspace;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
@@ -198,7 +201,7 @@ enum Command {
     },
     /// Build an image for kind's nodes, if its own cannot be pulled, and load it into Docker.
     KindImage,
-    /// Run the demo and the main stories on a kind cluster with that image.
+    /// Build that image, and run the demo and the main stories on a kind cluster with it.
     KindStories,
     /// Run every fault on every kind of cluster, and write the results to docs/fault-matrix.md.
     Faults(faulty::Matrix),
@@ -292,8 +295,11 @@ fn run(command: Command) -> Result<()> {
             session::run(&root, &Job::KindImage(kind::NodeImage::build(&root)?))?;
         }
         Command::KindStories => {
-            let root = Root::obtain()?;
-            session::run(&root, &Job::KindStories(kind::Stories::build()?))?;
+            let root = setup::for_a_cluster()?;
+            let image = kind::NodeImage::build(&root)?;
+            let stories = Box::new(Job::KindStories(kind::Stories::build(&image)?));
+            kind::Part { image, stories, deadline: Duration::from_hours(1), keep: true }
+                .run_and_report(&root)?;
         }
         Command::Faults(options) => faulty::matrix(&options)?,
         Command::Chaos(options) => faulty::chaos(&options)?,

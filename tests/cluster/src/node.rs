@@ -174,31 +174,31 @@ fn cni(cluster: &Cluster, node: u8) -> Value {
     ]})
 }
 
-/// NRI is disabled because it has one socket for the whole machine, which only one node could use. Without
+/// The format is that of containerd 1, which containerd 2 converts. NRI is disabled because it has one socket for the whole machine, which only one node could use. Without
 /// CAP_SYS_RESOURCE a process can only raise its OOM score, hence `restrict_oom_score_adj`.
 fn containerd(cluster: &Cluster, node: u8) -> String {
     format!(
-        "version = 3
+        "version = 2
 root = \"{folder}/containerd\"
 state = \"{run}/containerd\"
 [grpc]
   address = \"{socket}\"
 [plugins.'io.containerd.nri.v1.nri']
   disable = true
-[plugins.'io.containerd.cri.v1.runtime']
+[plugins.'io.containerd.internal.v1.opt']
+  path = \"{folder}/opt\"
+[plugins.'io.containerd.grpc.v1.cri']
+  sandbox_image = \"{PAUSE}\"
   restrict_oom_score_adj = true
   disable_apparmor = true
-  [plugins.'io.containerd.cri.v1.runtime'.cni]
-    bin_dirs = [\"{programs}/cni\"]
+  [plugins.'io.containerd.grpc.v1.cri'.cni]
+    bin_dir = \"{programs}/cni\"
     conf_dir = \"{folder}/cni\"
-    use_internal_loopback = true
-  [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
+  [plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.runc]
     runtime_type = \"io.containerd.runc.v2\"
-    [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
+    [plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.runc.options]
       BinaryName = \"{programs}/runc\"
       SystemdCgroup = false
-[plugins.'io.containerd.cri.v1.images'.pinned_images]
-  sandbox = \"{PAUSE}\"
 ",
         folder = cluster.path(&format!("n{node}")).display(),
         run = cluster.node_run(node).display(),

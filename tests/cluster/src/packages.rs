@@ -1,13 +1,14 @@
 //! Programs that are downloaded, which takes seconds where a build takes minutes. None of this needs root.
 
 use std::fs::{self, File};
+use std::io::Read;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::images;
-use crate::process::{aloud, finish};
+use crate::process::finish;
+use crate::{images, progress};
 
 const FOLDER: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 
@@ -31,7 +32,7 @@ pub(crate) const KUBERNETES: &[Package] = &[
     Package {
         file: "kubernetes-node-1.34.0-h6950dcc_0.conda",
         digest: "464c7f3aa374e023cdb066b32e1715141a8c41c71a9c4c21e3a3e31199cda5cf",
-        programs: &["bin/kubelet", "bin/kube-proxy"],
+        programs: &["bin/kubelet", "bin/kube-proxy", "bin/kubeadm"],
     },
     Package {
         file: "kubernetes-server-1.34.0-h6950dcc_0.conda",
@@ -91,7 +92,13 @@ pub(crate) const GO: &[Package] = &[Package {
 pub(crate) const CNI: &[Package] = &[Package {
     file: "cni-plugins-1.3.0-ha8f183a_0.conda",
     digest: "0bc7985c802700112d0e6de90bebf300518a7bf68d2767b5654ce7f90bc98245",
-    programs: &["lib/cni/host-local", "lib/cni/ptp"],
+    programs: &["lib/cni/host-local", "lib/cni/loopback", "lib/cni/ptp"],
+}];
+
+pub(crate) const COREDNS: &[Package] = &[Package {
+    file: "coredns-1.8.4-ha8f183a_0.tar.bz2",
+    digest: "c08a38880c25d4e5ac2be81f308530d3be55a25b7ee6cbeea67552a449273c7e",
+    programs: &["bin/coredns"],
 }];
 
 /// What `deploy/release` needs besides Docker and Helm.
@@ -114,30 +121,38 @@ pub(crate) const ACTIONLINT: &[Package] = &[Package {
     programs: &["bin/actionlint"],
 }];
 
-/// For programs that conda-forge lacks. apt downloads them, with package lists of its own, and checks them against the
-/// distribution's signature. Nothing is installed, which would also start a server. Before Debian 13 promtool is in the
-/// package prometheus. Hooks of `update` may fail without root.
+/// For programs that conda-forge lacks. apt downloads them, and checks them against the distribution's signature. If the
+/// machine's package lists are missing or outdated, it gets lists of its own. Nothing is installed, which would start a
+/// server, or replace the containerd of the user's Docker. Before Debian 13 promtool is in the package prometheus. Hooks of
+/// `update` may fail without root.
 const FROM_DEBIAN: &str = r#"
 mkdir -p apt/lists/partial
 cd apt
-get() { timeout 300 apt-get -qq -o "Dir::State::lists=$PWD/lists" -o "Dir::Cache=$PWD" "$@"; }
-get update || true
-get download "$0" || { [ "$0" = promtool ] && get download prometheus; }
+with_system_lists() { timeout 300 apt-get -qq "$@"; }
+with_own_lists() { with_system_lists -o "Dir::State::lists=$PWD/lists" -o "Dir::Cache=$PWD" "$@"; }
+download() { "$1" download "$0" || { [ "$0" = promtool ] && "$1" download prometheus; }; }
+if ! download with_system_lists; then
+    rm -f ./*.deb
+    with_own_lists update || true
+    download with_own_lists
+fi
 dpkg-deb --extract ./*.deb files
-mv "files/usr/bin/$0" ..
+for program; do mv "$(find files -type f -path "*bin/$program")" ..; done
 cd ..
 rm -r apt
 "#;
 
-/// Downloads the program of the Debian package of the same name into a directory.
-pub(crate) fn from_debian(program: &str, directory: &Path) -> Result<()> {
+/// Downloads programs of one of the distribution's packages into a directory.
+pub(crate) fn from_debian(package: &str, programs: &[&str], directory: &Path) -> Result<()> {
     if !Path::new("/usr/bin/apt-get").exists() {
         bail!("this machine has no apt-get");
     }
-    eprintln!("downloading {program} …");
-    aloud("downloading", || {
-        finish(Command::new("sh").args(["-ec", FROM_DEBIAN, program]).current_dir(directory))
-    })?;
+    let mut script = Command::new("sh");
+    script.args(["-ec", FROM_DEBIAN, package]).args(programs).current_dir(directory);
+    let output = progress::step(&format!("downloading {package}"), || script.output())?;
+    if !output.status.success() {
+        bail!("apt-get: {}", String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or_default());
+    }
     Ok(())
 }
 
@@ -176,22 +191,32 @@ pub(crate) fn check_machine() -> Result<()> {
 /// Downloads the programs of these packages into a directory.
 pub(crate) fn download(packages: &[Package], folder: &Path) -> Result<()> {
     for package in packages {
-        eprintln!("downloading {} …", package.file);
         let file = folder.join(package.file);
-        aloud("downloading", || fetch(&format!("{FOLDER}/{}", package.file), package.digest, &file))?;
+        let url = format!("{FOLDER}/{}", package.file);
+        progress::step(&format!("downloading {}", package.file), || fetch(&url, package.digest, &file))?;
         unpack(&file, package.programs, folder).with_context(|| format!("cannot unpack {}", package.file))?;
         fs::remove_file(file)?;
     }
     Ok(())
 }
 
-/// A package is a zip archive that contains a tar archive, compressed with zstd.
+/// A package is a zip archive that contains a tar archive, compressed with zstd. An old one is compressed with bzip2.
 fn unpack(file: &Path, wanted: &[&str], directory: &Path) -> Result<()> {
+    if file.extension().is_some_and(|extension| extension == "bz2") {
+        let archive = file.with_extension("");
+        finish(Command::new("busybox").arg("bzcat").arg(file).stdout(File::create(&archive)?))?;
+        unpack_tar(File::open(&archive)?, wanted, directory)?;
+        return Ok(fs::remove_file(archive)?);
+    }
     let name = format!("pkg-{}.tar.zst", file.file_stem().unwrap_or_default().display());
     let mut outer = zip::ZipArchive::new(File::open(file)?)?;
-    let mut inner = tar::Archive::new(zstd::Decoder::new(outer.by_name(&name)?)?);
+    unpack_tar(zstd::Decoder::new(outer.by_name(&name)?)?, wanted, directory)
+}
+
+fn unpack_tar(archive: impl Read, wanted: &[&str], directory: &Path) -> Result<()> {
+    let mut archive = tar::Archive::new(archive);
     let mut missing = wanted.to_vec();
-    for entry in inner.entries()? {
+    for entry in archive.entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
         let Some(found) = wanted.iter().find(|wanted| path.starts_with(wanted)) else { continue };

@@ -341,9 +341,9 @@ impl Part {
                 let root = setup::for_a_cluster()?;
                 let image = kind::NodeImage::build(&root)?;
                 let stories = Box::new(if matches!(self.run, Run::Kind) {
-                    Job::KindStories(kind::Stories::build()?)
+                    Job::KindStories(kind::Stories::build(&image)?)
                 } else {
-                    Job::Installation(installation::Stories::build(&root, &image.programs)?)
+                    Job::Installation(installation::Stories::build(&root, &image)?)
                 });
                 session::checks(
                     &root,

@@ -6,12 +6,10 @@
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -19,10 +17,6 @@ use anyhow::{Context, Result, bail};
 
 /// The environment variable with the mark.
 const MARK: &str = "QUORATE_TEST_CLUSTER_MARK";
-/// How often long work tells that it goes on.
-const PULSE: Duration = Duration::from_secs(10);
-/// The number of output lines in the error of a failed command.
-const LAST_WORDS: usize = 40;
 
 static STOP: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
@@ -46,76 +40,6 @@ pub(crate) fn finish(command: &mut Command) -> Result<String> {
         bail!("{command:?} failed ({}): {said}{}", output.status, String::from_utf8_lossy(&output.stderr));
     }
     Ok(said)
-}
-
-/// Tells every few seconds how long work has taken that prints nothing by itself.
-pub(crate) fn aloud<T>(what: &str, work: impl FnOnce() -> T) -> T {
-    let begun = Instant::now();
-    std::thread::scope(|scope| {
-        let (done, end) = channel::<()>();
-        scope.spawn(move || {
-            while end.recv_timeout(PULSE) == Err(RecvTimeoutError::Timeout) {
-                eprintln!("  {what}: {:.0} s", begun.elapsed().as_secs_f64());
-            }
-        });
-        let outcome = work();
-        drop(done);
-        outcome
-    })
-}
-
-/// Runs cargo, which prints its progress to standard error, and returns its messages. Only on a terminal does it tell that a long
-/// part goes on.
-pub(crate) fn read(command: &mut Command) -> Result<String> {
-    command.stdin(Stdio::null()).stderr(Stdio::inherit());
-    let output = if std::io::stderr().is_terminal() {
-        command.output()
-    } else {
-        aloud("compiling", || command.output())
-    };
-    let output = output.with_context(|| format!("cannot run {command:?}"))?;
-    if !output.status.success() {
-        bail!("{command:?} failed ({})", output.status);
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-/// The same for a command that takes minutes and prints little. It prints what is being done, and from time to time the
-/// command's latest message.
-pub(crate) fn finish_aloud(what: &str, command: &mut Command) -> Result<()> {
-    eprintln!("{what} …");
-    let begun = Instant::now();
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("cannot run {command:?}"))?;
-    let messages = child.stderr.take().context("a piped child has an output")?;
-    let (sender, receiver) = channel();
-    let reader = std::thread::spawn(move || {
-        let lines = BufReader::new(messages).lines().map_while(Result::ok);
-        lines.map(|line| sender.send(line)).take_while(Result::is_ok).count()
-    });
-    let (mut said, mut told) = (Vec::new(), begun);
-    loop {
-        match receiver.recv_timeout(PULSE.saturating_sub(told.elapsed())) {
-            Ok(line) => said.push(line),
-            Err(RecvTimeoutError::Timeout) => {
-                let newest = said.last().map_or("", String::as_str);
-                eprintln!("  {:.0} s: {newest}", begun.elapsed().as_secs_f64());
-                told = Instant::now();
-            }
-            Err(RecvTimeoutError::Disconnected) => break,
-        }
-    }
-    drop(reader.join());
-    let status = child.wait()?;
-    if !status.success() {
-        let last = said.get(said.len().saturating_sub(LAST_WORDS)..).unwrap_or_default().join("\n");
-        bail!("{command:?} failed ({status}):\n{last}");
-    }
-    Ok(())
 }
 
 /// cargo, as if a user had called it. This tool runs under `cargo run`, which sets variables about this package. Build
@@ -183,6 +107,11 @@ pub(crate) fn find(cluster: &str, program: &str) -> Vec<u32> {
         mark(process).as_deref() == Some(cluster)
             && (program.is_empty() || name.rsplit('/').next() == Some(program))
     })
+}
+
+/// The IDs of the processes whose command line contains this text. Unlike the mark, every user can read that.
+pub(crate) fn with_argument(text: &str) -> Vec<u32> {
+    pids(|process| fs::read_to_string(process.join("cmdline")).unwrap_or_default().contains(text))
 }
 
 /// The IDs of all clusters' processes.

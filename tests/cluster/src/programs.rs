@@ -8,15 +8,15 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 
 use crate::kubernetes::Kubernetes;
 use crate::packages::{self, Package};
-use crate::process::{check_not_stopped, finish, finish_aloud, wait};
-use crate::setup;
+use crate::process::{check_not_stopped, finish, wait};
+use crate::{progress, setup};
 
 /// A Go module in `programs/`, and the programs that are built from it.
 struct Module {
@@ -57,6 +57,10 @@ const APISERVER: &[Extent] =
     &[Extent::Demo, Extent::Verify, Extent::Tests, Extent::Kind, Extent::WithoutCluster];
 const MAIN_TESTS: &[Extent] = &[Extent::Verify, Extent::Tests, Extent::Kind, Extent::WithoutCluster];
 const ALL_TESTS: &[Extent] = &[Extent::Tests, Extent::Kind, Extent::WithoutCluster];
+
+/// The kubelet needs version 1 of the CRI, which containerd has since 1.6. That release came with runc 1.1.
+const OLDEST_CONTAINERD: (u32, u32) = (1, 6);
+const OLDEST_RUNC: (u32, u32) = (1, 1);
 
 const SMALL: &[&str] = &["-ldflags", "-s -w"];
 /// kubectl and the kubelet complain if a program does not know its version.
@@ -115,6 +119,7 @@ const MODULES: &[Module] = &[
             "k8s.io/kubernetes/cmd/kube-proxy",
             "k8s.io/kubernetes/cmd/kubelet",
             "k8s.io/kubernetes/cmd/kubectl",
+            "k8s.io/kubernetes/cmd/kubeadm",
         ],
         flags: KUBERNETES,
         c: false,
@@ -145,14 +150,6 @@ const MODULES: &[Module] = &[
         flags: SMALL,
         c: false,
         extents: MAIN_TESTS,
-    },
-    Module {
-        name: "kubernetes",
-        apart: false,
-        packages: &["k8s.io/kubernetes/cmd/kubeadm"],
-        flags: KUBERNETES,
-        c: false,
-        extents: &[Extent::Kind],
     },
     Module {
         name: "kind",
@@ -218,15 +215,28 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
     let (cache, go) = (cache()?, Go::find()?);
     // The other extents test the newest versions, also with IPv6 and in kind's nodes.
     let is_quick = matches!(extent, Extent::Demo | Extent::Verify);
+    // The runtime follows from the version of Kubernetes, which a running cluster keeps: the newest `ctr` cannot load an
+    // image into an older containerd. kubeadm configures CoreDNS in a way that the downloaded one does not know.
+    let needs_newest = kubernetes == Some(Kubernetes::Built) || extent == Extent::Kind;
     let mut parts = Vec::new();
     for module in MODULES.iter().filter(|module| module.extents.contains(&extent)) {
+        let build_instead = |error: anyhow::Error| {
+            check_not_stopped()?;
+            eprintln!("{} cannot be downloaded, so it is built from source: {error:#}", module.name);
+            build(&cache, module, &go)
+        };
         let programs = match (module.name, kubernetes) {
             ("kubernetes", None) => continue,
             ("kubernetes", Some(Kubernetes::Oldest)) => download(packages::KUBERNETES_1_30)?,
             ("kubernetes", Some(Kubernetes::Resizing)) => download(packages::KUBERNETES_1_33)?,
             ("kubernetes", Some(Kubernetes::Downloaded)) => download(packages::KUBERNETES)?,
-            ("helm", _) => download_or_build(packages::HELM, &cache, module, &go)?,
-            ("cni", _) if is_quick => download_or_build(packages::CNI, &cache, module, &go)?,
+            ("helm", _) => download(packages::HELM).or_else(build_instead)?,
+            ("cni", _) if is_quick => download(packages::CNI).or_else(build_instead)?,
+            ("coredns", _) if !needs_newest => download(packages::COREDNS).or_else(build_instead)?,
+            ("runc", _) if !needs_newest => download_runtime(module, OLDEST_RUNC).or_else(build_instead)?,
+            ("containerd", _) if !needs_newest => {
+                download_runtime(module, OLDEST_CONTAINERD).or_else(build_instead)?
+            }
             _ => build(&cache, module, &go)?,
         };
         parts.push((if module.apart { module.name } else { "" }, programs));
@@ -244,7 +254,30 @@ pub(crate) fn ensure(kubernetes: Option<Kubernetes>, extent: Extent) -> Result<P
 
 /// Downloads a program of Debian's, and returns its directory.
 pub(crate) fn from_debian(program: &str) -> Result<PathBuf> {
-    once(cache()?.join("programs").join(program), |directory| packages::from_debian(program, directory))
+    once(cache()?.join("programs").join(program), |directory| {
+        packages::from_debian(program, &[program], directory)
+    })
+}
+
+/// Downloads the distribution's runc or containerd, and returns its directory. Fails if it is too old or does not start.
+fn download_runtime(module: &Module, oldest: (u32, u32)) -> Result<PathBuf> {
+    let programs: Vec<&str> =
+        module.packages.iter().filter_map(|package| package.rsplit('/').next()).collect();
+    let directory = once(cache()?.join("programs").join(module.name), |directory| {
+        packages::from_debian(module.name, &programs, directory)
+    })?;
+    let version = finish(Command::new(directory.join(module.name)).arg("--version"))?;
+    if parse_version(&version) < Some(oldest) {
+        let (major, minor) = oldest;
+        bail!("this distribution's is older than {major}.{minor}");
+    }
+    Ok(directory)
+}
+
+/// The major and minor version in the third word, where Go, runc and containerd print it.
+fn parse_version(output: &str) -> Option<(u32, u32)> {
+    let mut numbers = output.split(' ').nth(2)?.trim_start_matches(char::is_alphabetic).split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 /// Provides the programs for tests without a cluster, in the directory where these look for them. Returns it.
@@ -345,7 +378,7 @@ impl Go {
 
     /// The machine's own or, if that is missing or too old, one that is downloaded into the cache.
     pub(crate) fn find() -> Result<Self> {
-        let own = Self::at(None).ok().filter(|go| Self::number(&go.version) >= Some(Self::OLDEST));
+        let own = Self::at(None).ok().filter(|go| parse_version(&go.version) >= Some(Self::OLDEST));
         own.map_or_else(|| Self::at(Some(download(packages::GO)?.join("go"))), Ok).with_context(|| {
             let (major, minor) = Self::OLDEST;
             format!("Go cannot be downloaded: install Go {major}.{minor} or newer from https://go.dev/dl")
@@ -355,12 +388,6 @@ impl Go {
     fn at(root: Option<PathBuf>) -> Result<Self> {
         let go = Self { root, version: String::new() };
         Ok(Self { version: finish(go.command().arg("version"))?, ..go })
-    }
-
-    /// The version in `go version go1.26.8 linux/amd64`.
-    fn number(said: &str) -> Option<(u32, u32)> {
-        let mut numbers = said.split(' ').nth(2)?.strip_prefix("go")?.split('.');
-        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
     }
 
     pub(crate) fn command(&self) -> Command {
@@ -412,14 +439,6 @@ pub(crate) fn download(wanted: &[Package]) -> Result<PathBuf> {
     })
 }
 
-/// Downloads the programs of a module or, where that is impossible, builds them.
-fn download_or_build(wanted: &[Package], cache: &Path, module: &Module, go: &Go) -> Result<PathBuf> {
-    download(wanted).or_else(|error| {
-        eprintln!("{} cannot be downloaded, so it is built from source: {error:#}", module.name);
-        build(cache, module, go)
-    })
-}
-
 /// Builds a module unless that was done before. Returns the folder with its programs.
 fn build(cache: &Path, module: &Module, go: &Go) -> Result<PathBuf> {
     once(place(cache, module, go)?, |folder| go_build(go, module, &source(module)?, folder))
@@ -436,26 +455,23 @@ fn source(module: &Module) -> Result<PathBuf> {
 }
 
 fn go_build(go: &Go, module: &Module, source: &Path, folder: &Path) -> Result<()> {
-    let begun = Instant::now();
     let mut build = go.command();
     build
         .current_dir(source)
         .envs([("CGO_ENABLED", if module.c { "1" } else { "0" }), ("GOFLAGS", "-mod=mod")])
         // The compiler spends much of its time on its garbage, and on debug information that the linker drops.
         .env("GOGC", "400")
-        // With -v it prints each package that it builds.
-        .args(["build", "-v", "-trimpath", "-gcflags=all=-dwarf=false"])
+        .args(["build", "-trimpath", "-gcflags=all=-dwarf=false"])
         .args(module.flags)
         // The slash marks a folder. Without it a single program would be written to a file with this name.
         .arg("-o")
         .arg(format!("{}/", folder.display()))
         .args(module.packages);
-    finish_aloud(&format!("building {}", module.name), &mut build)?;
+    progress::step(&format!("building {}", module.name), || finish(&mut build))?;
     let server = folder.join("server");
     if server.exists() {
         fs::rename(server, folder.join("etcd"))?;
     }
-    eprintln!("built {} in {:.0} s", module.name, begun.elapsed().as_secs_f64());
     Ok(())
 }
 
@@ -510,12 +526,23 @@ fn view(cache: &Path, built: &[(&str, PathBuf)]) -> Result<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::Go;
+    use super::{Go, parse_version};
 
     #[test]
     fn the_version_of_go_is_read() {
-        assert_eq!(Go::number("go version go1.26.8 linux/amd64"), Some((1, 26)));
-        assert!(Go::number("go version go1.9 linux/amd64") < Some(Go::OLDEST));
-        assert_eq!(Go::number("command not found"), None);
+        assert_eq!(parse_version("go version go1.26.8 linux/amd64"), Some((1, 26)));
+        assert!(parse_version("go version go1.9 linux/amd64") < Some(Go::OLDEST));
+        assert_eq!(parse_version("command not found"), None);
+    }
+
+    #[test]
+    fn the_versions_of_runc_and_containerd_are_read() {
+        for (output, version) in [
+            ("runc version 1.1.5+ds1\ncommit: 1.1.5+ds1-1+deb12u1", (1, 1)),
+            ("containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1+deb12u3", (1, 6)),
+            ("containerd github.com/containerd/containerd/v2 v2.1.3 ", (2, 1)),
+        ] {
+            assert_eq!(parse_version(output), Some(version), "{output}");
+        }
     }
 }

@@ -18,6 +18,9 @@ use crate::process::{run, wait};
 use crate::setup::is_on_path;
 
 const REASON: &str = "The test cluster consists of network namespaces, mounts and control groups";
+/// What to do on a machine on which the test cluster cannot work.
+pub(crate) const ALTERNATIVES: &str = "You can instead use a Linux virtual machine; or run `cargo test`, which needs no cluster; or install \
+    Quorate into a Kubernetes of yours with `deploy/install`, and run `cargo demo --here`.";
 /// The time to enter a password.
 const PROMPT: Duration = Duration::from_mins(5);
 /// sudo's credentials last five minutes by default.
@@ -38,9 +41,7 @@ pub(crate) struct Root {
 impl Root {
     pub(crate) fn check_system() -> Result<()> {
         if cfg!(not(target_os = "linux")) {
-            bail!(
-                "the test cluster runs only on Linux: use a virtual machine, or `cargo test`, which needs no cluster"
-            );
+            bail!("the test cluster runs only on Linux. {ALTERNATIVES}");
         }
         Ok(())
     }
@@ -101,7 +102,7 @@ fn is_passed(variable: &str) -> bool {
 fn authenticate() -> Result<()> {
     if !is_on_path("sudo") {
         bail!(
-            "{REASON}, so it needs root, and this machine has no sudo: install sudo and allow your user to use it, or run this as root, for example in a virtual machine"
+            "{REASON}, so it needs root, and this machine has no sudo: install sudo and allow your user to use it, or run this as root. {ALTERNATIVES}"
         );
     }
     eprintln!("{REASON}, so it and its Debian packages need sudo; everything is built as your own user.");
@@ -113,7 +114,9 @@ fn authenticate() -> Result<()> {
         drop(run(&["kill", &sudo.id().to_string()]));
     })?;
     if !status.success() {
-        bail!("sudo has refused: run this in a terminal, as a user who may use sudo, or as root");
+        bail!(
+            "sudo has refused: run this in a terminal, as a user who may use sudo, or as root. {ALTERNATIVES}"
+        );
     }
     let refresh = || run(&["sudo", "--non-interactive", "true"]).is_ok();
     if !refresh() {

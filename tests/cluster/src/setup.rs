@@ -4,12 +4,13 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-use crate::process::{aloud, finish};
+use crate::process::finish;
 use crate::root::{Root, User};
+use crate::{preflight, progress};
 
 /// The Debian packages that a cluster needs, each with the files that show that it is installed.
 const CLUSTER: &[(&str, &[&str])] = &[
-    // These three build runc.
+    // These three build runc, where it is not downloaded.
     ("gcc", &["/usr/bin/gcc"]),
     ("libc6-dev", &["/usr/include/stdio.h"]),
     ("libseccomp-dev", &["/usr/include/seccomp.h"]),
@@ -37,11 +38,12 @@ pub(crate) fn for_building() -> Result<()> {
     install(&Root::obtain()?, CURL)
 }
 
-/// Checks that too, obtains root, and installs what a cluster lacks.
+/// Checks that too, obtains root, checks its privileges, and installs what a cluster lacks.
 pub(crate) fn for_a_cluster() -> Result<Root> {
     Root::check_system()?;
     for_building()?;
     let root = Root::obtain()?;
+    preflight::check_privileges(&root)?;
     install(&root, CLUSTER)?;
     Ok(root)
 }
@@ -91,7 +93,7 @@ pub(crate) fn install(root: &Root, packages: &[(&str, &[&str])]) -> Result<()> {
         apt(&["update"])?;
         apt(&[&["install", "--yes", "--no-install-recommends"], missing.as_slice()].concat())
     };
-    aloud("installing", install).with_context(|| {
+    progress::step("waiting for apt-get", install).with_context(|| {
         format!("cannot install {list}: run `apt-get update && apt-get install {list}` as root")
     })?;
     Ok(())

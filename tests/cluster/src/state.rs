@@ -15,7 +15,7 @@ use crate::kubernetes::Kubernetes;
 const SLOTS: u8 = 8;
 /// The number of nodes for which a slot has addresses.
 pub(crate) const MOST_NODES: u8 = 9;
-const ROOT: &str = "/var/lib/quorate";
+pub(crate) const ROOT: &str = "/var/lib/quorate";
 const RUN: &str = "/run/quorate";
 /// The slot's network for Services, above those of all nodes.
 const SERVICES: u8 = 15;
@@ -113,6 +113,7 @@ impl Cluster {
         let cluster = Self { name: name.to_owned(), slot, kind, programs };
         fs::create_dir_all(cluster.path("log"))?;
         fs::create_dir_all(cluster.run())?;
+        fs::write(cluster.incomplete_marker(), "")?;
         cluster.save()?;
         Ok(cluster)
     }
@@ -132,6 +133,11 @@ impl Cluster {
 
     pub(crate) fn path(&self, part: &str) -> PathBuf {
         Path::new(ROOT).join(&self.name).join(part)
+    }
+
+    /// A file that exists while its programs are being started or stopped, and stays if that is interrupted.
+    pub(crate) fn incomplete_marker(&self) -> PathBuf {
+        self.path("incomplete")
     }
 
     /// The log file of one of its programs.

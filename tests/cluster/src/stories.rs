@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::demo::Place;
+use crate::demo::{self, Place};
 use crate::full::MATRIX;
 use crate::kubernetes::Kubernetes;
 use crate::lifecycle::{self, Blueprint};
@@ -124,7 +124,7 @@ impl Plan {
                 all_permissions_are_used(&clusters, tally)?;
             }
             if let Some(cluster) = clusters.last().filter(|_| self.demo) {
-                tally.check("demo, warm", || Place::built_in(cluster, self.quorate.clone()).show());
+                tally.check("demo, warm", || demo::show(&Place::built_in(cluster, self.quorate.clone())));
             }
             Ok(())
         })

@@ -12,8 +12,10 @@ use anyhow::{Context, Result, bail};
 
 use crate::programs::checkout;
 
-/// The directory in cargo's target directory for the static guard, which would otherwise replace the guard of the tests.
-pub(crate) const STATIC: &str = "static";
+/// The target directory that contains this program.
+pub(crate) fn directory() -> Result<PathBuf> {
+    Ok(target_of(&std::env::current_exe()?).unwrap_or(checkout()?.join("target")))
+}
 
 /// Begins a run of cargo commands. The folder belongs to this run until the returned lock is dropped.
 pub(crate) fn claim() -> Result<Option<File>> {
@@ -59,8 +61,7 @@ fn fingerprints(target: &Path) -> Vec<PathBuf> {
     let folders = |folder: &Path| {
         fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect::<Vec<_>>()
     };
-    let profiles = [folders(target), folders(&target.join(STATIC))].into_iter().flatten();
-    let all = profiles.flat_map(|profile| folders(&profile.join(".fingerprint")));
+    let all = folders(target).into_iter().flat_map(|profile| folders(&profile.join(".fingerprint")));
     let is_ours = |folder: &PathBuf| {
         folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("quorate-"))
     };

@@ -14,7 +14,7 @@ use crate::session::{self, Job};
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
 use crate::tally::{Beginning, Tally};
-use crate::{full, packages, process, programs, setup, tiers, workspace};
+use crate::{full, packages, preflight, process, programs, setup, tiers, workspace};
 
 /// Options of `cargo verify`.
 #[derive(clap::Args)]
@@ -38,6 +38,7 @@ const DEADLINE: Duration = Duration::from_hours(1);
 pub(crate) const WAITING: [&str; 2] = ["--test-threads", "8"];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
+    preflight::check_resources(&preflight::VERIFY)?;
     if options.full {
         return full::run(options.part.as_deref(), options.keep);
     }
@@ -99,7 +100,7 @@ pub(crate) fn format(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
 /// Compiles all tests, the stories among them.
 pub(crate) fn compile(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
     let (_, failed) = tally.sums();
-    let words = ["test", "--locked", "--workspace", "--no-run", "--lib", "--bins", "--test", "*"];
+    let words = ["test", "--locked", "--workspace", "--no-run", "--tests", "--test=e2e"];
     tally.step("tests and stories, compiled", DEADLINE, stop, process::cargo().args(words))?;
     if tally.sums().1 > failed {
         bail!("the tests do not compile");

@@ -1,17 +1,19 @@
 //! Compiles the programs and tests of this checkout.
 //!
-//! Every command but the guard's selects the whole workspace. With one package cargo would resolve other features, and
+//! Every command selects the whole workspace. With one package cargo would resolve other features, and
 //! compile the dependencies once more.
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
 
-use crate::process::{cargo, read};
+use crate::process::{cargo, finish};
 use crate::programs::checkout;
+use crate::progress;
 use crate::selection::Selection;
-use crate::target;
 
 const MESSAGES: &str = "--message-format=json-render-diagnostics";
 
@@ -23,23 +25,39 @@ pub(crate) struct Built {
 
 pub(crate) const DEV: &str = "--profile=dev";
 
-/// Builds the programs. cargo prints its own progress.
 pub(crate) fn build() -> Result<Built> {
     build_with(DEV)
 }
 
 pub(crate) fn build_with(profile: &str) -> Result<Built> {
-    let quorate = executable(&compile(&["build", "--bin=quorate", profile])?, "bin", "quorate")?;
-    let target = quorate.ancestors().nth(2).context("cargo's target directory is unknown")?;
-    Ok(Built { guard: static_guard(&target.join(target::STATIC), profile)?, quorate })
+    let messages = compile(&["build", "--bin=quorate", "--bin=quorate-guard", profile])?;
+    Ok(Built { quorate: executable(&messages, "bin", "quorate")?, guard: link_static_guard(&messages)? })
 }
 
-/// The guard runs in etcd's image, which has no libraries. cargo passes flags to the compiler only for a single package.
-fn static_guard(target: &Path, profile: &str) -> Result<PathBuf> {
-    let mut command = cargo();
-    command.current_dir(checkout()?).args(["rustc", "--package=quorate-guard", "--bin=quorate-guard"]);
-    command.args(["--locked", profile, MESSAGES, "--target-dir"]).arg(target);
-    executable(&read(command.args(["--", "-C", "target-feature=+crt-static"]))?, "bin", "quorate-guard")
+/// The guard runs in etcd's image, which has no libraries. cargo passes the flag for that only if a single package is
+/// selected, so this calls the compiler itself, for `main.rs` and with the libraries that cargo has built.
+fn link_static_guard(messages: &str) -> Result<PathBuf> {
+    let dynamic = executable(messages, "bin", "quorate-guard")?;
+    let linked = dynamic.with_file_name("static").join("quorate-guard");
+    let modified = |path: &Path| path.metadata().and_then(|data| data.modified()).ok();
+    if modified(&linked) > modified(&dynamic) {
+        return Ok(linked);
+    }
+    let library = artifact(messages, "lib", "quorate_guard")?;
+    let library =
+        library.pointer("/filenames/0").and_then(Value::as_str).context("the guard has no library")?;
+    let unfinished = linked.with_extension("unfinished");
+    fs::create_dir_all(dynamic.with_file_name("static"))?;
+    let mut rustc = Command::new("rustc");
+    rustc.current_dir(checkout()?).args([
+        "src/guard/main.rs",
+        "--edition=2024",
+        "-Ctarget-feature=+crt-static",
+    ]);
+    rustc.args(["-Cstrip=debuginfo", &format!("--extern=quorate_guard={library}")]);
+    finish(rustc.arg("-L").arg(dynamic.with_file_name("deps")).arg("-o").arg(&unfinished))?;
+    fs::rename(unfinished, &linked)?;
+    Ok(linked)
 }
 
 /// Builds the program with the stories. Root runs it directly, since cargo would leave files of root in the checkout.
@@ -68,19 +86,28 @@ pub(crate) fn test_program(target: &str) -> Result<PathBuf> {
 fn compile(words: &[&str]) -> Result<String> {
     let mut command = cargo();
     command.current_dir(checkout()?).args(words);
-    read(command.args(["--locked", "--workspace", MESSAGES]))
+    command.args(["--locked", "--workspace", "--quiet", MESSAGES]).stderr(Stdio::inherit());
+    let output = progress::step("compiling Quorate", || command.output()).context("cannot run cargo")?;
+    if !output.status.success() {
+        bail!("`cargo {}` has failed ({})", words.join(" "), output.status);
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Finds a program in cargo's build messages.
 fn executable(messages: &str, kind: &str, name: &str) -> Result<PathBuf> {
-    let path = messages.lines().find_map(|line| {
-        let message: serde_json::Value = serde_json::from_str(line).ok()?;
-        let text = |path: &str| message.pointer(path).and_then(serde_json::Value::as_str);
-        let test = message.pointer("/profile/test")?.as_bool()?;
-        let is_it = text("/target/name") == Some(name)
-            && text("/target/kind/0") == Some(kind)
-            && test == (kind == "test");
-        text("/executable").filter(|_| is_it).map(PathBuf::from)
-    });
+    let path = artifact(messages, kind, name)?.get("executable").and_then(Value::as_str).map(PathBuf::from);
     path.with_context(|| format!("cargo built no program {name}"))
+}
+
+/// Finds the message about a target.
+fn artifact(messages: &str, kind: &str, name: &str) -> Result<Value> {
+    let is_wanted = |message: &Value| {
+        let text = |path: &str| message.pointer(path).and_then(Value::as_str);
+        text("/target/name") == Some(name)
+            && text("/target/kind/0") == Some(kind)
+            && message.pointer("/profile/test").and_then(Value::as_bool) == Some(kind == "test")
+    };
+    let found = messages.lines().filter_map(|line| serde_json::from_str(line).ok()).find(is_wanted);
+    found.with_context(|| format!("cargo built no {kind} {name}"))
 }
