@@ -18,6 +18,9 @@ jobs:
           - thorough-tests
           - thorough-stories
           - thorough-handovers
+          - thorough-integrations
+          - thorough-installation
+          - sites
           - kubernetes-1.30
           - kubernetes-1.33
           - addons
@@ -26,7 +29,6 @@ jobs:
           - diagnosis
           - kind
           - installation
-          - sites
           - quiet-clusters
           - many-at-once
           - every-revision
@@ -40,6 +42,7 @@ jobs:
           - fuzz-backups
           - fuzz-wal
           - lifetime
+          - many-seeds
           - schedules
           - arbitrary-pictures
           - mirror-cases
@@ -53,11 +56,6 @@ jobs:
           cache: full
           # One part saves the programs for all. This one builds those that most of them need.
           save: ${{ matrix.part == 'thorough-stories' }}
-      - name: Install Azurite
-        if: matrix.part == 'buckets'
-        run: |
-          npm install --prefix "$RUNNER_TEMP/azurite" azurite@3.37.0
-          echo "QUORATE_AZURITE=$RUNNER_TEMP/azurite/node_modules/.bin/azurite-blob" >> "$GITHUB_ENV"
       - run: cargo verify --full --part ${{ matrix.part }}
       - name: Show the part's row of docs/full.md
         if: ${{ !cancelled() }}

@@ -149,7 +149,8 @@ pub(crate) async fn in_namespace(name: &str, tell: impl AsyncFnOnce(&Story)) {
     let story = Story { client, namespace: namespace.clone() };
     let begun = Instant::now();
     let outcome = AssertUnwindSafe(tell(&story)).catch_unwind().await;
-    println!("{namespace} took {:.0} s", begun.elapsed().as_secs_f64());
+    let test = std::thread::current().name().unwrap_or("a thread").to_owned();
+    at_once(&format!("took {:.0} s: {test}, in {namespace}\n", begun.elapsed().as_secs_f64()));
     if outcome.is_err() {
         story.describe();
         story.release_claims().await;

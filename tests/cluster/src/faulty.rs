@@ -84,7 +84,7 @@ fn plan(
     variables: &[(&str, String)],
 ) -> Result<Plan> {
     setup::for_a_cluster()?;
-    let mut plan = Plan::one_at_a_time(name, story, keep, deadline)?;
+    let mut plan = Plan::one_at_a_time(name, &[story], keep, deadline)?;
     plan.arguments.push("--nocapture".to_owned());
     plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
     plan.variables.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));

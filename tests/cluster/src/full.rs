@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::checkpoint::Checkpoint;
 use crate::parts::{self, PARTS, Part};
 use crate::process::{self, command, finish, stop_flag};
 use crate::programs::{cache, checkout, hex, short};
@@ -33,7 +34,9 @@ struct Outcome {
 /// Runs all parts that have not passed yet, or those of one name.
 pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
     let parts = name.map_or_else(|| Ok(PARTS.iter().collect()), parts::named)?;
-    let memory = cache()?.join("full").join(content()?);
+    let tested_content = content()?;
+    let memory = cache()?.join("full").join(&tested_content);
+    fs::create_dir_all(&memory)?;
     println!("what passes is remembered in {}", memory.display());
     // A single part runs again, since the user has asked for just that.
     let before = |part: &Part| remembered(&memory.join(part.name)).filter(|_| parts.len() > 1);
@@ -44,7 +47,7 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
         setup::for_building()?;
     }
     let (stop, begun) = (stop_flag()?, Instant::now());
-    let mut whole = Tally::new();
+    let (mut whole, mut has_release_check_failed) = (Tally::new(), false);
     for part in &parts {
         let name = part.name;
         if let Some(outcome) = before(part) {
@@ -52,25 +55,39 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
             whole.count(&format!("{name} (before)"), outcome.time(), outcome.counts());
             continue;
         }
+        if has_release_check_failed && !part.is_thorough() {
+            println!("the long parts wait until the release check passes");
+            break;
+        }
         println!("== {name}");
         let (mut tally, begun) = (Tally::new(), Instant::now());
-        let result = part.run(keep, &stop, &mut tally);
+        let file = memory.join(format!("{name}.checkpoint"));
+        if parts.len() == 1 || !file.exists() {
+            Checkpoint::default().save(&file)?;
+        }
+        let result = part.run(keep, &file, &stop, &mut tally);
+        if content()? != tested_content {
+            fs::remove_file(&file)?;
+            bail!(
+                "the checkout was edited during {name}, so its result does not count: run the command again"
+            );
+        }
+        let mut checkpoint = Checkpoint::load(&file);
+        checkpoint.time += begun.elapsed();
+        checkpoint.save(&file)?;
         if stop.load(Ordering::Relaxed) {
             bail!("{name} was stopped; what has passed is remembered");
         }
         tally.ended(result);
         let (passed, failed) = tally.sums();
-        let seconds = begun.elapsed().as_secs();
-        let outcome = Outcome { passed, failed, seconds };
+        let outcome = Outcome { passed, failed, seconds: checkpoint.time.as_secs() };
         whole.measured.extend(tally.measured);
         whole.failures.extend(tally.failures);
         record(name, &outcome)?;
         whole.count(name, outcome.time(), outcome.counts());
+        has_release_check_failed |= failed > 0 && part.is_thorough();
         if failed == 0 {
-            remember(&memory.join(name), &outcome)?;
-        } else if part.is_thorough() && parts.len() > 1 {
-            println!("the other parts wait until {name} passes");
-            break;
+            write(&memory.join(name), &serde_json::to_string(&outcome)?)?;
         }
     }
     println!("\n{:.0} minutes; the results are in {DOCUMENT}", begun.elapsed().as_secs_f64() / 60.0);
@@ -107,11 +124,6 @@ fn content() -> Result<String> {
 
 fn remembered(memory: &Path) -> Option<Outcome> {
     serde_json::from_str(&fs::read_to_string(memory).ok()?).ok()
-}
-
-fn remember(memory: &Path, outcome: &Outcome) -> Result<()> {
-    fs::create_dir_all(memory.parent().context("a memory has a folder")?)?;
-    write(memory, &serde_json::to_string(outcome)?)
 }
 
 /// Writes a part's result into the document and keeps the others.

@@ -19,6 +19,14 @@ use crate::{kind, packages, progress, stories, workspace};
 /// The stand-in for the image in which the Dockerfile compiles.
 const RUST_IMAGE: &str = "quorate/rust:local";
 
+/// How the Dockerfile compiles Quorate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Optimisation {
+    Release,
+    /// This takes a fraction of the time, and shows that the largest stack frames fit into the default stack.
+    None,
+}
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Stories {
     program: PathBuf,
@@ -35,7 +43,7 @@ pub(crate) struct Stories {
 }
 
 impl Stories {
-    pub(crate) fn build(root: &Root, image: &kind::NodeImage) -> Result<Self> {
+    pub(crate) fn build(root: &Root, image: &kind::NodeImage, optimisation: Optimisation) -> Result<Self> {
         let programs = &image.programs;
         let (program, installs) = (workspace::stories()?, checkout()?.join("target/installs"));
         let mut script = Command::new(checkout()?.join("tests/cluster/installs"));
@@ -48,7 +56,7 @@ impl Stories {
             arguments: Selection::list(&program)?.only(&[INSTALLATION])?.arguments()?,
             program,
             node_image: image.name.clone(),
-            rust_image: rust_image(root, &toolchain, &crates)?,
+            rust_image: rust_image(root, &toolchain, &crates, optimisation)?,
             programs: vec![
                 programs.to_owned(),
                 programs.join("etcd-3.6"),
@@ -81,7 +89,7 @@ impl Stories {
 }
 
 /// Debian with gcc, and with this machine's Rust and crates.
-fn rust_image(root: &Root, toolchain: &Path, crates: &Path) -> Result<PathBuf> {
+fn rust_image(root: &Root, toolchain: &Path, crates: &Path, optimisation: Optimisation) -> Result<PathBuf> {
     let mut files = BTreeMap::new();
     for (from, directory, to) in [
         (toolchain, "bin", "usr/local"),
@@ -91,9 +99,13 @@ fn rust_image(root: &Root, toolchain: &Path, crates: &Path) -> Result<PathBuf> {
     ] {
         kind::lay(&mut files, &from.join(directory), &format!("{to}/{directory}/"))?;
     }
+    let mut environment = vec!["CARGO_HOME=/usr/local/cargo", "CARGO_NET_OFFLINE=true"];
+    if optimisation == Optimisation::None {
+        environment.extend(["CARGO_PROFILE_RELEASE_OPT_LEVEL=0", "CARGO_PROFILE_RELEASE_LTO=off"]);
+    }
     let archive = images::image(&Image {
         name: RUST_IMAGE,
-        environment: &["CARGO_HOME=/usr/local/cargo", "CARGO_NET_OFFLINE=true"],
+        environment: &environment,
         base: Some(&kind::debian(root, &["--include=gcc,libc6-dev"])?),
         files: files.iter().map(|(to, from)| (from.clone(), to.as_str())).collect(),
         ..Image::default()

@@ -24,6 +24,7 @@
 
 mod audit;
 mod certificates;
+mod checkpoint;
 mod control_plane;
 mod demo;
 mod disk;

@@ -1,13 +1,16 @@
 //! The parts of `cargo verify --full`. The long ones run the same tests as the others, but with QUORATE_FULL=1 these
 //! use larger numbers. A filter is the beginning of a test's name, and one that matches no test fails its part.
 
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 
+use crate::installation::Optimisation;
 use crate::kubernetes::Kubernetes;
 use crate::programs::{self, Extent};
+use crate::root::Root;
 use crate::selection::Selection;
 use crate::session::{self, Job};
 use crate::state::Kind;
@@ -15,15 +18,16 @@ use crate::stories::{Plan, Stage};
 use crate::tally::Tally;
 use crate::{installation, kind, setup, thorough, tiers, workspace};
 
-/// These stories have no short form.
-pub(crate) const BUCKETS: &str = "buckets::";
+/// These stories need Azurite.
+const BUCKETS: &str = "buckets::";
 /// These need programs that take long to build.
-pub(crate) const ADDONS: &str = "addons::";
+const ADDONS: &str = "addons::";
 /// These need Python and PostgreSQL.
-pub(crate) const CLIENTS: &str = "users::clients::";
-
+const CLIENTS: &str = "users::clients::";
 /// These need Prometheus.
-pub(crate) const DASHBOARDS: &str = "diagnosis::dashboards::";
+const DASHBOARDS: &str = "diagnosis::dashboards::";
+/// The stories with programs of other projects.
+pub(crate) const INTEGRATIONS: [&str; 4] = [ADDONS, BUCKETS, CLIENTS, DASHBOARDS];
 
 /// These need two Kubernetes clusters.
 pub(crate) const SITES: &str = "sites::";
@@ -31,7 +35,7 @@ pub(crate) const SITES: &str = "sites::";
 /// These need Docker and kind.
 pub(crate) const INSTALLATION: &str = "installation::";
 
-/// The group of the parts that run every test once, with the usual numbers.
+/// The release check: the group of the parts that run every test once, in its short form.
 pub(crate) const THOROUGH: &str = "thorough";
 
 /// That group first, then the long parts, the shortest first. `.github/workflows/nightly.yaml` lists them, too.
@@ -57,6 +61,28 @@ pub(crate) const PARTS: &[Part] = &[
         run: Run::ThoroughHandovers,
         variables: &[],
         minutes: 90,
+    },
+    Part {
+        name: "thorough-integrations",
+        shows: "the stories of addons, buckets, clients and dashboards on one cluster, without gigabytes",
+        run: Run::ThoroughIntegrations,
+        variables: &[],
+        minutes: 90,
+    },
+    Part {
+        name: "thorough-installation",
+        shows: "the stories of installation, with an image that is compiled without optimisation",
+        run: Run::Installation(Optimisation::None),
+        variables: &[],
+        minutes: 90,
+    },
+    Part {
+        name: "sites",
+        shows: "a mirror pair in two Kubernetes clusters: either is switched off while copying and in each step of a switchover, one \
+                commit recovers, and the returned site lists what was missing",
+        run: Run::Stories(SITES),
+        variables: &[],
+        minutes: 60,
     },
     Part {
         name: "kubernetes-1.30",
@@ -111,17 +137,9 @@ pub(crate) const PARTS: &[Part] = &[
         name: "installation",
         shows: "on kind: the README's first screen, the example for pipelines, and a release with its chart, install.yaml and an overlay; the \
                 command line from Git, from its crates and from its Debian package",
-        run: Run::Installation,
+        run: Run::Installation(Optimisation::Release),
         variables: &[],
         minutes: 90,
-    },
-    Part {
-        name: "sites",
-        shows: "a mirror pair in two Kubernetes clusters: either is switched off while copying and in each step of a switchover, one \
-                commit recovers, and the returned site lists what was missing",
-        run: Run::Stories(SITES),
-        variables: &[],
-        minutes: 60,
     },
     Part {
         name: "quiet-clusters",
@@ -216,6 +234,13 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 300,
     },
     Part {
+        name: "many-seeds",
+        shows: "`cargo test` with ten times the seeds or more",
+        run: Run::ManySeeds,
+        variables: &[],
+        minutes: 120,
+    },
+    Part {
         name: "schedules",
         shows: "20,000 seeded schedules of the simulated world break no invariant",
         run: Run::Tests("world", &["search::"]),
@@ -257,6 +282,7 @@ enum Run {
     ThoroughTests,
     ThoroughStories,
     ThoroughHandovers,
+    ThoroughIntegrations,
     /// The stories of `cargo verify`, on another Kubernetes.
     MainStories(Kubernetes),
     /// The stories of this filter, one at a time, on a separate cluster.
@@ -264,7 +290,8 @@ enum Run {
     /// The same as `cargo cluster kind-image` and `kind-stories`.
     Kind,
     /// The stories of installations, with that image.
-    Installation,
+    Installation(Optimisation),
+    ManySeeds,
     /// The tests of these filters in a test target, without a cluster.
     Tests(&'static str, &'static [&'static str]),
 }
@@ -276,81 +303,76 @@ pub(crate) fn named(name: &str) -> Result<Vec<&'static Part>> {
     let parts: Vec<_> = PARTS.iter().filter(is_named).collect();
     if parts.is_empty() {
         let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
-        bail!("there is no part {name}; there are: {THOROUGH} (the next three), {}", names.join(", "));
+        bail!("there is no part {name}; there are: {THOROUGH} (the release check), {}", names.join(", "));
     }
     Ok(parts)
 }
 
 impl Part {
     pub(crate) fn is_thorough(&self) -> bool {
-        matches!(self.run, Run::ThoroughTests | Run::ThoroughStories | Run::ThoroughHandovers)
+        // The story of two sites has only one form.
+        self.name.starts_with(THOROUGH) || matches!(self.run, Run::Stories(SITES))
     }
 
     pub(crate) fn needs_a_cluster(&self) -> bool {
-        !matches!(self.run, Run::ThoroughTests | Run::Tests(..))
+        !matches!(self.run, Run::ThoroughTests | Run::ManySeeds | Run::Tests(..))
     }
 
-    pub(crate) fn run(&self, keep: bool, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+    pub(crate) fn run(
+        &self,
+        keep: bool,
+        checkpoint: &Path,
+        stop: &AtomicBool,
+        tally: &mut Tally,
+    ) -> Result<()> {
         let deadline = Duration::from_mins(self.minutes);
         let variables = [("QUORATE_FULL", "1")].into_iter().chain(self.variables.iter().copied());
-        match self.run {
-            Run::ThoroughTests => thorough::tests(deadline, stop, tally),
-            Run::ThoroughStories => {
-                let root = setup::for_a_cluster()?;
-                session::checks(&root, &Job::Stories(thorough::stories(keep, deadline)?), stop, tally)
-            }
-            Run::ThoroughHandovers => {
-                let root = setup::for_a_cluster()?;
-                session::checks(&root, &Job::Stories(thorough::handovers(keep, deadline)?), stop, tally)
+        let stories = |plan| Job::Stories(Plan { checkpoint: Some(checkpoint.to_owned()), ..plan });
+        let on_kind =
+            |image, job| Job::KindPart(kind::Part { image, stories: Box::new(job), deadline, keep });
+        let job = match self.run {
+            Run::ThoroughTests => return thorough::tests(deadline, stop, tally),
+            Run::ThoroughStories => stories(thorough::stories(keep, deadline)?),
+            Run::ThoroughHandovers => stories(thorough::handovers(keep, deadline)?),
+            Run::ThoroughIntegrations => {
+                let mut plan = plan_with_programs(&INTEGRATIONS, keep, deadline)?;
+                plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
+                stories(plan)
             }
             Run::MainStories(kubernetes) => {
-                let (root, plan) = (setup::for_a_cluster()?, Plan::build(keep, deadline)?);
+                let plan = Plan::build(keep, deadline)?;
                 let cluster = Stage::cluster("full", Kind { kubernetes, ..Kind::default() }, Extent::Verify)?;
                 let resize =
                     (kubernetes == Kubernetes::Resizing).then_some("rollout::members_get_other_resources");
-                let stories: Vec<&str> = tiers::STORIES.iter().copied().chain(resize).collect();
+                let filters: Vec<&str> = tiers::STORIES.iter().copied().chain(resize).collect();
                 let stages =
-                    vec![Stage::new(self.name, cluster, Selection::list(&plan.program)?.only(&stories)?)?];
-                session::checks(&root, &Job::Stories(Plan { stages, ..plan }), stop, tally)
+                    vec![Stage::new(self.name, cluster, Selection::list(&plan.program)?.only(&filters)?)?];
+                stories(Plan { stages, ..plan })
             }
             Run::Stories(filter) => {
-                let root = setup::for_a_cluster()?;
-                let mut plan = Plan::one_at_a_time("full", filter, keep, deadline)?;
+                let mut plan = plan_with_programs(&[filter], keep, deadline)?;
                 plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
-                if filter == SITES {
-                    plan.other_site = Some(Stage::cluster("other", Kind::default(), Extent::Tests)?);
-                }
-                if filter == ADDONS {
-                    plan.variables
-                        .push(("QUORATE_ADDONS".to_owned(), programs::addons()?.display().to_string()));
-                }
-                if filter == DASHBOARDS {
-                    plan.variables.push((
-                        "QUORATE_PROMETHEUS".to_owned(),
-                        programs::from_debian("prometheus")?.join("prometheus").display().to_string(),
-                    ));
-                }
-                if filter == CLIENTS {
-                    setup::for_clients(&root)?;
-                    plan.variables
-                        .push(("QUORATE_CLIENTS".to_owned(), programs::clients()?.display().to_string()));
-                }
-                session::checks(&root, &Job::Stories(plan), stop, tally)
+                stories(plan)
             }
-            Run::Kind | Run::Installation => {
-                let root = setup::for_a_cluster()?;
+            Run::Kind => {
+                let image = kind::NodeImage::build(&Root::obtain()?)?;
+                let job = Job::KindStories(kind::Stories::build(&image)?);
+                on_kind(image, job)
+            }
+            Run::Installation(optimisation) => {
+                let root = Root::obtain()?;
                 let image = kind::NodeImage::build(&root)?;
-                let stories = Box::new(if matches!(self.run, Run::Kind) {
-                    Job::KindStories(kind::Stories::build(&image)?)
-                } else {
-                    Job::Installation(installation::Stories::build(&root, &image)?)
-                });
-                session::checks(
-                    &root,
-                    &Job::KindPart(kind::Part { image, stories, deadline, keep }),
+                let job = Job::Installation(installation::Stories::build(&root, &image, optimisation)?);
+                on_kind(image, job)
+            }
+            Run::ManySeeds => {
+                let mut tests = workspace::test(None)?;
+                return tally.step(
+                    self.name,
+                    deadline,
                     stop,
-                    tally,
-                )
+                    tests.arg("--show-output").env("QUORATE_THOROUGH", "1"),
+                );
             }
             Run::Tests(target, filters) => {
                 let guard = workspace::build()?.guard;
@@ -358,10 +380,37 @@ impl Part {
                 let mut command = workspace::test(Some(target))?;
                 command.args(["--include-ignored", "--show-output"]).args(names.arguments()?);
                 command.env("QUORATE_BIN", programs::for_tests()?);
-                tally.step(self.name, deadline, stop, command.env("QUORATE_GUARD", guard).envs(variables))
+                command.env("QUORATE_GUARD", guard).envs(variables);
+                return tally.step(self.name, deadline, stop, &mut command);
             }
-        }
+        };
+        session::checks(&Root::obtain()?, &job, stop, tally)
     }
+}
+
+/// A plan for the stories of these filters, one at a time, with the further programs and clusters that they need.
+fn plan_with_programs(filters: &[&str], keep: bool, deadline: Duration) -> Result<Plan> {
+    let mut plan = Plan::one_at_a_time("full", filters, keep, deadline)?;
+    if filters.contains(&SITES) {
+        plan.other_site = Some(Stage::cluster("other", Kind::default(), Extent::Tests)?);
+    }
+    for filter in filters {
+        let (variable, path) = match *filter {
+            ADDONS => ("QUORATE_ADDONS", programs::addons()?),
+            DASHBOARDS => ("QUORATE_PROMETHEUS", programs::from_debian("prometheus")?.join("prometheus")),
+            CLIENTS => {
+                setup::for_clients(&Root::obtain()?)?;
+                ("QUORATE_CLIENTS", programs::clients()?)
+            }
+            BUCKETS if std::env::var_os("QUORATE_AZURITE").is_none() => {
+                setup::for_npm(&Root::obtain()?)?;
+                ("QUORATE_AZURITE", programs::azurite()?)
+            }
+            _ => continue,
+        };
+        plan.variables.push((variable.to_owned(), path.display().to_string()));
+    }
+    Ok(plan)
 }
 
 #[cfg(test)]
@@ -381,7 +430,17 @@ mod tests {
     fn a_name_selects_a_part_or_the_group() {
         let names = |name| named(name).unwrap().iter().map(|part| part.name).collect::<Vec<_>>();
         assert_eq!(names("many at once"), ["many-at-once"]);
-        assert_eq!(names("thorough"), ["thorough-tests", "thorough-stories", "thorough-handovers"]);
+        assert_eq!(
+            names("thorough"),
+            [
+                "thorough-tests",
+                "thorough-stories",
+                "thorough-handovers",
+                "thorough-integrations",
+                "thorough-installation",
+                "sites"
+            ]
+        );
         assert!(named("many").is_err());
     }
 

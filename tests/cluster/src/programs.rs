@@ -335,11 +335,7 @@ pub(crate) fn clients() -> Result<PathBuf> {
                 .arg(directory.join("client"))
                 .arg(&example),
         )?;
-        finish(
-            Command::new("/usr/bin/npm")
-                .args(["install", "--silent", "--ignore-scripts", NPM, "--prefix"])
-                .arg(directory),
-        )?;
+        npm_install(NPM, directory)?;
         finish(
             Command::new("/usr/bin/pip3")
                 .args(["install", "--quiet", "--target"])
@@ -348,6 +344,20 @@ pub(crate) fn clients() -> Result<PathBuf> {
         )
         .map(drop)
     })
+}
+
+/// Installs Microsoft's emulator of Azure Storage, and returns the path of its program for blobs.
+pub(crate) fn azurite() -> Result<PathBuf> {
+    const PACKAGE: &str = "azurite@3.37.0";
+    let directory =
+        once(cache()?.join("programs").join(PACKAGE), |directory| npm_install(PACKAGE, directory))?;
+    Ok(directory.join("node_modules/.bin/azurite-blob"))
+}
+
+fn npm_install(package: &str, directory: &Path) -> Result<()> {
+    let mut npm = Command::new("/usr/bin/npm");
+    finish(npm.args(["install", "--silent", "--ignore-scripts", package, "--prefix"]).arg(directory))
+        .map(drop)
 }
 
 /// The directory with etcds that are older than Quorate permits.

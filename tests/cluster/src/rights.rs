@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::audit::{self, Use};
 use crate::control_plane::kubectl;
@@ -38,7 +38,7 @@ struct Rule {
 }
 
 /// The operator's rights, and those that it has used on the clusters so far.
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Rights {
     given: BTreeSet<Use>,
     used: BTreeSet<Use>,

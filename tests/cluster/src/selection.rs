@@ -1,15 +1,17 @@
 //! Turns filters into the names of tests. The test harness passes when a filter matches nothing, so a renamed test
 //! would drop out of a run unnoticed.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, bail};
+use serde::{Deserialize, Serialize};
 
 use crate::process::finish;
 
 /// The names of tests.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Selection(Vec<String>);
 
 impl Selection {
@@ -34,6 +36,11 @@ impl Selection {
     /// The other tests.
     pub(crate) fn except(&self, filters: &[impl AsRef<str>]) -> Result<Self> {
         self.filtered(filters, false)
+    }
+
+    /// The tests that do not have exactly one of these names.
+    pub(crate) fn without(&self, names: &BTreeSet<String>) -> Self {
+        Self(self.0.iter().filter(|name| !names.contains(*name)).cloned().collect())
     }
 
     fn filtered(&self, filters: &[impl AsRef<str>], matching: bool) -> Result<Self> {

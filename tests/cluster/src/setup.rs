@@ -48,16 +48,14 @@ pub(crate) fn for_a_cluster() -> Result<Root> {
     Ok(root)
 }
 
-/// Installs what Patroni needs.
+/// Installs what Patroni and the other clients need.
 pub(crate) fn for_clients(root: &Root) -> Result<()> {
-    install(
-        root,
-        &[
-            ("postgresql", &["/usr/lib/postgresql"]),
-            ("python3-pip", &["/usr/bin/pip3"]),
-            ("npm", &["/usr/bin/npm"]),
-        ],
-    )
+    install(root, &[("postgresql", &["/usr/lib/postgresql"]), ("python3-pip", &["/usr/bin/pip3"])])?;
+    for_npm(root)
+}
+
+pub(crate) fn for_npm(root: &Root) -> Result<()> {
+    install(root, &[("npm", &["/usr/bin/npm"])])
 }
 
 pub(crate) fn is_on_path(program: &str) -> bool {

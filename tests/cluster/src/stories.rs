@@ -6,9 +6,10 @@ use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 
+use crate::checkpoint::Checkpoint;
 use crate::demo::{self, Place};
 use crate::full::MATRIX;
 use crate::kubernetes::Kubernetes;
@@ -54,6 +55,8 @@ pub(crate) struct Plan {
     pub(crate) demo: bool,
     /// Whether the clusters stay after a failure.
     pub(crate) keep: bool,
+    /// The file of a [`Checkpoint`], which the user has created.
+    pub(crate) checkpoint: Option<PathBuf>,
     pub(crate) owner: User,
 }
 
@@ -63,8 +66,7 @@ pub(crate) struct Stage {
     blueprint: Blueprint,
     /// The name of the step.
     step: String,
-    /// The arguments that select the stories.
-    stories: Vec<String>,
+    stories: Selection,
 }
 
 impl Stage {
@@ -74,7 +76,8 @@ impl Stage {
     }
 
     pub(crate) fn new(step: &str, blueprint: Blueprint, stories: Selection) -> Result<Self> {
-        Ok(Self { blueprint, step: step.to_owned(), stories: stories.arguments()? })
+        ensure!(!stories.names().is_empty(), "the filters leave no test");
+        Ok(Self { blueprint, step: step.to_owned(), stories })
     }
 }
 
@@ -95,16 +98,22 @@ impl Plan {
             permissions: false,
             demo: false,
             keep,
+            checkpoint: None,
             owner: User::current()?,
         })
     }
 
     /// A plan for long stories, each of which needs the whole machine.
-    pub(crate) fn one_at_a_time(name: &str, filter: &str, keep: bool, deadline: Duration) -> Result<Self> {
+    pub(crate) fn one_at_a_time(
+        name: &str,
+        filters: &[&str],
+        keep: bool,
+        deadline: Duration,
+    ) -> Result<Self> {
         let plan = Self::build(keep, deadline)?;
-        let stories = Selection::list(&plan.program)?.only(&[filter])?;
+        let stories = Selection::list(&plan.program)?.only(filters)?;
         let kind = Kind { kubernetes: Kubernetes::Built, ..Kind::default() };
-        let stage = Stage::new(filter, Stage::cluster(name, kind, Extent::Tests)?, stories)?;
+        let stage = Stage::new(&filters.join(" "), Stage::cluster(name, kind, Extent::Tests)?, stories)?;
         Ok(Self { stages: vec![stage], threads: 1, ..plan })
     }
 
@@ -116,12 +125,9 @@ impl Plan {
             self.other_site.as_ref().map(|other| self.up(other, tally)).transpose()?;
             let clusters: Vec<Cluster> =
                 self.stages.iter().map(|stage| self.up(&stage.blueprint, tally)).collect::<Result<_>>()?;
-            let steps = self.stages.iter().zip(&clusters);
-            let steps =
-                steps.map(|(stage, cluster)| (stage.step.as_str(), cluster, stage.stories.as_slice()));
-            self.stories(steps, stop, tally)?;
+            let checkpoint = self.run_remaining_stories(&clusters, stop, tally)?;
             if self.permissions {
-                all_permissions_are_used(&clusters, tally)?;
+                all_permissions_are_used(&checkpoint.rights, tally)?;
             }
             if let Some(cluster) = clusters.last().filter(|_| self.demo) {
                 tally.check("demo, warm", || demo::show(&Place::built_in(cluster, self.quorate.clone())));
@@ -130,11 +136,44 @@ impl Plan {
         })
     }
 
+    /// Runs the stories that the checkpoint lacks, and adds those that pass, also if the run is stopped.
+    fn run_remaining_stories(
+        &self,
+        clusters: &[Cluster],
+        stop: &AtomicBool,
+        tally: &mut Tally,
+    ) -> Result<Checkpoint> {
+        let mut checkpoint = self.checkpoint.as_deref().map(Checkpoint::load).unwrap_or_default();
+        if !checkpoint.passed.is_empty() {
+            let count = u64::try_from(checkpoint.passed.len())?;
+            println!("{count} stories have passed before, on the same content");
+            tally.count("stories (before)", checkpoint.time, (count, 0));
+        }
+        let mut steps = Vec::new();
+        for (stage, cluster) in self.stages.iter().zip(clusters) {
+            let remaining = stage.stories.without(&checkpoint.passed);
+            if !remaining.names().is_empty() {
+                steps.push((stage.step.as_str(), cluster, remaining.arguments()?));
+            }
+        }
+        let mut outcome = self.stories(&steps, stop, tally);
+        checkpoint.passed.extend(tally.successes.iter().cloned());
+        if self.permissions {
+            for (_, cluster, _) in steps {
+                outcome = outcome.and(checkpoint.rights.note(cluster));
+            }
+        }
+        if let Some(file) = &self.checkpoint {
+            checkpoint.save(file)?;
+        }
+        outcome.map(|()| checkpoint)
+    }
+
     /// Runs stories on a cluster that is up and stays, as root.
     pub(crate) fn run_on(&self, name: &str, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
         let cluster = Cluster::existing(name)?;
         lifecycle::load(&cluster, std::slice::from_ref(&self.image))?;
-        self.stories([("stories", &cluster, [].as_slice())].into_iter(), stop, tally)
+        self.stories(&[("stories", &cluster, Vec::new())], stop, tally)
     }
 
     fn up(&self, blueprint: &Blueprint, tally: &mut Tally) -> Result<Cluster> {
@@ -149,9 +188,9 @@ impl Plan {
     }
 
     /// Runs steps at the same time. Each has a name, a cluster, and the arguments that select its stories.
-    fn stories<'a>(
+    fn stories(
         &self,
-        steps: impl Iterator<Item = (&'a str, &'a Cluster, &'a [String])>,
+        steps: &[(&str, &Cluster, Vec<String>)],
         stop: &AtomicBool,
         tally: &mut Tally,
     ) -> Result<()> {
@@ -175,7 +214,7 @@ impl Plan {
                 let kubeconfig = Cluster::existing(&other.name)?.kubeconfig();
                 command.env("QUORATE_OTHER_CLUSTER", &other.name).env("QUORATE_OTHER_KUBECONFIG", kubeconfig);
             }
-            commands.push((step, command));
+            commands.push((*step, command));
         }
         let outcome = tally.steps_at_once(self.deadline, stop, &mut commands);
         // The only file in the checkout that a story writes.
@@ -227,12 +266,8 @@ pub(crate) fn cleaning_up(
 }
 
 /// After all stories the operator must have used each of its permissions.
-fn all_permissions_are_used(clusters: &[Cluster], tally: &mut Tally) -> Result<()> {
+fn all_permissions_are_used(permissions: &Rights, tally: &mut Tally) -> Result<()> {
     let begun = Beginning::now();
-    let mut permissions = Rights::default();
-    for cluster in clusters {
-        permissions.note(cluster)?;
-    }
     let (given, unused) = permissions.unused();
     for permission in &unused {
         tally.failed(format!("the permission {permission} is never used"));

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -25,6 +26,8 @@ pub(crate) struct Tally {
     pub(crate) measured: Vec<String>,
     /// The names of failed checks.
     pub(crate) failures: Vec<String>,
+    /// The names of the tests that have passed, also in a step that was stopped.
+    pub(crate) successes: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -103,7 +106,13 @@ impl Load {
 
 impl Tally {
     pub(crate) fn new() -> Self {
-        Self { begun: Instant::now(), steps: Vec::new(), measured: Vec::new(), failures: Vec::new() }
+        Self {
+            begun: Instant::now(),
+            steps: Vec::new(),
+            measured: Vec::new(),
+            failures: Vec::new(),
+            successes: Vec::new(),
+        }
     }
 
     /// Adds a step that has just ended.
@@ -125,6 +134,7 @@ impl Tally {
         self.steps.extend(other.steps.into_iter().map(|step| Step { after: step.after + later, ..step }));
         self.measured.extend(other.measured);
         self.failures.extend(other.failures);
+        self.successes.extend(other.successes);
     }
 
     /// Does some work as one check.
@@ -177,13 +187,23 @@ impl Tally {
             .spawn()
             .with_context(|| format!("cannot run {command:?}"))?;
         let output = child.stdout.take().context("a piped child has an output")?;
-        let reader = std::thread::spawn(move || listen(output, |line| println!("{line}")));
+        // A step that is stopped cannot wait for the reader, since another process may still hold the pipe.
+        let (sender, successes) = channel();
+        let reader = std::thread::spawn(move || {
+            listen(output, |line| {
+                println!("{line}");
+                if let Some(name) = line.strip_prefix("test ").and_then(|line| line.strip_suffix(" ... ok")) {
+                    drop(sender.send(name.to_owned()));
+                }
+            })
+        });
         let status = loop {
             if let Some(status) = child.try_wait()? {
                 break status;
             }
             if stop.load(Ordering::Relaxed) || begun.at.elapsed() > deadline {
                 end(&mut child)?;
+                self.successes.extend(successes.try_iter());
                 self.done(name, &begun, (0, 1));
                 bail!("{name} was stopped after {:.0} s", begun.at.elapsed().as_secs_f64());
             }
@@ -203,6 +223,7 @@ impl Tally {
         }
         self.measured.extend(told.measured);
         self.failures.extend(told.failures);
+        self.successes.extend(successes);
         Ok(())
     }
 

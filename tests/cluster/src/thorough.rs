@@ -1,4 +1,5 @@
-//! The group `thorough` of `cargo verify --full`: every test and story once, with all versions of etcd and Kubernetes.
+//! The release check, which is the group `thorough` of `cargo verify --full`: every test and story once, in its short
+//! form, with all versions of etcd and Kubernetes.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::kubernetes::Kubernetes;
-use crate::parts::{ADDONS, BUCKETS, CLIENTS, DASHBOARDS, INSTALLATION, SITES};
+use crate::parts::{INSTALLATION, INTEGRATIONS, SITES};
 use crate::programs::{self, Extent};
 use crate::selection::Selection;
 use crate::state::Kind;
@@ -32,9 +33,6 @@ const STRICT: [&str; 12] = [
     "sizes::",
 ];
 
-/// This test uses all processors for minutes, so it runs beside the others, which leave some of them idle.
-const SEARCH: &str = "search::no_schedule_breaks_an_invariant";
-
 /// Format, lints, and all tests that need no cluster.
 pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
     let compile = |tally: &mut Tally| {
@@ -47,31 +45,23 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
     })?;
     verify::workflows(stop, tally)?;
     let guard = workspace::build()?.guard;
+    tally.step(
+        "cargo test",
+        deadline,
+        stop,
+        workspace::test(None)?.arg("--show-output").env("QUORATE_GUARD", &guard),
+    )?;
+    // For these the variable means every version of etcd. For the others it means more seeds, which `many-seeds` runs.
     let mut tests = workspace::test(None)?;
-    tests.args(verify::WAITING).args(["--skip", SEARCH]);
-    let mut search = process::command(&["nice", "-n", "19"]);
-    search
-        .arg(workspace::test_program("world")?)
-        .args(workspace::list("world")?.only(&[SEARCH])?.arguments()?);
-    let mut steps = [("tests", tests), ("search, beside them", search)];
-    for (_, command) in &mut steps {
-        command.args(["--include-ignored", "--show-output"]);
-        command.env("QUORATE_THOROUGH", "1").env("QUORATE_BIN", &programs).env("QUORATE_GUARD", &guard);
-    }
-    tally.steps_at_once(deadline, stop, &mut steps)
+    tests.args(verify::WAITING).args(["--ignored", "--show-output"]);
+    tests.env("QUORATE_THOROUGH", "1").env("QUORATE_BIN", &programs).env("QUORATE_GUARD", &guard);
+    tally.step("tests with real programs", deadline, stop, &mut tests)
 }
 
 /// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
 pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
     let mut plan = Plan::build(keep, deadline)?;
-    let all = Selection::list(&plan.program)?.except(&[
-        ADDONS,
-        BUCKETS,
-        CLIENTS,
-        DASHBOARDS,
-        INSTALLATION,
-        SITES,
-    ])?;
+    let all = Selection::list(&plan.program)?.except(&INTEGRATIONS)?.except(&[INSTALLATION, SITES])?;
     let all = all.except(other_handovers(&all)?.names())?;
     let (some, others) = (all.only(&STRICT)?, all.except(&STRICT)?);
     let strict = Kind {

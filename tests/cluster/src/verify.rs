@@ -25,8 +25,8 @@ pub(crate) struct Options {
     /// Run everything, which takes hours. What has passed before with the same content does not run again.
     #[arg(long)]
     full: bool,
-    /// With --full: run only the part with this name, even if it has passed before. `thorough` names three parts, which
-    /// run every test and story once, and goes on where it has stopped.
+    /// With --full: run only the part with this name, even if it has passed before. `thorough` names the parts of
+    /// `cargo release-check`, which run every test and story once, and goes on where it has stopped.
     #[arg(long, requires = "full")]
     part: Option<String>,
 }
