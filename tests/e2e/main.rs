@@ -1,6 +1,7 @@
 //! Stories on a real Kubernetes cluster. `cargo verify` starts one. Otherwise set KUBECONFIG, and, for the stories that
 //! damage disks or kill processes, QUORATE_CLUSTER and QUORATE_CLUSTER_TOOL as `cargo verify` does.
 
+#![expect(clippy::large_futures, reason = "stories run on the larger stack of .cargo/config.toml")]
 #![expect(clippy::print_stderr, clippy::print_stdout, reason = "stories tell what they saw and measured")]
 #![expect(
     clippy::unwrap_used,

@@ -111,13 +111,13 @@ async fn has_room() -> bool {
     program.try_lock().is_ok() && free().await >= FREE
 }
 
-/// The part of the processors' time that nothing used.
+/// The part of the processors' time that nothing used, or only work with a low priority.
 async fn free() -> f64 {
     let before = processor_times();
     tokio::time::sleep(MEASURED).await;
     let spent: Vec<f64> = processor_times().iter().zip(before).map(|(now, before)| now - before).collect();
     // user, nice, system, idle, iowait, irq, softirq, steal (proc_stat(5))
-    spent[3] / spent.iter().sum::<f64>().max(1.0)
+    (spent[1] + spent[3]) / spent.iter().sum::<f64>().max(1.0)
 }
 
 fn processor_times() -> Vec<f64> {

@@ -109,13 +109,13 @@ impl Agent {
              {from}.",
             problem.message
         );
-        self.copy_for_a_while(old, problem, pause).await
+        Box::pin(self.copy_for_a_while(old, problem, pause)).await
     }
 
     /// Cancels a switch that is no longer wanted, and gives the writers of the active site their permissions back.
     pub(super) async fn take_back(&self, old: &AgentConfig, to: &str) -> RunOutcome {
         let Err(problem) = self.let_in_again(old, to).await else { return RunOutcome::Again };
-        self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCH_AGAIN).await
+        Box::pin(self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCH_AGAIN)).await
     }
 
     /// Copies in the old direction while the problem waits for a user.
@@ -234,7 +234,7 @@ impl Agent {
             }
             Ok::<VerifyResult, Problem>(compared)
         };
-        let (mut tries, mut compared) = (1, self.in_time(closed, compared).await?);
+        let (mut tries, mut compared) = (1, self.in_time(closed, Box::pin(compared)).await?);
         self.step("Promote");
         let term = loop {
             let head = copied.as_ref().map_or(0, |copied| copied.changes.through);
@@ -244,7 +244,7 @@ impl Agent {
                 Ok(term) => break term,
                 // The last transaction of the mirror may have come after the comparison.
                 Err(error) if tries == PROMOTIONS || copied.is_none() => return Err(error.into()),
-                Err(_) => compared = self.in_time(closed, again()).await?,
+                Err(_) => compared = self.in_time(closed, Box::pin(again())).await?,
             }
             tries += 1;
         };
@@ -314,7 +314,7 @@ impl Agent {
             Ok::<_, Problem>(Some(Copied { equal, last, changes }))
         };
         let drained = async { tokio::time::timeout(DRAIN_LIMIT, drained).await.map_err(|_| undrained())? };
-        match self.in_time(*closed, drained).await? {
+        match self.in_time(*closed, Box::pin(drained)).await? {
             // To compare all keys takes too long for writers to wait.
             None if writers.is_some() => Err(refused("it is not known what was written last".to_owned())),
             copied => Ok(copied),

@@ -1,4 +1,4 @@
-//! What `cargo verify` runs besides `cargo test`. It must stay within a quarter of an hour on two cores; everything
+//! What `cargo verify` runs besides `cargo test`. It must stay within twelve minutes on two cores; everything
 //! else belongs to `cargo verify --full`.
 //!
 //! A filter is the beginning of a test's name. One that matches no test fails the run.

@@ -108,7 +108,7 @@ async fn is_caught_up_with(minor: &'static str) {
 #[ignore = "needs etcd"]
 async fn old_history_arrives_in_order_and_complete_from_every_release() {
     for minor in minors() {
-        is_caught_up_with(minor).await;
+        Box::pin(is_caught_up_with(minor)).await;
     }
 }
 
