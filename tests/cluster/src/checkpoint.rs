@@ -17,6 +17,8 @@ pub(crate) struct Checkpoint {
     pub(crate) passed: BTreeSet<String>,
     /// The permissions that the operator has used in them.
     pub(crate) rights: Rights,
+    /// What has failed in any run so far. A later pass must not hide it.
+    pub(crate) failures: Vec<String>,
     /// The time of all runs so far.
     pub(crate) time: Duration,
 }

@@ -17,8 +17,8 @@ use crate::checkpoint::Checkpoint;
 use crate::parts::{self, PARTS, Part};
 use crate::process::{self, command, finish, stop_flag};
 use crate::programs::{cache, checkout, hex, short};
-use crate::setup;
 use crate::tally::Tally;
+use crate::{preflight, setup};
 
 const DOCUMENT: &str = "docs/full.md";
 /// The page that `cargo faults` writes.
@@ -29,6 +29,8 @@ struct Outcome {
     passed: u64,
     failed: u64,
     seconds: u64,
+    /// The failures of earlier runs on the same content.
+    failed_before: Vec<String>,
 }
 
 /// Runs all parts that have not passed yet, or those of one name.
@@ -42,6 +44,7 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
     let before = |part: &Part| remembered(&memory.join(part.name)).filter(|_| parts.len() > 1);
     // A password is asked for now, and not hours later when the user has gone.
     if parts.iter().any(|part| part.needs_a_cluster() && before(part).is_none()) {
+        preflight::check_resources(&preflight::VERIFY)?;
         setup::for_a_cluster()?;
     } else {
         setup::for_building()?;
@@ -52,7 +55,7 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
         let name = part.name;
         if let Some(outcome) = before(part) {
             println!("== {name}: passed before, on the same content");
-            whole.count(&format!("{name} (before)"), outcome.time(), outcome.counts());
+            outcome.add_to(&mut whole, &format!("{name} (before)"));
             continue;
         }
         if has_release_check_failed && !part.is_thorough() {
@@ -73,6 +76,8 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
             );
         }
         let mut checkpoint = Checkpoint::load(&file);
+        let failed_before = checkpoint.failures.clone();
+        checkpoint.failures.extend(tally.failures.iter().cloned());
         checkpoint.time += begun.elapsed();
         checkpoint.save(&file)?;
         if stop.load(Ordering::Relaxed) {
@@ -80,14 +85,16 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
         }
         tally.ended(result);
         let (passed, failed) = tally.sums();
-        let outcome = Outcome { passed, failed, seconds: checkpoint.time.as_secs() };
+        let outcome = Outcome { passed, failed, seconds: checkpoint.time.as_secs(), failed_before };
         whole.measured.extend(tally.measured);
         whole.failures.extend(tally.failures);
         record(name, &outcome)?;
-        whole.count(name, outcome.time(), outcome.counts());
+        outcome.add_to(&mut whole, name);
         has_release_check_failed |= failed > 0 && part.is_thorough();
         if failed == 0 {
             write(&memory.join(name), &serde_json::to_string(&outcome)?)?;
+        } else if memory.join(name).exists() {
+            fs::remove_file(memory.join(name))?;
         }
     }
     println!("\n{:.0} minutes; the results are in {DOCUMENT}", begun.elapsed().as_secs_f64() / 60.0);
@@ -95,12 +102,11 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
 }
 
 impl Outcome {
-    fn time(&self) -> Duration {
-        Duration::from_secs(self.seconds)
-    }
-
-    fn counts(&self) -> (u64, u64) {
-        (self.passed, self.failed)
+    fn add_to(&self, tally: &mut Tally, name: &str) {
+        tally.count(name, Duration::from_secs(self.seconds), (self.passed, self.failed));
+        tally.measured.extend(
+            self.failed_before.iter().map(|failure| format!("failed in an earlier attempt: {failure}")),
+        );
     }
 }
 
@@ -127,11 +133,14 @@ fn remembered(memory: &Path) -> Option<Outcome> {
 }
 
 /// Writes a part's result into the document and keeps the others.
-fn record(name: &str, Outcome { passed, failed, seconds }: &Outcome) -> Result<()> {
+fn record(name: &str, Outcome { passed, failed, seconds, failed_before }: &Outcome) -> Result<()> {
     let path = checkout()?.join(DOCUMENT);
     let before = fs::read_to_string(&path).unwrap_or_default();
     let (date, emphasis) = (process::run(&["date", "--utc", "+%F"])?, if *failed == 0 { "" } else { "**" });
-    let result = format!("{emphasis}{passed} passed, {failed} failed{emphasis}");
+    let mut result = format!("{emphasis}{passed} passed, {failed} failed{emphasis}");
+    if !failed_before.is_empty() {
+        result += &format!(", **after {} failed in earlier attempts**", failed_before.len());
+    }
     write(&path, &document(&before, name, &format!("{} | {result} | {}", date.trim(), seconds.div_ceil(60))))
 }
 

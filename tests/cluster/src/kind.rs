@@ -349,7 +349,9 @@ impl Part {
     /// Runs as root. Each step is a process, since the second one moves into the network that the first one creates.
     pub(crate) fn run(&self, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
         let image = Job::KindImage(self.image.clone());
-        stories::cleaning_up(&[NAME], self.keep, tally, |tally| {
+        // A Docker that runs already may have the user's clusters.
+        let started: &[&str] = if Cluster::load(NAME)?.is_some() { &[] } else { &[NAME] };
+        stories::cleaning_up(started, self.keep, tally, |tally| {
             for (name, job) in [("an image for kind", &image), ("stories on kind", &*self.stories)] {
                 let mut command = session::command(&Root::obtain()?, job)?;
                 command.env("QUORATE_FULL", "1").env("PATH", path(&self.image.programs));

@@ -53,6 +53,7 @@ pub(crate) fn up(blueprint: &Blueprint) -> Result<Cluster> {
     if let Some(mut cluster) = Cluster::load(name)? {
         if is_running(&cluster) {
             wait_for_nodes(&cluster)?;
+            check_controllers(&cluster)?;
             eprintln!("the cluster {name} is up already");
             if cluster.programs != *programs && cluster.kind.kubernetes == kind.kubernetes {
                 load(&cluster, images)?;
@@ -96,10 +97,21 @@ fn start(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
     let account = ["-n", "default", "get", "serviceaccount", "default"];
     wait("the controller manager works", DEADLINE, || Ok(kubectl(cluster, &account).ok()))
         .with_context(|| tail(&cluster.log("controller-manager")))?;
-    if find(&cluster.name, "kube-scheduler").is_empty() {
-        bail!("the scheduler has ended: {}", tail(&cluster.log("scheduler")));
-    }
+    check_controllers(cluster)?;
     wait_for_nodes(cluster).with_context(|| tail(&cluster.log("kubelet-n1")))
+}
+
+fn check_controllers(cluster: &Cluster) -> Result<()> {
+    let name = &cluster.name;
+    for program in ["controller-manager", "scheduler"] {
+        if find(name, &format!("kube-{program}")).is_empty() {
+            bail!(
+                "the {program} has ended: run `cargo cluster down --name {name}`, and try again. {}",
+                tail(&cluster.log(program))
+            );
+        }
+    }
+    Ok(())
 }
 
 fn wait_for_nodes(cluster: &Cluster) -> Result<()> {

@@ -25,11 +25,11 @@ pub(crate) struct Needs {
     /// Go's caches, which are filled together with it.
     go: u64,
     /// The images and volumes of the nodes.
-    cluster: u64,
+    pub(crate) cluster: u64,
 }
 
 pub(crate) const DEMO: Needs =
-    Needs { memory: 5_000, target: 3_500, cache: 1_500, go: 1_000, cluster: 3_500 };
+    Needs { memory: 5_000, target: 3_000, cache: 1_200, go: 1_000, cluster: 2_500 };
 pub(crate) const VERIFY: Needs = Needs { memory: 7_000, target: 7_000, cluster: 5_000, ..DEMO };
 
 /// Fails if the machine has too little memory or free disk space.

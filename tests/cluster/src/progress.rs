@@ -29,6 +29,7 @@ pub(crate) fn step<T>(what: &str, work: impl FnOnce() -> T) -> T {
 pub(crate) fn with_estimate<T>(estimate: Duration, work: impl FnOnce() -> T) -> T {
     let report = |elapsed| {
         let steps = change_steps(|steps| steps.join(", ")).unwrap_or_default();
+        let steps = if steps.is_empty() { "unpacking programs" } else { &steps };
         eprintln!("  {}: {steps} …", describe_time_left(estimate, elapsed));
     };
     *STEPS.lock().unwrap_or_else(PoisonError::into_inner) = Some(Vec::new());

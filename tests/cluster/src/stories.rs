@@ -269,6 +269,12 @@ pub(crate) fn cleaning_up(
 fn all_permissions_are_used(permissions: &Rights, tally: &mut Tally) -> Result<()> {
     let begun = Beginning::now();
     let (given, unused) = permissions.unused();
+    if given == 0 || !unused.is_empty() {
+        println!(
+            "`cargo verify --full --part thorough-stories` repeats all stories, also those that have passed"
+        );
+    }
+    ensure!(given > 0, "the operator's roles could not be read after the stories");
     for permission in &unused {
         tally.failed(format!("the permission {permission} is never used"));
     }

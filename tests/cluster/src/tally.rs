@@ -188,12 +188,14 @@ impl Tally {
             .with_context(|| format!("cannot run {command:?}"))?;
         let output = child.stdout.take().context("a piped child has an output")?;
         // A step that is stopped cannot wait for the reader, since another process may still hold the pipe.
-        let (sender, successes) = channel();
+        let (sender, results) = channel();
         let reader = std::thread::spawn(move || {
             listen(output, |line| {
                 println!("{line}");
-                if let Some(name) = line.strip_prefix("test ").and_then(|line| line.strip_suffix(" ... ok")) {
-                    drop(sender.send(name.to_owned()));
+                if let Some((name, result)) =
+                    line.strip_prefix("test ").and_then(|line| line.split_once(" ... "))
+                {
+                    drop(sender.send((name.to_owned(), result.to_owned())));
                 }
             })
         });
@@ -203,7 +205,13 @@ impl Tally {
             }
             if stop.load(Ordering::Relaxed) || begun.at.elapsed() > deadline {
                 end(&mut child)?;
-                self.successes.extend(successes.try_iter());
+                for (name, result) in results.try_iter() {
+                    match result.as_str() {
+                        "ok" => self.successes.push(name),
+                        "FAILED" => self.failures.push(name),
+                        _ => {}
+                    }
+                }
                 self.done(name, &begun, (0, 1));
                 bail!("{name} was stopped after {:.0} s", begun.at.elapsed().as_secs_f64());
             }
@@ -223,7 +231,7 @@ impl Tally {
         }
         self.measured.extend(told.measured);
         self.failures.extend(told.failures);
-        self.successes.extend(successes);
+        self.successes.extend(results.into_iter().filter(|(_, result)| result == "ok").map(|(name, _)| name));
         Ok(())
     }
 

@@ -38,7 +38,6 @@ const DEADLINE: Duration = Duration::from_hours(1);
 pub(crate) const WAITING: [&str; 2] = ["--test-threads", "8"];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    preflight::check_resources(&preflight::VERIFY)?;
     if options.full {
         return full::run(options.part.as_deref(), options.keep);
     }
@@ -49,6 +48,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         bail!("{name} is set, but `cargo verify` has only etcd 3.6: unset it, or run `cargo verify --full`");
     }
     let (mut tally, begun) = (Tally::new(), Beginning::now());
+    preflight::check_resources(&preflight::VERIFY)?;
     let root = setup::for_a_cluster()?;
     tally.done("set-up", &begun, (1, 0));
     let outcome = checks(&root, options.keep, &*process::stop_flag()?, &mut tally);
@@ -71,7 +71,8 @@ fn checks(root: &Root, keep: bool, stop: &AtomicBool, tally: &mut Tally) -> Resu
     // All filters are checked before the first test, so that a wrong one costs no time.
     let plan = Plan::build(keep, DEADLINE)?;
     let stories = Selection::list(&plan.program)?.only(tiers::STORIES)?;
-    let mut steps = vec![("cargo test".to_owned(), workspace::test(None)?)];
+    let (mut simulator, others) = split_cargo_test()?;
+    let mut steps = vec![("cargo test, without the simulator".to_owned(), others)];
     for tiers::Tests { target, only, except } in tiers::TESTS {
         let names = workspace::list(target)?.only(only)?.except(except)?.arguments()?;
         let mut command = workspace::test(Some(target))?;
@@ -80,17 +81,34 @@ fn checks(root: &Root, keep: bool, stop: &AtomicBool, tally: &mut Tally) -> Resu
     }
 
     let guard = workspace::build()?.guard;
-    for (name, mut command) in steps {
-        // The output includes what the tests have measured.
-        command.arg("--show-output").env("QUORATE_GUARD", &guard);
-        tally.step(&name, DEADLINE, stop, &mut command)?;
-    }
-    if tally.has_failed() {
-        println!("the stories wait until the steps before them pass");
-        return Ok(());
-    }
-    let plan = Plan { stages: vec![Stage::new("stories", blueprint, stories)?], demo: true, ..plan };
-    session::checks(root, &Job::Stories(plan), stop, tally)
+    let in_the_foreground = |tally: &mut Tally| {
+        for (name, mut command) in steps {
+            // The output includes what the tests have measured.
+            command.arg("--show-output").env("QUORATE_GUARD", &guard);
+            tally.step(&name, DEADLINE, stop, &mut command)?;
+        }
+        if tally.has_failed() {
+            println!("the stories wait until the steps before them pass");
+            return Ok(());
+        }
+        let plan = Plan { stages: vec![Stage::new("stories", blueprint, stories)?], demo: true, ..plan };
+        session::checks(root, &Job::Stories(plan), stop, tally)
+    };
+    tally.at_once(in_the_foreground, |tally| {
+        tally.step("the simulator, beside them", DEADLINE, stop, &mut simulator)
+    })
+}
+
+/// The two halves of `cargo test`: the simulator, and all other tests. The simulator has a clock of its own, so it can run at
+/// the lowest priority, on the processor time that other steps leave while they wait.
+fn split_cargo_test() -> Result<(Command, Command)> {
+    let (program, mut others) = (workspace::test_program("world")?, workspace::test(None)?);
+    others
+        .arg("--exact")
+        .args(Selection::list(&program)?.names().iter().map(|name| format!("--skip={name}")));
+    let mut simulator = process::command(&["nice", "-n", "19"]);
+    simulator.arg(program).arg("--show-output");
+    Ok((simulator, others))
 }
 
 pub(crate) fn format(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {

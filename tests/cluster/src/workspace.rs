@@ -31,12 +31,15 @@ pub(crate) fn build() -> Result<Built> {
 
 pub(crate) fn build_with(profile: &str) -> Result<Built> {
     let messages = compile(&["build", "--bin=quorate", "--bin=quorate-guard", profile])?;
-    Ok(Built { quorate: executable(&messages, "bin", "quorate")?, guard: link_static_guard(&messages)? })
+    Ok(Built {
+        quorate: executable(&messages, "bin", "quorate")?,
+        guard: link_static_guard(&messages, profile)?,
+    })
 }
 
 /// The guard runs in etcd's image, which has no libraries. cargo passes the flag for that only if a single package is
 /// selected, so this calls the compiler itself, for `main.rs` and with the libraries that cargo has built.
-fn link_static_guard(messages: &str) -> Result<PathBuf> {
+fn link_static_guard(messages: &str, profile: &str) -> Result<PathBuf> {
     let dynamic = executable(messages, "bin", "quorate-guard")?;
     let linked = dynamic.with_file_name("static").join("quorate-guard");
     let modified = |path: &Path| path.metadata().and_then(|data| data.modified()).ok();
@@ -55,6 +58,10 @@ fn link_static_guard(messages: &str) -> Result<PathBuf> {
         "-Ctarget-feature=+crt-static",
     ]);
     rustc.args(["-Cstrip=debuginfo", &format!("--extern=quorate_guard={library}")]);
+    if profile != DEV {
+        // The libraries of a release have no machine code yet.
+        rustc.args(["-Clto=thin", "-Copt-level=3"]);
+    }
     finish(rustc.arg("-L").arg(dynamic.with_file_name("deps")).arg("-o").arg(&unfinished))?;
     fs::rename(unfinished, &linked)?;
     Ok(linked)

@@ -44,7 +44,7 @@ pub(crate) const KIND_NAME: &str = "quorate-demo";
 /// One more than there are members, so that a member can move.
 const NODES: u8 = 4;
 /// The parts of a first build that all processors share, and that only one can work on (docs/benchmarks.md).
-const PARALLEL_BUILD: Duration = Duration::from_mins(12);
+const PARALLEL_BUILD: Duration = Duration::from_mins(14);
 const SERIAL_BUILD: Duration = Duration::from_mins(2);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -76,16 +76,28 @@ fn lock() -> Result<File> {
 }
 
 fn here() -> Result<Place> {
-    finish(Command::new("kubectl").args(["get", "--raw=/version", "--request-timeout=20s"]))
+    // The user may switch to another context during the build. In a Pod there is none.
+    let context = finish(Command::new("kubectl").args(["config", "current-context"])).ok();
+    let mut place = Place {
+        context: context.map(|name| name.trim().to_owned()),
+        ..Place::current_context(PathBuf::new())
+    };
+    place
+        .kubectl(&["get", "--raw=/version"])
         .context("`cargo demo --here` needs kubectl, and a Kubernetes in its current context")?;
-    println!("The demo uses the current context of kubectl. It changes only what it has created there.");
-    let place = Place::current_context(timed("Quorate is built", workspace::build)?.quorate);
+    let context = place.context.as_deref().unwrap_or("of this Pod");
+    println!("The demo uses the context {context}. It changes only what it has created there.");
+    place.quorate = timed("Quorate is built", workspace::build)?.quorate;
     show(&place)?;
     Ok(place)
 }
 
 fn built_in() -> Result<Place> {
-    preflight::check_resources(&preflight::DEMO)?;
+    let mut needs = preflight::DEMO;
+    if Cluster::load(NAME)?.is_some() {
+        needs.cluster = 0;
+    }
+    preflight::check_resources(&needs)?;
     let root = setup::for_a_cluster()?;
     println!(
         "The demo builds Quorate and etcd, and runs them on a Kubernetes in /var/lib/quorate/{NAME}, which stays."

@@ -23,6 +23,8 @@ pub(crate) struct Place {
     pub(super) kubectl: PathBuf,
     /// `None`: KUBECONFIG or kubectl's default.
     pub(super) kubeconfig: Option<PathBuf>,
+    /// `None`: the current one.
+    pub(super) context: Option<String>,
     /// The directory with etcdctl.
     pub(super) etcdctl: Option<PathBuf>,
     pub(super) nodes: Nodes,
@@ -44,13 +46,21 @@ impl Place {
             quorate,
             kubectl: cluster.program("kubectl"),
             kubeconfig: Some(cluster.kubeconfig()),
+            context: None,
             etcdctl: Some(cluster.program("etcd-3.6")),
             nodes: Nodes::BuiltIn,
         }
     }
 
     pub(super) fn current_context(quorate: PathBuf) -> Self {
-        Self { quorate, kubectl: "kubectl".into(), kubeconfig: None, etcdctl: None, nodes: Nodes::Foreign }
+        Self {
+            quorate,
+            kubectl: "kubectl".into(),
+            kubeconfig: None,
+            context: None,
+            etcdctl: None,
+            nodes: Nodes::Foreign,
+        }
     }
 
     /// Sets the environment for a program, so that it uses this cluster and finds etcdctl.
@@ -64,9 +74,18 @@ impl Place {
         command
     }
 
+    fn context_flag(&self) -> Option<String> {
+        self.context.as_ref().map(|context| format!("--context={context}"))
+    }
+
     fn kubectl_command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(&self.kubectl);
-        self.tell(&mut command).arg("--request-timeout=180s").args(words);
+        self.tell(&mut command).args(self.context_flag());
+        // With this flag kubectl would not use the service account of a Pod.
+        if self.kubeconfig.is_some() || self.context.is_some() {
+            command.arg("--request-timeout=180s");
+        }
+        command.args(words);
         command
     }
 
@@ -99,7 +118,10 @@ impl Place {
     /// What `quorate status` prints for a cluster in the demo's namespace.
     pub(super) fn status(&self, cluster: &str) -> Result<String> {
         let mut command = Command::new(&self.quorate);
-        let output = self.tell(command.args(["status", cluster, "--namespace", NAMESPACE])).output()?;
+        let output = self
+            .tell(command.args(["status", cluster, "--namespace", NAMESPACE]))
+            .args(self.context_flag())
+            .output()?;
         // Exit code 1 means that the status has advice, for example if all members are on one node.
         if !matches!(output.status.code(), Some(0 | 1)) {
             bail!("{command:?} failed: {}", String::from_utf8_lossy(&output.stderr));

@@ -97,15 +97,25 @@ fn create_namespace(place: &Place) -> Result<()> {
 fn install_operator(place: &Place) -> Result<()> {
     let begun = Instant::now();
     let selector = "--selector=app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
-    if place.nodes == Nodes::Foreign
-        && !place.get(&["deployments", "--all-namespaces", selector])?["items"][0].is_null()
-    {
-        report(begun, "an operator is installed already, and stays as it is");
-        return Ok(());
+    let is_installed = !place.get(&["deployments", "--all-namespaces", selector])?["items"][0].is_null();
+    if place.nodes == Nodes::Foreign {
+        if is_installed {
+            report(begun, "an operator is installed already, and stays as it is");
+            return Ok(());
+        }
+        // A new operator would begin to manage the user's clusters.
+        ensure!(
+            place.get(&["crd", CLUSTERS])?.is_null(),
+            "this Kubernetes has Quorate's CRDs, but no operator: install one first, as in docs/install.md"
+        );
     }
     let file = checkout()?.join("deploy/install.yaml").display().to_string();
     let force = format!("--force-conflicts={}", place.nodes != Nodes::Foreign);
     place.kubectl(&["apply", "--server-side", &force, "--filename", &file])?;
+    if is_installed {
+        // The image may be a new one with the same tag.
+        place.kubectl(&["-n", "quorate-system", "rollout", "restart", "deployment/quorate-operator"])?;
+    }
     place.kubectl(&["wait", "--for=condition=Established", &format!("crd/{CLUSTERS}"), "--timeout=60s"])?;
     place.kubectl(&[
         "-n",
@@ -122,8 +132,10 @@ fn install_operator(place: &Place) -> Result<()> {
 /// The tutorial's cluster, in the current namespace. One that exists may have the user's edits and data.
 fn create_main(place: &Place) -> Result<()> {
     println!("\n== Create the cluster of the tutorial");
-    if !place.get(&[CLUSTERS, "main"])?.is_null() {
-        println!("  main exists already, and stays as it is");
+    let main = place.get(&[CLUSTERS, "main"])?;
+    if !main.is_null() {
+        let summary = text(&main, "/status/summary").unwrap_or("no status yet");
+        println!("  main exists already, and stays as it is: {summary}");
         return Ok(());
     }
     // A new cluster of that name would adopt them.
