@@ -118,7 +118,7 @@ pub(crate) fn format(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
 /// Compiles all tests, the stories among them.
 pub(crate) fn compile(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
     let (_, failed) = tally.sums();
-    let words = ["test", "--locked", "--workspace", "--no-run", "--tests", "--test=e2e"];
+    let words = ["test", "--locked", "--workspace", "--no-run", "--lib", "--bins", "--test", "*"];
     tally.step("tests and stories, compiled", DEADLINE, stop, process::cargo().args(words))?;
     if tally.sums().1 > failed {
         bail!("the tests do not compile");
