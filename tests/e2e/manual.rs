@@ -11,8 +11,9 @@ use serde_json::json;
 use crate::faults::harm::{Damage, damage};
 use crate::support::{Story, kubectl, story};
 
-/// `tests/it/hosts.rs` runs the pages for hosts, and `sites` and `namespace` their own. The others quote commands for particular situations.
-const NOT_RUN: [&str; 7] = [
+/// `tests/it/hosts.rs` runs the pages for hosts, `cargo verify` the demo, and `sites` and `namespace` their own. The others quote commands for particular situations.
+const NOT_RUN: [&str; 8] = [
+    "demo.md",
     "namespace-lost.md",
     "simulator.md",
     "backups-on-hosts.md",
