@@ -30,7 +30,7 @@ pub(crate) struct Needs {
 
 pub(crate) const DEMO: Needs =
     Needs { memory: 5_000, target: 3_000, cache: 1_200, go: 1_000, cluster: 2_500 };
-pub(crate) const VERIFY: Needs = Needs { memory: 7_000, target: 7_000, cluster: 5_000, ..DEMO };
+pub(crate) const VERIFY: Needs = Needs { memory: 7_000, target: 5_000, cluster: 5_000, ..DEMO };
 
 /// Fails if the machine has too little memory or free disk space.
 pub(crate) fn check_resources(needs: &Needs) -> Result<()> {

@@ -48,7 +48,6 @@ const PARALLEL_BUILD: Duration = Duration::from_mins(13);
 const SERIAL_BUILD: Duration = Duration::from_mins(2);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let begun = Instant::now();
     let _lock = lock()?;
     let place = if options.here {
         here()?
@@ -61,7 +60,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     } else {
         built_in()?
     };
-    println!("\nThe demo took {:.0} s.", begun.elapsed().as_secs_f64());
     print_next_steps(&place)
 }
 
@@ -102,7 +100,9 @@ fn built_in() -> Result<Place> {
     println!(
         "The demo builds Quorate and etcd, and runs them on a Kubernetes in /var/lib/quorate/{NAME}, which stays."
     );
-    println!("After Ctrl-C, the same command continues.");
+    println!(
+        "`cargo cluster down --name {NAME}` removes it. After Ctrl-C, `cargo demo` reuses what it has built."
+    );
     let start_kubernetes = || {
         let kubernetes = programs::sooner();
         let kind = Kind { nodes: NODES, default_back_off: true, kubernetes, ..Kind::default() };

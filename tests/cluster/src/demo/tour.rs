@@ -66,11 +66,10 @@ pub(crate) fn show(place: &Place) -> Result<()> {
         scale(place)?;
         corrupt(place)?;
         replace(place)?;
+        print!("\n$ kubectl quorate status shop -n {NAMESPACE}\n{}", place.status("shop")?);
         mirror(place, &shop)
     })?;
-    count(&writes, &shop, &standby)?;
-    print!("\n$ kubectl quorate status shop -n {NAMESPACE}\n{}", place.status("shop")?);
-    Ok(())
+    count(&writes, &shop, &standby)
 }
 
 fn delete_former_namespace(place: &Place) -> Result<()> {
@@ -83,8 +82,9 @@ fn delete_former_namespace(place: &Place) -> Result<()> {
         "the namespace {NAMESPACE} exists, but the demo has not created it: delete it, or use another Kubernetes"
     );
     let begun = Instant::now();
+    println!("  deleting the namespace {NAMESPACE} of the last demo …");
     place.kubectl(&["delete", "namespace", NAMESPACE, "--ignore-not-found", "--timeout=170s"])?;
-    report(begun, &format!("the namespace {NAMESPACE} of the last demo is deleted"));
+    report(begun, "it is deleted");
     Ok(())
 }
 
@@ -275,7 +275,13 @@ fn mirror<'a>(place: &'a Place, shop: &Client) -> Result<Client<'a>> {
 fn count(writes: &Writes, shop: &Client, standby: &Client) -> Result<()> {
     println!("\n== Count the client's writes");
     let acknowledged = writes.acknowledged.len();
-    println!("  {acknowledged} were acknowledged, and {} returned an error", writes.failed);
+    println!("  {acknowledged} were acknowledged");
+    if writes.failed > 0 {
+        println!(
+            "  {} more returned an error, as a write can when its member fails; an application would retry",
+            writes.failed
+        );
+    }
     ensure!(acknowledged >= FEWEST_WRITES, "the client could hardly write");
     let found = writes.count_in(&retry(|| shop.list(ORDERS))?);
     println!("  {found} of the {acknowledged} are in shop");
