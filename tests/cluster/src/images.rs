@@ -112,12 +112,12 @@ pub(crate) fn quorate(built: &Built) -> Result<PathBuf> {
 }
 
 /// The paths of the loader and the shared libraries that a program needs. For a static one `ldd` fails, or names none.
-pub(crate) fn libraries(program: &Path) -> Vec<String> {
+fn libraries(program: &Path) -> Vec<String> {
     let listed = run(&["ldd", &program.to_string_lossy()]).unwrap_or_default();
     listed.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
 }
 
-pub(crate) fn at_its_path(file: &str) -> (PathBuf, &str) {
+fn at_its_path(file: &str) -> (PathBuf, &str) {
     (PathBuf::from(file), file.trim_start_matches('/'))
 }
 

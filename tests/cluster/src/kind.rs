@@ -156,18 +156,12 @@ fn preloaded(programs: &Path, debian: &Path, version: &str) -> Result<Vec<PathBu
         let program = name.rsplit('/').next().and_then(|name| name.split(':').next()).unwrap_or(name);
         let folder = if program == "etcd" { programs.join("etcd-3.6") } else { programs.to_owned() };
         let path = format!("usr/local/bin/{program}");
-        let libraries = images::libraries(&folder.join(program));
-        let mut files = vec![(folder.join(program), path.as_str())];
-        // kube-proxy runs iptables, which needs many libraries.
-        let base = (program == "kube-proxy").then_some(debian);
-        if base.is_none() {
-            files.extend(libraries.iter().map(|library| images::at_its_path(library)));
-        }
         images.push(images::image(&Image {
             name,
             entrypoint: &[&format!("/{path}")],
-            base,
-            files,
+            // conda-forge's programs need a dynamic loader, and kube-proxy runs iptables.
+            base: program.starts_with("kube-").then_some(debian),
+            files: vec![(folder.join(program), &path)],
             ..Image::default()
         })?);
     }
