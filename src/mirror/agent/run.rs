@@ -545,7 +545,7 @@ impl Agent {
         let work = async {
             match next_action {
                 NextAction::Follow(config) | NextAction::NoFence(config) | NextAction::NotAsked(config) => {
-                    self.copy(&config).await
+                    Box::pin(self.copy(&config)).await
                 }
                 NextAction::TakeBack { old, to } => self.take_back(&old, &to).await,
                 NextAction::Switch { old, to } => self.switch(&old, &to).await,

@@ -109,13 +109,13 @@ impl Agent {
              {from}.",
             problem.message
         );
-        Box::pin(self.copy_for_a_while(old, problem, pause)).await
+        self.copy_for_a_while(old, problem, pause).await
     }
 
     /// Cancels a switch that is no longer wanted, and gives the writers of the active site their permissions back.
     pub(super) async fn take_back(&self, old: &AgentConfig, to: &str) -> RunOutcome {
         let Err(problem) = self.let_in_again(old, to).await else { return RunOutcome::Again };
-        Box::pin(self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCH_AGAIN)).await
+        self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCH_AGAIN).await
     }
 
     /// Copies in the old direction while the problem waits for a user.
@@ -126,7 +126,7 @@ impl Agent {
             (state.known.switching, state.known.notice) = (false, Some(problem));
         }
         tokio::select! {
-            outcome = self.copy(old) => outcome,
+            outcome = Box::pin(self.copy(old)) => outcome,
             () = tokio::time::sleep(pause) => RunOutcome::Again,
         }
     }
