@@ -17,8 +17,6 @@ jobs:
         part:
           - thorough-tests
           - thorough-stories
-          - thorough-handovers
-          - thorough-integrations
           - thorough-installation
           - sites
           - kubernetes-1.30

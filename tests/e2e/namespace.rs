@@ -12,13 +12,17 @@ use quorate_etcd::address::ClientIdentity;
 use quorate_standins::s3::s3_settings;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::sync::Mutex;
 
 use crate::buckets::s3_server;
 use crate::manual::script;
-use crate::support::{Story, copy, eventually, full, kubectl, measured, quorate, story_alone, unprotect};
+use crate::support::{Story, copy, eventually, full, kubectl, measured, quorate, story, unprotect};
 
 const SECRET: &str = "AGE-SECRET-KEY-1UPYP3Y02TVHEMKL2ZLATYF5FREC0MSZNJUMLV4VWKPQCGAFXVEXSEP5QLZ";
 const PUBLIC: &str = "age12ykm8lg2cks8sem43k67aza8fpr4fjpfmgt799gt8kjt4zveruhs5ecxqd";
+
+/// Held by a story that calls [`losses`], because the names of the guide's namespaces are fixed.
+pub(crate) static GUIDE_NAMESPACES: Mutex<()> = Mutex::const_new(());
 
 /// What applies the directory `live` of a repository.
 pub(crate) trait Delivery {
@@ -172,7 +176,8 @@ async fn recover(git: &Git<'_>, application: &Application<'_>, note: &str) -> Ve
 // The server needs a thread while the story waits for a command.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_git_brings_back_every_stored_write_or_asks() {
-    story_alone("git", async |own| losses(own, &Kubectl("live")).await).await;
+    let _namespaces = GUIDE_NAMESPACES.lock().await;
+    story("git", async |own| losses(own, &Kubectl("live")).await).await;
 }
 
 pub(crate) async fn losses(own: &Story, delivery: &dyn Delivery) {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use crate::images::{self, Image};
-use crate::parts::INSTALLATION;
+use crate::integrations::INSTALLATION;
 use crate::process::{self, finish, run};
 use crate::programs::{self, checkout};
 use crate::root::Root;

@@ -34,6 +34,7 @@ mod faulty;
 mod full;
 mod images;
 mod installation;
+mod integrations;
 mod kind;
 mod kubernetes;
 mod lifecycle;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use crate::installation::Optimisation;
+use crate::integrations::{self, ADDONS, BUCKETS, CLIENTS, DASHBOARDS, SITES};
 use crate::kubernetes::Kubernetes;
 use crate::programs::{self, Extent};
 use crate::root::Root;
@@ -16,24 +17,7 @@ use crate::session::{self, Job};
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
 use crate::tally::Tally;
-use crate::{installation, kind, setup, thorough, tiers, workspace};
-
-/// These stories need Azurite.
-const BUCKETS: &str = "buckets::";
-/// These need programs that take long to build.
-const ADDONS: &str = "addons::";
-/// These need Python and PostgreSQL.
-const CLIENTS: &str = "users::clients::";
-/// These need Prometheus.
-const DASHBOARDS: &str = "diagnosis::dashboards::";
-/// The stories with programs of other projects.
-pub(crate) const INTEGRATIONS: [&str; 4] = [ADDONS, BUCKETS, CLIENTS, DASHBOARDS];
-
-/// These need two Kubernetes clusters.
-pub(crate) const SITES: &str = "sites::";
-
-/// These need Docker and kind.
-pub(crate) const INSTALLATION: &str = "installation::";
+use crate::{installation, kind, thorough, tiers, workspace};
 
 /// The release check: the group of the parts that run every test once, in its short form.
 pub(crate) const THOROUGH: &str = "thorough";
@@ -49,25 +33,11 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but most handovers and those of buckets, addons, clients, dashboards, installation and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the \
+        shows: "all stories but those of installation and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the \
                 operator uses each of its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
         minutes: 180,
-    },
-    Part {
-        name: "thorough-handovers",
-        shows: "the other handovers: adoptions of charts and hosts, moves, cancellations, and guests that stop or return",
-        run: Run::ThoroughHandovers,
-        variables: &[],
-        minutes: 90,
-    },
-    Part {
-        name: "thorough-integrations",
-        shows: "the stories of addons, buckets, clients and dashboards on one cluster, without gigabytes",
-        run: Run::ThoroughIntegrations,
-        variables: &[],
-        minutes: 90,
     },
     Part {
         name: "thorough-installation",
@@ -281,8 +251,6 @@ pub(crate) struct Part {
 enum Run {
     ThoroughTests,
     ThoroughStories,
-    ThoroughHandovers,
-    ThoroughIntegrations,
     /// The stories of `cargo verify`, on another Kubernetes.
     MainStories(Kubernetes),
     /// The stories of this filter, one at a time, on a separate cluster.
@@ -296,9 +264,9 @@ enum Run {
     Tests(&'static str, &'static [&'static str]),
 }
 
-/// The parts that `--part` names. Spaces count as hyphens, since the names used to have them.
+/// The parts that `--part` names. Names of earlier releases work, too: they had spaces, and handovers had a part of their own.
 pub(crate) fn named(name: &str) -> Result<Vec<&'static Part>> {
-    let wanted = name.replace(' ', "-");
+    let wanted = name.replace(' ', "-").replace("thorough-handovers", "thorough-stories");
     let is_named = |part: &&Part| part.name == wanted || (wanted == THOROUGH && part.is_thorough());
     let parts: Vec<_> = PARTS.iter().filter(is_named).collect();
     if parts.is_empty() {
@@ -311,7 +279,13 @@ pub(crate) fn named(name: &str) -> Result<Vec<&'static Part>> {
 impl Part {
     pub(crate) fn is_thorough(&self) -> bool {
         // The story of two sites has only one form.
-        self.name.starts_with(THOROUGH) || matches!(self.run, Run::Stories(SITES))
+        matches!(
+            self.run,
+            Run::ThoroughTests
+                | Run::ThoroughStories
+                | Run::Installation(Optimisation::None)
+                | Run::Stories(SITES)
+        )
     }
 
     pub(crate) fn needs_a_cluster(&self) -> bool {
@@ -333,12 +307,6 @@ impl Part {
         let job = match self.run {
             Run::ThoroughTests => return thorough::tests(deadline, stop, tally),
             Run::ThoroughStories => stories(thorough::stories(keep, deadline)?),
-            Run::ThoroughHandovers => stories(thorough::handovers(keep, deadline)?),
-            Run::ThoroughIntegrations => {
-                let mut plan = plan_with_programs(&INTEGRATIONS, keep, deadline)?;
-                plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
-                stories(plan)
-            }
             Run::MainStories(kubernetes) => {
                 let plan = Plan::build(keep, deadline)?;
                 let cluster = Stage::cluster("full", Kind { kubernetes, ..Kind::default() }, Extent::Verify)?;
@@ -350,7 +318,8 @@ impl Part {
                 stories(Plan { stages, ..plan })
             }
             Run::Stories(filter) => {
-                let mut plan = plan_with_programs(&[filter], keep, deadline)?;
+                let mut plan = Plan::one_at_a_time("full", &[filter], keep, deadline)?;
+                integrations::provide(&[filter], &mut plan)?;
                 plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
                 stories(plan)
             }
@@ -388,31 +357,6 @@ impl Part {
     }
 }
 
-/// A plan for the stories of these filters, one at a time, with the further programs and clusters that they need.
-fn plan_with_programs(filters: &[&str], keep: bool, deadline: Duration) -> Result<Plan> {
-    let mut plan = Plan::one_at_a_time("full", filters, keep, deadline)?;
-    if filters.contains(&SITES) {
-        plan.other_site = Some(Stage::cluster("other", Kind::default(), Extent::Tests)?);
-    }
-    for filter in filters {
-        let (variable, path) = match *filter {
-            ADDONS => ("QUORATE_ADDONS", programs::addons()?),
-            DASHBOARDS => ("QUORATE_PROMETHEUS", programs::from_debian("prometheus")?.join("prometheus")),
-            CLIENTS => {
-                setup::for_clients(&Root::obtain()?)?;
-                ("QUORATE_CLIENTS", programs::clients()?)
-            }
-            BUCKETS if std::env::var_os("QUORATE_AZURITE").is_none() => {
-                setup::for_npm(&Root::obtain()?)?;
-                ("QUORATE_AZURITE", programs::azurite()?)
-            }
-            _ => continue,
-        };
-        plan.variables.push((variable.to_owned(), path.display().to_string()));
-    }
-    Ok(plan)
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -432,15 +376,9 @@ mod tests {
         assert_eq!(names("many at once"), ["many-at-once"]);
         assert_eq!(
             names("thorough"),
-            [
-                "thorough-tests",
-                "thorough-stories",
-                "thorough-handovers",
-                "thorough-integrations",
-                "thorough-installation",
-                "sites"
-            ]
+            ["thorough-tests", "thorough-stories", "thorough-installation", "sites"]
         );
+        assert_eq!(names("thorough-handovers"), ["thorough-stories"]);
         assert!(named("many").is_err());
     }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::process::finish;
 
 /// The names of tests.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Selection(Vec<String>);
 
 impl Selection {

@@ -28,7 +28,7 @@ const NODES: u8 = 4;
 
 /// How many stories may run at the same time. They see to it themselves that the processors are not too busy for that
 /// (`Turn` in tests/e2e/support.rs).
-const THREADS: u8 = 6;
+const THREADS: u8 = 8;
 
 /// Everything that root needs to run stories.
 #[derive(Serialize, Deserialize)]
@@ -41,6 +41,8 @@ pub(crate) struct Plan {
     pub(crate) image: PathBuf,
     /// They run at the same time.
     pub(crate) stages: Vec<Stage>,
+    /// These run after all stages, on the cluster of the last one.
+    pub(crate) last_stories: Selection,
     /// A second cluster for the stories, as another site.
     pub(crate) other_site: Option<Blueprint>,
     pub(crate) threads: u8,
@@ -90,6 +92,7 @@ impl Plan {
             image: images::quorate(&built)?,
             quorate: built.quorate,
             stages: Vec::new(),
+            last_stories: Selection::default(),
             other_site: None,
             threads: THREADS,
             arguments: Vec::new(),
@@ -157,6 +160,15 @@ impl Plan {
             }
         }
         let mut outcome = self.stories(&steps, stop, tally);
+        let remaining = self.last_stories.without(&checkpoint.passed);
+        if let Some(cluster) = clusters.last()
+            && outcome.is_ok()
+            && !remaining.names().is_empty()
+        {
+            let step = ("stories that need the whole machine", cluster, remaining.arguments()?);
+            outcome = self.stories(std::slice::from_ref(&step), stop, tally);
+            steps.push(step);
+        }
         checkpoint.passed.extend(tally.successes.iter().cloned());
         if self.permissions {
             for (_, cluster, _) in steps {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::integrations::{self, INSTALLATION, INTEGRATIONS, SITES};
 use crate::kubernetes::Kubernetes;
-use crate::parts::{INSTALLATION, INTEGRATIONS, SITES};
 use crate::programs::{self, Extent};
 use crate::selection::Selection;
 use crate::state::Kind;
@@ -15,23 +15,37 @@ use crate::stories::{Plan, Stage};
 use crate::tally::Tally;
 use crate::{network, process, verify, workspace};
 
-/// Stories for a cluster that requires more permissions, as OpenShift does: those that disturb the whole Kubernetes cluster,
-/// and those about how Quorate is installed, starts and heals. That cluster has the older Kubernetes and only IPv6,
-/// too. Many of them run alone and wait most of the time.
-const STRICT: [&str; 12] = [
-    "alone::",
+/// Stories for a cluster that requires more permissions, as OpenShift does: those about how Quorate is installed, starts
+/// and heals. That cluster has the older Kubernetes and only IPv6, too.
+const STRICT: [&str; 8] = [
     "alone_chart::",
     "backup::",
     "bootstrap::",
     "heal::",
     "install::",
     "lost_quorum::",
+    "sizes::",
+    "users::a_cluster",
+];
+
+/// Stories that disturb or observe a whole Kubernetes cluster, and so run alone in it. They go to the strict one as well. In the
+/// other one, no story could begin while one of these waits for the end of the longest.
+const EXCLUSIVE: [&str; 11] = [
+    "alone::",
+    "cloud::",
+    "edits::an_edit_that_harms",
+    "handover::a_handover_is_called_off_while_operators_are_killed",
     "many::",
     "nodes::",
     "quiet::",
-    "users::a_cluster",
-    "sizes::",
+    "scaling::from_3_to_5_to_3_to_5",
+    "users::many::are_added",
+    "witnesses::a_member_that_has_diverged",
+    "witnesses::no_change",
 ];
+
+/// Stories that need idle processors, or overload them. They run after all others.
+const WHOLE_MACHINE: [&str; 2] = ["diagnosis::a_healthy_cluster", "users::clients::ill::"];
 
 /// Format, lints, and all tests that need no cluster.
 pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
@@ -61,9 +75,11 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
 /// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
 pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
     let mut plan = Plan::build(keep, deadline)?;
-    let all = Selection::list(&plan.program)?.except(&INTEGRATIONS)?.except(&[INSTALLATION, SITES])?;
-    let all = all.except(other_handovers(&all)?.names())?;
-    let (some, others) = (all.only(&STRICT)?, all.except(&STRICT)?);
+    integrations::provide(&INTEGRATIONS, &mut plan)?;
+    let all = Selection::list(&plan.program)?.except(&[INSTALLATION, SITES])?;
+    plan.last_stories = all.only(&WHOLE_MACHINE)?;
+    let for_strict = [STRICT.as_slice(), &EXCLUSIVE].concat();
+    let (some, others) = (all.only(&for_strict)?, all.except(&for_strict)?.except(&WHOLE_MACHINE)?);
     let strict = Kind {
         strict_owners: true,
         ipv6: network::has_ipv6(),
@@ -85,19 +101,4 @@ pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
     ];
     plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
     Ok(Plan { permissions: true, demo: true, ..plan })
-}
-
-/// The handovers that [`stories`] leaves out, because they would make it half as long again.
-pub(crate) fn handovers(keep: bool, deadline: Duration) -> Result<Plan> {
-    let mut plan = Plan::build(keep, deadline)?;
-    let kind = Kind { kubernetes: Kubernetes::Built, ..Kind::default() };
-    let stories = other_handovers(&Selection::list(&plan.program)?)?;
-    plan.stages = vec![Stage::new("handovers", Stage::cluster("verify", kind, Extent::Tests)?, stories)?];
-    plan.variables.push(("QUORATE_THOROUGH".to_owned(), "1".to_owned()));
-    Ok(plan)
-}
-
-/// One adoption of each version of etcd stays with the other stories, since only handovers use some of the operator's permissions.
-fn other_handovers(all: &Selection) -> Result<Selection> {
-    all.only(&["handover::"])?.except(&["handover::etcd_3"])
 }

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{addons, apply, install, read};
-use crate::namespace::{Delivery, losses};
-use crate::support::{Story, copy, eventually, kubectl, measured, story, story_alone};
+use crate::namespace::{Delivery, GUIDE_NAMESPACES, losses};
+use crate::support::{Story, copy, eventually, kubectl, measured, story};
 
 #[tokio::test]
 async fn a_cluster_follows_the_commits() {
@@ -65,7 +65,8 @@ async fn a_cluster_follows_the_commits() {
 // The bucket's server needs a thread while the story waits for a command.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_namespace_comes_back() {
-    story_alone("flux-git", async |story| {
+    let _namespaces = GUIDE_NAMESPACES.lock().await;
+    story("flux-git", async |story| {
         let flux = Flux::start(story);
         flux.patch(&json!({"suspend": true, "targetNamespace": null, "path": "./live", "timeout": "5m"}));
         losses(story, &flux).await;

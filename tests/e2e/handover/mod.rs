@@ -187,7 +187,7 @@ async fn an_adopted_etcd_hibernates_and_is_restored_twice() {
 /// The learners need a snapshot, and the keys are compared in many pages.
 #[tokio::test]
 async fn a_large_etcd_is_adopted_and_restored() {
-    story_alone("adopt-large", async |story| {
+    story("adopt-large", async |story| {
         install(story, "--set storage=8Gi").await;
         let mebibytes = if full() { 1024 } else { 64 };
         let etcd = as_root().connect(endpoints(story).await.values().next().unwrap()).await.unwrap();

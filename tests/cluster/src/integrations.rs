@@ -1,0 +1,50 @@
+//! The stories that need more than one test cluster has, and how they get it.
+
+use anyhow::Result;
+
+use crate::programs::{self, Extent};
+use crate::root::Root;
+use crate::setup;
+use crate::state::Kind;
+use crate::stories::{Plan, Stage};
+
+/// These stories need Azurite.
+pub(crate) const BUCKETS: &str = "buckets::";
+/// These need programs that take long to build.
+pub(crate) const ADDONS: &str = "addons::";
+/// These need Python and PostgreSQL.
+pub(crate) const CLIENTS: &str = "users::clients::";
+/// These need Prometheus.
+pub(crate) const DASHBOARDS: &str = "diagnosis::dashboards::";
+/// The stories with programs of other projects.
+pub(crate) const INTEGRATIONS: [&str; 4] = [ADDONS, BUCKETS, CLIENTS, DASHBOARDS];
+
+/// These need two Kubernetes clusters.
+pub(crate) const SITES: &str = "sites::";
+
+/// These need Docker and kind.
+pub(crate) const INSTALLATION: &str = "installation::";
+
+/// Adds the further programs and clusters that the stories of these filters need to a plan.
+pub(crate) fn provide(filters: &[&str], plan: &mut Plan) -> Result<()> {
+    if filters.contains(&SITES) {
+        plan.other_site = Some(Stage::cluster("other", Kind::default(), Extent::Tests)?);
+    }
+    for filter in filters {
+        let (variable, path) = match *filter {
+            ADDONS => ("QUORATE_ADDONS", programs::addons()?),
+            DASHBOARDS => ("QUORATE_PROMETHEUS", programs::from_debian("prometheus")?.join("prometheus")),
+            CLIENTS => {
+                setup::for_clients(&Root::obtain()?)?;
+                ("QUORATE_CLIENTS", programs::clients()?)
+            }
+            BUCKETS if std::env::var_os("QUORATE_AZURITE").is_none() => {
+                setup::for_npm(&Root::obtain()?)?;
+                ("QUORATE_AZURITE", programs::azurite()?)
+            }
+            _ => continue,
+        };
+        plan.variables.push((variable.to_owned(), path.display().to_string()));
+    }
+    Ok(())
+}
