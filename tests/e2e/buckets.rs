@@ -46,8 +46,9 @@ async fn data_come_back_from_azure() {
     let mut command = Command::new(program);
     command.args(["--blobHost", &address.ip().to_string(), "--blobPort", &address.port().to_string()]);
     command.args(["--inMemoryPersistence", "--disableTelemetry", "--skipApiVersionCheck"]);
-    let _server =
-        Running::start(command.env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{KEY}")).stdout(Stdio::null()));
+    // Node.js makes the pipes that it inherits non-blocking, and then the long report of the tests cannot be written to them.
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let _server = Running::start(command.env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{KEY}")));
     until("Azurite listens", async || tokio::net::TcpStream::connect(address).await.is_ok()).await;
     let url = format!("http://{address}/{ACCOUNT}");
     create_container(&format!("{url}/backups?restype=container")).await;

@@ -217,6 +217,8 @@ impl Tally {
             }
             std::thread::sleep(Duration::from_millis(100));
         };
+        // These count even if the output cannot be printed.
+        self.successes.extend(results.into_iter().filter(|(_, result)| result == "ok").map(|(name, _)| name));
         let told = reader.join().map_err(|_| anyhow::anyhow!("reading the output panicked"))?;
         // A command without tests counts as one check. If a command fails without a failed test, that counts as a
         // failure, too.
@@ -231,7 +233,6 @@ impl Tally {
         }
         self.measured.extend(told.measured);
         self.failures.extend(told.failures);
-        self.successes.extend(results.into_iter().filter(|(_, result)| result == "ok").map(|(name, _)| name));
         Ok(())
     }
 
