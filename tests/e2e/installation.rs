@@ -154,6 +154,14 @@ fn registry(user: &User, host: &str) -> (Server, String) {
     (Server::start(Command::new("docker-registry").arg("serve").arg(file), &address), address)
 }
 
+/// Kubernetes 1.34.0 warns of the formats int32 and int64 in any CRD, which says nothing about an installation.
+fn has_warning(printed: &str) -> bool {
+    let is_spurious = |line: &str| {
+        line.contains("unrecognized format") && (line.contains("int32") || line.contains("int64"))
+    };
+    printed.to_lowercase().lines().any(|line| line.contains("warning:") && !is_spurious(line))
+}
+
 /// Installs the operator on a new cluster, and checks that all Pods run the image of this repository.
 fn gives_a_cluster_and_a_backup(user: &User, repository: &str, install: &str, afterwards: &str) {
     let kind = Kind::create(user);
@@ -168,7 +176,7 @@ fn gives_a_cluster_and_a_backup(user: &User, repository: &str, install: &str, af
     ));
     assert!(!images.contains("quorate:"), "{images}");
     let printed = user.run(install);
-    assert!(!printed.to_lowercase().contains("warning:"), "{printed}");
+    assert!(!has_warning(&printed), "{printed}");
     user.run(CLUSTER_AND_BACKUP);
     let images = user.run("set +x; kubectl get pods,cronjobs --all-namespaces --output yaml | grep -o '[^ ]*/quorate:.*' | sort -u");
     let images: Vec<&str> = images.lines().filter(|line| !line.starts_with('+')).collect();
@@ -187,7 +195,7 @@ fn the_first_screen_of_the_readme_gives_a_cluster_and_a_plugin() {
     let settings = "net.offline = true\nprofile.release = { opt-level = 0, lto = \"off\" }\n";
     fs::write(user.path(".cargo/config.toml"), settings).unwrap();
     let printed = user.run(&format!("{} {ON_ONE_NODE}", first_block("README.md")));
-    assert!(printed.contains("voters healthy") && !printed.to_lowercase().contains("warning:"), "{printed}");
+    assert!(printed.contains("voters healthy") && !has_warning(&printed), "{printed}");
     user.run(ALL_HEALTHY);
 
     let members = "kubectl get pods --output 'jsonpath={.items[*].metadata.uid} {..restartCount}'";
