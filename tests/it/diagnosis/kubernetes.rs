@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use quorate_pair::etcd::{Etcd, MESSAGE, Settings};
+use quorate_pair::programs::until;
 use quorate_support::size::full;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -75,6 +76,16 @@ async fn the_resource_the_writer_and_the_changes_are_named() {
             > frame["all"]["puts"].as_u64().unwrap()
     );
     drop(apiserver);
+    // Its leases would otherwise expire between two readings that must agree.
+    let mut client = etcd.client().await;
+    until("the apiserver's leases have ended", async || {
+        let remaining = client.leases().await.unwrap();
+        for lease in remaining.leases() {
+            drop(client.lease_revoke(lease.id()).await);
+        }
+        remaining.leases().is_empty()
+    })
+    .await;
 
     let begun = Instant::now();
     let usage = of(&etcd, &["du"]).await;
