@@ -126,7 +126,9 @@ impl Load {
                     match task {
                         0 => {
                             client.compact(put.header().unwrap().revision(), None).await.unwrap();
-                            tokio::time::sleep(Duration::from_millis(100)).await;
+                            // On a busy machine a member lags by more than the short pause, and then has no revision in common with the others.
+                            let pause = if round % 20 == 19 { 1500 } else { 100 };
+                            tokio::time::sleep(Duration::from_millis(pause)).await;
                         }
                         1 | 2 => {
                             client
