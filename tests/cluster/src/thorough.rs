@@ -47,6 +47,9 @@ const EXCLUSIVE: [&str; 11] = [
 /// Stories that need idle processors, or overload them. They run after all others.
 const WHOLE_MACHINE: [&str; 2] = ["diagnosis::a_healthy_cluster", "users::clients::ill::"];
 
+/// This test writes at a fixed rate, which etcd cannot take beside other tests.
+const FIXED_RATE: &str = "mirror::incident::a_quiet_prefix";
+
 /// Format, lints, and all tests that need no cluster.
 pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
     let compile = |tally: &mut Tally| {
@@ -65,11 +68,18 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
         stop,
         workspace::test(None)?.arg("--show-output").env("QUORATE_GUARD", &guard),
     )?;
-    // For these the variable means every version of etcd. For the others it means more seeds, which `many-seeds` runs.
-    let mut tests = workspace::test(None)?;
-    tests.args(verify::WAITING).args(["--ignored", "--show-output"]);
-    tests.env("QUORATE_THOROUGH", "1").env("QUORATE_BIN", &programs).env("QUORATE_GUARD", &guard);
-    tally.step("tests with real programs", deadline, stop, &mut tests)
+    let alone = workspace::list("it")?.only(&[FIXED_RATE])?.arguments()?;
+    for (name, target, selection) in [
+        ("a test that needs the whole machine", Some("it"), alone),
+        ("tests with real programs", None, vec![format!("--skip={FIXED_RATE}")]),
+    ] {
+        let mut tests = workspace::test(target)?;
+        tests.args(verify::WAITING).args(["--ignored", "--show-output"]).args(selection);
+        // For these the variable means every version of etcd. For the others it means more seeds, which `many-seeds` runs.
+        tests.env("QUORATE_THOROUGH", "1").env("QUORATE_BIN", &programs).env("QUORATE_GUARD", &guard);
+        tally.step(name, deadline, stop, &mut tests)?;
+    }
+    Ok(())
 }
 
 /// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
