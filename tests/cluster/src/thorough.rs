@@ -47,8 +47,8 @@ const EXCLUSIVE: [&str; 11] = [
 /// Stories that need idle processors, or overload them. They run after all others.
 const WHOLE_MACHINE: [&str; 2] = ["diagnosis::a_healthy_cluster", "users::clients::ill::"];
 
-/// This test writes at a fixed rate, which etcd cannot take beside other tests.
-const FIXED_RATE: &str = "mirror::incident::a_quiet_prefix";
+/// Tests with a fixed rate of writes, or with so much data that etcd misses the deadlines of requests beside other tests.
+const HEAVY_TESTS: [&str; 2] = ["hashes::many_keys", "mirror::incident::a_quiet_prefix"];
 
 /// Format, lints, and all tests that need no cluster.
 pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
@@ -68,13 +68,15 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
         stop,
         workspace::test(None)?.arg("--show-output").env("QUORATE_GUARD", &guard),
     )?;
-    let alone = workspace::list("it")?.only(&[FIXED_RATE])?.arguments()?;
-    for (name, target, selection) in [
-        ("a test that needs the whole machine", Some("it"), alone),
-        ("tests with real programs", None, vec![format!("--skip={FIXED_RATE}")]),
+    let heavy = workspace::list("it")?.only(&HEAVY_TESTS)?.arguments()?;
+    let others = HEAVY_TESTS.map(|name| format!("--skip={name}")).to_vec();
+    // Unlike the tests of `cargo verify`, many of these keep a processor busy, so fewer run at a time.
+    for (name, target, selection, threads) in [
+        ("tests that need the whole machine", Some("it"), heavy, "1"),
+        ("tests with real programs", None, others, "5"),
     ] {
         let mut tests = workspace::test(target)?;
-        tests.args(verify::WAITING).args(["--ignored", "--show-output"]).args(selection);
+        tests.args(["--ignored", "--show-output", "--test-threads", threads]).args(selection);
         // For these the variable means every version of etcd. For the others it means more seeds, which `many-seeds` runs.
         tests.env("QUORATE_THOROUGH", "1").env("QUORATE_BIN", &programs).env("QUORATE_GUARD", &guard);
         tally.step(name, deadline, stop, &mut tests)?;

@@ -35,7 +35,7 @@ pub(crate) struct Options {
 const DEADLINE: Duration = Duration::from_hours(1);
 
 /// For tests that mostly wait for real processes: there can be more of them than processors.
-pub(crate) const WAITING: [&str; 2] = ["--test-threads", "8"];
+const WAITING: [&str; 2] = ["--test-threads", "8"];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     if options.full {
