@@ -7,7 +7,7 @@ use serde_json::json;
 use super::clients::Clients;
 use super::disk::{Device, starve};
 use super::harm::{self, Link};
-use crate::support::{Story, eventually, measured, processes, story};
+use crate::support::{Story, eventually, measured, processes, story, story_alone};
 
 /// How long a fault lasts: longer than the clients' leases.
 const LASTS: Duration = Duration::from_secs(40);
@@ -136,9 +136,10 @@ pub(super) async fn stall_all(story: &Story, members: &[String]) {
     drop(stalls);
 }
 
+/// It runs alone, because a member that also lacks CPU is reported as `Unresponsive`.
 #[tokio::test]
 async fn the_clients_of_a_member_whose_disk_stalls_go_on_with_the_others() {
-    story("stalled-disk", async |story| {
+    story_alone("stalled-disk", async |story| {
         story.create(json!({})).await;
         let members = story.healthy().await.members;
         let ill = members.iter().find(|member| member.role == "follower").unwrap();

@@ -195,7 +195,6 @@ impl Mirror {
     /// Its peak memory in MiB, without the pages by which unoptimised code is larger.
     fn peak(&self) -> u64 {
         let code = self.memory("RssFile:");
-        println!("the mirror's code takes {code} MiB");
         self.memory("VmHWM:") - code.saturating_sub(RELEASE_CODE)
     }
 

@@ -105,7 +105,7 @@ fn advice(cause: Illness) -> &'static str {
         Illness::Cpu => "Check what else runs on the node, and request CPU in spec.resources.",
         Illness::CpuLimit => "Raise or remove the CPU limit in spec.resources.",
         Illness::Memory => "Raise the memory limit in spec.resources.",
-        Illness::Unresponsive => "Check that the node runs, and has CPU and memory left.",
+        Illness::Unresponsive => "Check that the node runs and has CPU and memory left, and then its disk.",
     }
 }
 
