@@ -7,6 +7,7 @@ use quorate_fixtures::{cluster, created, desired, healthy};
 use quorate_plan::actions::Plan;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::Observed;
+use quorate_plan::observed::guard_report::GuardReport;
 use quorate_plan::observed::member_volume::Intent;
 use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::rules::members::replacement_status::without_cluster;
@@ -83,6 +84,24 @@ fn neither_a_move_nor_a_rejected_repair_counts() {
     assert_eq!(reconcile(&mut observed), [Phase::Rejected]);
     observed.replacements.push(started(volume_deleting("main-2"), 2));
     assert_eq!(reported(&EtcdClusterStatus::default(), &observed).repairs, None);
+}
+
+#[test]
+fn a_repair_waits_briefly_while_a_crash_looping_pod_does_not_report_its_failure() {
+    let mut restarting = healthy();
+    restarting.survey.remove("main-1");
+    let pod = restarting.pods.get_mut("main-1").unwrap();
+    (pod.ready, pod.last_called_ready) = (false, false);
+    let mut failed = restarting.clone();
+    failed.pods.get_mut("main-1").unwrap().last_exit =
+        Some(GuardReport { cause: Some("DataLost".to_owned()), ..GuardReport::default() });
+
+    restarting.replacements = vec![Replacement { created: failed.now, ..repair(&failed, 0) }];
+    assert_eq!(reconcile(&mut restarting), [Phase::Pending]);
+    failed.replacements.clone_from(&restarting.replacements);
+    assert_eq!(reconcile(&mut failed), [Phase::Running]);
+    restarting.now += jiff::SignedDuration::from_secs(30);
+    assert_eq!(reconcile(&mut restarting), [Phase::Rejected]);
 }
 
 #[test]

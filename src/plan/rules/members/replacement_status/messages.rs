@@ -34,6 +34,10 @@ pub(crate) enum Wait<'a> {
         "{0} does not answer at the moment, although its Pod is ready. If it answers again, the new member joins first; otherwise the old one leaves first."
     )]
     Late(&'a str),
+    #[error(
+        "The Pod of {0} does not report the failure at the moment. The replacement starts if it does so again."
+    )]
+    Restarting(&'a str),
     /// An objection that may pass.
     #[error("{0}")]
     Preflight(&'a Rejection),

@@ -18,6 +18,8 @@ use crate::observed::{Inputs, Observed};
 const SPARE_BYTES: u64 = 512 * 1024 * 1024;
 /// A member that has not answered for this time is down, even if its Pod is ready.
 const CLEAR: SignedDuration = SignedDuration::from_secs(30);
+/// How long a new repair waits for its member's failure to be reported again.
+const CONFIRMATION: SignedDuration = SignedDuration::from_secs(30);
 
 /// Whether a repair waits, because another member has bad data, too.
 pub(crate) fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member) -> bool {
@@ -63,6 +65,9 @@ pub(crate) fn consider(
         return Ok(Assessment::pending(Wait::CommonCause));
     }
     if replacement.cause.is_repair() && !diagnosis::is_needed(inputs, member, replacement) {
+        if may_fail_again(observed, member, replacement) {
+            return Ok(Assessment::pending(Wait::Restarting(&member.name)));
+        }
         return Err(no_longer_needed(member));
     }
     // If the member is healthy after all, the new one must join first.
@@ -93,6 +98,15 @@ fn no_longer_needed(member: &Member) -> Rejection {
     // deleted.
     let name = member.name.clone();
     if member.healthy { Rejection::HealthyAgain(name) } else { Rejection::OtherCause(name) }
+}
+
+/// Whether the failure for which a repair was just created may be reported again. The status of a Pod in a crash loop can lack it for
+/// a moment.
+fn may_fail_again(observed: &Observed, member: &Member, replacement: &Replacement) -> bool {
+    replacement.cause == ReplacementCause::BadData
+        && !member.healthy
+        && member.pod.is_some_and(|pod| !pod.deleting)
+        && observed.now.duration_since(replacement.created) < CONFIRMATION
 }
 
 /// Whether a member has only just stopped answering, although its Pod is ready.
