@@ -124,11 +124,18 @@ impl Sites {
     }
 
     fn get(&self, site: usize, what: &str) -> Option<String> {
-        self.try_run(&format!("kubectl --context {} --request-timeout 5s get {what}", NAMES[site])).ok()
+        let command = format!("kubectl --context {} --request-timeout 5s get {what}", NAMES[site]);
+        self.try_run(&command).inspect_err(|why| println!("{command}: {why}")).ok()
     }
 
-    fn published(&self, site: usize) -> Option<String> {
-        self.get(site, "configmap dc-active -o jsonpath='{.data.site}'")
+    /// Repeats a request that fails, as it may while a site starts. A missing object is an answer, and is empty.
+    async fn read(&self, site: usize, what: &str) -> String {
+        eventually("the apiserver answers", async || self.get(site, &format!("{what} --ignore-not-found")))
+            .await
+    }
+
+    async fn published(&self, site: usize) -> String {
+        self.read(site, "configmap dc-active -o jsonpath='{.data.site}'").await
     }
 
     async fn until(
@@ -159,7 +166,7 @@ impl Sites {
                     && is_true(&status.conditions, SWITCHOVER_READY)
             };
             self.until(site, "is ready for a switchover", is_so).await;
-            assert_eq!(self.published(site).as_deref(), Some(NAMES[active]));
+            assert_eq!(self.published(site).await, NAMES[active]);
         }
     }
 
@@ -238,7 +245,7 @@ impl Sites {
     async fn reach_step(&self, to: usize, step: &str) {
         self.sites.iter().for_each(|site| site.balancer.distance(FAR));
         let agent =
-            self.get(to, "pods -l quorate.dev/mirror=dc -o jsonpath='{.items[0].status.podIP}'").unwrap();
+            self.read(to, "pods -l quorate.dev/mirror=dc -o jsonpath='{.items[0].status.podIP}'").await;
         let before = probe(&agent).await.unwrap().switch;
         self.commit(to, "");
         self.sync(1 - to).await;
@@ -271,7 +278,7 @@ impl Sites {
         self.commit(remaining, &failover.map(|line| format!("  givesUp: {line}")).unwrap_or_default());
         self.sync(remaining).await;
         let begun = Instant::now();
-        while self.published(remaining).as_deref() != Some(NAMES[remaining])
+        while self.published(remaining).await != NAMES[remaining]
             || !tokio::time::timeout(WRITE, application.put("/app/after", "1", None))
                 .await
                 .is_ok_and(|put| put.is_ok())
