@@ -32,6 +32,8 @@ async fn a_restart_of_the_apiserver_changes_nothing() {
             Some(pods.items.iter().filter_map(ResourceExt::uid).collect::<Vec<_>>())
         };
         let pods = uids().await.unwrap();
+        // Kubernetes can leave the custom resources of a namespace behind if it deletes that during the restart.
+        story.others_are_gone().await;
         cluster_tool(&["restart-apiserver"]);
         story.write("after-", 50).await;
         assert_eq!(identities(&story.healthy().await), before);
