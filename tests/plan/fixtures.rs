@@ -83,7 +83,7 @@ pub fn nothing() -> Observed {
         unheard: BTreeSet::new(),
         copied: BTreeSet::new(),
         silences: BTreeMap::new(),
-        examination: quorate_etcd::vitals::Examination::default(),
+        examination: quorate_plan::observed::internal::InternalObservations::default(),
         replacements: Vec::new(),
         nodes: Ok(BTreeMap::new()),
         room: BTreeMap::new(),

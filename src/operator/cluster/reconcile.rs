@@ -247,7 +247,7 @@ fn is_harmless(step: &Step, observed: &Observed) -> bool {
         Step::Change(change) => matches!(change.calls.as_slice(), [Call::Nudge(_)]),
         Step::Resign { .. } => true,
         // All other members have answered.
-        Step::Restart(pod) => observed.examination.is_slow(&pod.name),
+        Step::Restart(pod) => observed.internal().vitals.is_slow(&pod.name),
         Step::DeletePod(_)
         | Step::Drain { .. }
         | Step::Defragment(_)

@@ -51,7 +51,7 @@ impl<'a> SlowMember<'a> {
 
 /// The voter that the last samples found slow. Members that join or are defragmented are slow for a reason that passes.
 pub(crate) fn measured(observed: &Observed) -> Option<(&Slow, Illness)> {
-    let (slow, record) = (observed.examination.slow.as_ref()?, &observed.record);
+    let (slow, record) = (observed.internal().vitals.slow.as_ref()?, &observed.record);
     let cause = match slow.bottleneck {
         Bottleneck::Disk => Illness::Disk,
         Bottleneck::Cpu => Illness::Cpu,
@@ -134,6 +134,6 @@ pub(crate) fn of(observed: &Observed, name: &str) -> Option<Illness> {
     let slow = SlowMember::current(observed).map(|slow| (slow.name, slow.cause));
     let slow = slow.into_iter().chain(second_slow(observed)).find(|(slow, _)| *slow == name);
     let is_killed = observed.pods.get(name).is_some_and(|pod| pod.out_of_memory && pod.ended_recently);
-    let lacks_memory = is_killed || observed.examination.short_of_memory.contains(name);
+    let lacks_memory = is_killed || observed.internal().vitals.short_of_memory.contains(name);
     silence(observed, name).or(slow.map(|(_, cause)| cause)).or(lacks_memory.then_some(Illness::Memory))
 }

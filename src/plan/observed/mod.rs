@@ -7,6 +7,7 @@ pub mod fleet;
 pub mod guard_report;
 pub mod guests;
 pub mod high_water;
+pub mod internal;
 pub mod member_pod;
 pub mod member_volume;
 pub mod nat;
@@ -26,11 +27,11 @@ use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::hash::{Comparison, Hashes, Participant, Participants, Subject, compare};
 use quorate_etcd::survey::{Answer, ListedMember, Peers, Survey};
-use quorate_etcd::vitals::Examination;
 use serde_json::Value;
 
 use self::alias::AliasState;
 use self::guests::{Guests, Route};
+use self::internal::InternalObservations;
 use self::member_pod::MemberPod;
 use self::member_volume::Volume;
 use self::nat::Translated;
@@ -124,8 +125,8 @@ pub struct Observed {
     pub unheard: BTreeSet<String>,
     /// The causes, for those of them that still run.
     pub silences: BTreeMap<String, Illness>,
-    /// Which members are slow or short of memory, as far as they were measured.
-    pub examination: Examination,
+    /// New observations go here. Read them by [`Self::internal`]; this name is the released one.
+    pub examination: InternalObservations,
     /// EtcdMemberReplacements of this cluster, oldest first.
     pub replacements: Vec<Replacement>,
     /// Nodes of the Pods; only read with `spec.disruption.surge`.
@@ -206,6 +207,10 @@ impl NodeState {
 }
 
 impl Observed {
+    pub fn internal(&self) -> &InternalObservations {
+        &self.examination
+    }
+
     /// Notes whether a question was asked, and returns the value for its field.
     pub fn note<T: Default>(&mut self, inquiry: Inquiry, answer: Option<T>) -> T {
         self.not_asked.extend(answer.is_none().then_some(inquiry));

@@ -33,6 +33,7 @@ use quorate_plan::facts::{illness, rebalance, upgrade_backup};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::affinity;
 use quorate_plan::names;
+use quorate_plan::observed::internal::InternalObservations;
 use quorate_plan::observed::fleet::Fleet;
 use quorate_plan::observed::guests::Guests;
 use quorate_plan::observed::member_pod::{MemberPod, spread_restart_requests};
@@ -132,7 +133,7 @@ pub async fn observe(
     let defragmentation = defragmentation::state(context, desired, record.defragmentation.as_ref()).await;
     let findings = context.memory.findings(&desired.uid);
     findings.awaits_recovery.store(illness::awaits_recovery(record.slow.as_ref()), Ordering::Relaxed);
-    let examination = lock(&findings.examination).clone();
+    let examination = InternalObservations { vitals: lock(&findings.examination).clone() };
     let (inspection, survey) = tokio::join!(
         inspect(context, desired, status, &credentials, &addresses),
         monitor::survey(

@@ -32,7 +32,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         if let Some((_, cause)) = second_slow(observed).filter(|(slow, _)| slow == name) {
             report(State::SecondSlow { name, node, cause });
         }
-        if observed.examination.short_of_memory.contains(name) {
+        if observed.internal().vitals.short_of_memory.contains(name) {
             report(State::MemoryLow { name, node, cluster: &desired.name });
         }
     }

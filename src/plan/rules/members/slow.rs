@@ -54,7 +54,7 @@ fn next(observed: &Observed) -> Option<SlowMemberStatus> {
         }
         (Some((_, other)), _) if is_past(&record.since) => Some(other),
         (_, Some(recovered)) if is_past(recovered) => None,
-        (_, None) if observed.examination.fast.contains(name) => with(Some(observed.now.to_string())),
+        (_, None) if observed.internal().vitals.fast.contains(name) => with(Some(observed.now.to_string())),
         (_, _) => Some(record.clone()),
     }
 }
@@ -115,7 +115,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 /// The member that takes the leadership, if the slow one leads or may do so. While no read with quorum ends in time, that is one
 /// whose syncs show that it follows the log.
 fn successor<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
-    let Observed { record, examination, pods, .. } = cluster.inputs.observed;
+    let Observed { record, pods, .. } = cluster.inputs.observed;
+let examination = &cluster.inputs.observed.internal().vitals;
     let id = *record.members.get(slow).filter(|_| record.guests.is_empty())?;
     if let Some(roster) = cluster.roster.as_ref() {
         let other = roster.successor(|other| other.id != id).filter(|_| roster.leader == Some(id))?;

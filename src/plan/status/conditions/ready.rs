@@ -119,7 +119,7 @@ fn no_service(summary: &Summary) -> Statement {
         return citing(READY, false, cause);
     }
     // A slow leader delays the reads of all members. That the others sync shows that they follow it.
-    let examination = &summary.inputs.observed.examination;
+    let examination = &summary.inputs.observed.internal().vitals;
     let has_quorum = examination.slow.is_some() && examination.fast.len() + 1 >= needed;
     if let Some(slow) = summary.first_of(&[Reason::MemberSlow]).filter(|_| has_quorum) {
         return citing(READY, false, slow);

@@ -149,7 +149,7 @@ fn nudge(roster: &Roster, plan: &mut Plan) {
         // After a while, once a minute is enough. Observations are up to 4 s apart while a member does not answer.
         let is_time = |runs: jiff::SignedDuration| runs < OFTEN || runs.as_secs() % 60 < 5;
         // The samples of a slow member write entries.
-        let is_slow = roster.inputs.observed.examination.is_slow(&member.name);
+        let is_slow = roster.inputs.observed.internal().vitals.is_slow(&member.name);
         !member.healthy
             && !is_slow
             && !member
