@@ -33,6 +33,7 @@ mod moments;
 mod recoveries;
 mod reference;
 mod released;
+mod released_constraints;
 mod released_objects;
 mod released_program;
 mod released_store;

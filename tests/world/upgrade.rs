@@ -1,4 +1,4 @@
-//! The operator takes over a cluster of the first release as it is, whatever happens meanwhile: no member is restarted
+//! The operator takes over a cluster of an earlier release as it is, whatever happens meanwhile: no member is restarted
 //! for it.
 
 use quorate_etcd::quorum::quorum;
@@ -81,4 +81,44 @@ fn no_fault_during_an_upgrade_breaks_an_invariant() {
     });
     let broken = lock(&broken).take();
     assert!(broken.is_none() && totals == stories, "{}", broken.unwrap_or_default());
+}
+
+/// Each edit stands for a setting that an earlier release has accepted.
+#[test]
+fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
+    let old_patch = json!("3.6.13");
+    for (field, edits) in [
+        ("version", vec![("/status/version/resolved", old_patch.clone())]),
+        ("version", ["/spec/version", "/status/version/requested", "/status/version/resolved"].map(|path| (path, old_patch.clone())).to_vec()),
+        ("version", vec![("/spec/version", json!("3.4"))]),
+        ("quotaBackend", vec![("/spec/quotaBackend", json!("2.0Gi"))]),
+        ("progressDeadline", vec![("/spec/progressDeadline", json!("1d"))]),
+        ("tls.rotation", vec![("/spec/tls/rotation/leafLife", json!("90d"))]),
+        ("replicas", vec![("/spec/replicas", json!(2))]),
+        ("access.aliases", vec![("/spec/access/aliases", json!([{"service": CLUSTER}]))]),
+    ] {
+        let mut world = formed(3, "3.6", true);
+        let wiped = world.api.get("EtcdCluster", CLUSTER).unwrap()["status"]["members"][1]["memberID"].clone();
+        world.api.change(&key("EtcdCluster", CLUSTER), |cluster| {
+            for (path, value) in edits {
+                *path.split('/').skip(1).fold(&mut *cluster, |parent, name| &mut parent[name]) = value;
+            }
+        });
+        let acts = [
+            Act::DeletePod("main-0".to_owned()),
+            Act::Work(90),
+            Act::Put,
+            Act::Wipe("main-1".to_owned()),
+            Act::Work(60),
+            Act::Remove("Secret", names::client_certificate(CLUSTER)),
+            Act::Work(5),
+        ];
+        let (report, world) = run_story_from(world, &acts, checked_plan);
+        assert_eq!(report.violation, None, "{field}: {}", report.journal.join("\n"));
+        let world = lock(&world);
+        let status = &world.api.get("EtcdCluster", CLUSTER).unwrap()["status"];
+        assert!(status["ready"] == "3/3" && status["members"][1]["memberID"] != wiped, "{field}: {status}");
+        assert!(world.api.get("Secret", &names::client_certificate(CLUSTER)).is_some(), "{field}");
+        assert!(status["summary"].as_str().unwrap().starts_with(&format!("InvalidSpec: spec.{field}:")), "{status}");
+    }
 }

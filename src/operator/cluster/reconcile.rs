@@ -12,7 +12,8 @@ use quorate_api::condition::{DATA_CONSISTENT, READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_etcd::membership::Call;
 use quorate_plan::actions::{Plan, StatusUpdate, Step};
-use quorate_plan::desired::Desired;
+use quorate_plan::actions::finding::Finding;
+use quorate_plan::desired::{Desired, invalid_settings};
 use quorate_plan::desired::quota::fitting;
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
 use quorate_plan::facts::slot;
@@ -307,6 +308,10 @@ async fn carry_out(
     let refusals = applied.as_ref().map(|applied| applied.refusals.clone()).unwrap_or_default();
     let mut findings = [refusals, plan.findings].concat();
     findings.extend(applied.as_ref().ok().and_then(|applied| applied.refused.clone()));
+    // These are added after planning, so that they hold no work up. An EtcdRestore would take them for its own failure.
+    if desired.restore.is_none() {
+        findings.extend(invalid_settings(object).iter().map(Finding::invalid));
+    }
     findings.sort_by_key(|finding| !finding.stalled);
     let mut after = status::status(&before, desired, observed, &findings, context.now());
     measure(context, object, &after, Some((desired, observed)));

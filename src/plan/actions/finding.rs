@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use quorate_api::reason::Reason;
 
-use crate::desired::Desired;
+use crate::desired::{Desired, InvalidSpec};
 use crate::kind::ObjectKind;
 use crate::names;
 use crate::ownership::Holder;
@@ -33,6 +33,11 @@ impl Finding {
         let member = object.strip_suffix("-tls").unwrap_or(object);
         let member = names::serial(&desired.name, member).map(|_| member);
         Self::waiting(Reason::ReconcileError, message).about(member)
+    }
+
+    /// The operator works with a fallback for a setting.
+    pub fn invalid(setting: &InvalidSpec) -> Self {
+        Self::stalled(Reason::InvalidSpec, format!("{setting}. Repairs, renewals and backups continue meanwhile."))
     }
 
     /// The cluster needs the name of an object that belongs to another owner.

@@ -1,5 +1,6 @@
 //! The parsed spec: spec → [`Desired`].
 
+mod parsed;
 pub mod quota;
 pub mod restore_order;
 pub mod settings;
@@ -26,6 +27,8 @@ use quorate_etcd::flags::heartbeat;
 use quorate_etcd::version::Version;
 use quorate_etcd::vitals::Limits;
 
+use self::parsed::Parsed;
+pub use self::parsed::{InvalidSpec, Lives, invalid_settings};
 use self::restore_order::{RestoreStage, overlaid};
 use crate::installation::Installation;
 use crate::names;
@@ -99,31 +102,6 @@ pub struct Desired {
     pub settings: OnceLock<String>,
 }
 
-/// Longest validity period of a certificate. It is longer than any cluster needs, and keeps all sums of times within
-/// the range of their type.
-const LONGEST: SignedDuration = SignedDuration::from_hours(24 * 365 * 300);
-
-/// Validity periods of certificates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lives {
-    /// A leaf certificate is renewed this long before it expires.
-    pub renew_before: SignedDuration,
-    /// Validity period of a leaf certificate.
-    pub leaf: SignedDuration,
-    /// Validity period of an authority's certificate.
-    pub authority: SignedDuration,
-}
-
-/// An invalid field.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("spec.{field}: {message}")]
-pub struct InvalidSpec {
-    /// Path below `spec`.
-    pub field: &'static str,
-    /// What is wrong, and the solution.
-    pub message: String,
-}
-
 /// The volume that holds a database of this quota, a copy of it and etcd's log.
 pub fn volume_for(quota: u64) -> u64 {
     quota * 3 + (200 << 20)
@@ -135,40 +113,19 @@ pub fn mebibytes(bytes: u64) -> String {
 }
 
 impl Desired {
-    /// Parses `object`. A version that was resolved earlier is kept until `spec.version` changes.
+    /// Parses `object`. A version that was resolved earlier is kept until `spec.version` changes. A cluster with data
+    /// gets fallbacks for its [`invalid_settings`].
     pub fn of(object: &EtcdCluster, installation: &Installation) -> Result<Self, InvalidSpec> {
         let (mut spec, restore) = overlaid(object);
         let (restore, restore_stage) = restore.unzip();
-        let invalid =
-            |field, error: &dyn std::error::Error| InvalidSpec { field, message: error.to_string() };
-        let release = Release::of(object).map_err(|error| invalid("version", &error))?;
-        let version = release.now.version;
-        // A digest belongs to a version, and both are edited together.
-        if release.next.is_some() && (spec.image.is_some() || release.now.digest.is_some()) {
-            spec.image.get_or_insert_default().digest.clone_from(&release.now.digest);
+        let is_new = object.cluster_id().is_none() && !Record::of(object.status.as_ref()).gives_data_up();
+        let Parsed { release, quota_bytes, progress_deadline, lives, replicas, invalid } = Parsed::of(object, &mut spec)?;
+        if is_new && let Some(first) = invalid.into_iter().next() {
+            return Err(first);
         }
-        let quota_bytes =
-            parse_bytes(&spec.quota_backend).map_err(|error| invalid("quotaBackend", &error))?;
+        let version = release.now.version;
         let grown = object.status.as_ref().and_then(|status| status.grown_quota);
         let grown = grown.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
-        let progress_deadline =
-            parse_duration(&spec.progress_deadline).map_err(|error| invalid("progressDeadline", &error))?;
-        let lives = lives(&spec).map_err(|error| invalid("tls.rotation", &error))?;
-        let replicas = match spec.replicas {
-            count @ (1 | 3 | 5 | 7) => usize::try_from(count).unwrap_or_default(),
-            count => {
-                let message = format!("{count} is not possible. Use 1, 3, 5 or 7");
-                return Err(InvalidSpec { field: "replicas", message });
-            }
-        };
-        let own = [object.name_any(), names::peers(&object.name_any())];
-        if let Some(alias) =
-            spec.access.iter().flat_map(|access| &access.aliases).find(|alias| own.contains(&alias.service))
-        {
-            let message =
-                format!("{} is the cluster's own Service. Give the EtcdCluster another name", alias.service);
-            return Err(InvalidSpec { field: "access.aliases", message });
-        }
         let deleting = object.metadata.deletion_timestamp.is_some();
         let is_held = deleting && object.finalizers().iter().any(|finalizer| finalizer == names::HANDOVER);
 
@@ -213,7 +170,7 @@ impl Desired {
             template: OnceLock::new(),
             settings: OnceLock::new(),
             last_revision: object.status.as_ref().and_then(|status| status.revision),
-            is_new: object.cluster_id().is_none() && !Record::of(object.status.as_ref()).gives_data_up(),
+            is_new,
             database_bytes: object.database_bytes(),
             slot: object.status.as_ref().and_then(|status| status.roll_out_slot.clone()),
             spec,
@@ -362,18 +319,6 @@ impl Desired {
             LogLevel::Error => "error",
         }
     }
-}
-
-fn lives(spec: &EtcdClusterSpec) -> Result<Lives, quorate_api::duration::InvalidDuration> {
-    let rotation = &spec.tls.rotation;
-    let of = |text: &str| {
-        parse_duration(text).map(|life| SignedDuration::try_from(life).unwrap_or(LONGEST).min(LONGEST))
-    };
-    Ok(Lives {
-        renew_before: of(&rotation.renew_before)?,
-        leaf: of(&rotation.leaf_life)?,
-        authority: of(&rotation.authority_life)?,
-    })
 }
 
 /// The image of this etcd version.

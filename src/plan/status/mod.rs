@@ -172,7 +172,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status
 }
 
-/// The status of a cluster with an invalid spec. The record in it stays as it is.
+/// The status of a cluster with an invalid spec that has no fallback. The record in it stays as it is.
 pub fn invalid(
     before: &EtcdClusterStatus,
     object: &EtcdCluster,

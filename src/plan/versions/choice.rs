@@ -27,6 +27,11 @@ pub struct Release {
     pub downgrade: Option<Minor>,
 }
 
+fn recorded_choice(chosen: &VersionStatus) -> Option<VersionChoice> {
+    let version = chosen.resolved.parse().ok()?;
+    Some(VersionChoice { requested: chosen.requested.clone(), version, digest: chosen.digest.clone() })
+}
+
 impl Release {
     /// Of an EtcdCluster. A version that was chosen earlier is kept until `spec.version` changes.
     pub fn of(object: &EtcdCluster) -> Result<Self, InvalidVersion> {
@@ -37,7 +42,8 @@ impl Release {
         let downgrade = chosen.and_then(|chosen| Minor::named(chosen.downgrade.as_deref()?));
         let is_same = chosen.is_some_and(|chosen| chosen.requested == requested);
         let version = match chosen {
-            Some(chosen) if is_same => Version::resolve(&chosen.resolved)?,
+            // The oldest permitted patch applies only to a new choice.
+Some(chosen) if is_same => chosen.resolved.parse().or_else(|()| Version::resolve(&chosen.resolved))?,
             Some(_) | None => Version::resolve(&requested)?,
         };
         let asked = VersionChoice { requested, version, digest };
@@ -48,14 +54,7 @@ impl Release {
         // A restore in place keeps its minor version until it has ended, because the former data may still be taken back.
         let restores = !is_same && Record::of(status).gives_data_up();
         let before =
-            chosen.filter(|_| (restores || status.is_some_and(has_run)) && !is_same).and_then(|chosen| {
-                let version: Version = chosen.resolved.parse().ok()?;
-                Some(VersionChoice {
-                    requested: chosen.requested.clone(),
-                    version,
-                    digest: chosen.digest.clone(),
-                })
-            });
+            chosen.filter(|_| (restores || status.is_some_and(has_run)) && !is_same).and_then(recorded_choice);
         Ok(match before.filter(|before| asked.version.minor != before.version.minor) {
             Some(before) if restores => Self { now: before, next: None, downgrade },
             Some(before) if asked.version.minor < before.version.minor => {
@@ -63,6 +62,13 @@ impl Release {
             }
             Some(_) | None => Self { now: asked, next: None, downgrade },
         })
+    }
+
+    /// What the status has recorded, whatever the spec says now.
+    pub(crate) fn of_status(status: &EtcdClusterStatus) -> Option<Self> {
+        let chosen = status.version.as_ref()?;
+        let downgrade = chosen.downgrade.as_deref().and_then(Minor::named);
+        Some(Self { now: recorded_choice(chosen)?, next: None, downgrade })
     }
 
     /// The lowest minor version that members run, or will run next.

@@ -26,7 +26,7 @@ fn waiting(summary: &Summary) -> Vec<(Reason, String)> {
         // That a single volume cannot grow changes nothing for its member.
         let waits_for_volumes = finding.member.is_none()
             && matches!(finding.reason, Reason::VolumeGrowing | Reason::VolumeCannotGrow);
-        rolls_out || waits_for_volumes
+        rolls_out || waits_for_volumes || finding.reason == Reason::InvalidSpec
     });
     waiting.extend(pending.map(of));
     if !waiting.is_empty() {
