@@ -20,7 +20,7 @@ spec:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: e}}}
       containers:
         - name: etcd
-          image: gcr.io/etcd-development/etcd:v3.6.16
+          image: gcr.io/etcd-development/etcd:v3.6.18
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}

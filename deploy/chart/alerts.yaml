@@ -96,6 +96,26 @@ groups:
         annotations:
           description: 'Clients of {{ $labels.cluster }} can get past auth or a revocation.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdaccessnotenforced
+      - alert: EtcdKnownDefect
+        expr: >-
+          max by (cluster, etcd_version, fixed_in) (label_join(quorate_cluster_known_defect{affects_users="false"},
+          "cluster", "/", "namespace", "name")) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          description: '{{ $labels.cluster }} runs etcd {{ $labels.etcd_version }}, which has a known defect. Set spec.version to {{ $labels.fixed_in }}.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdknowndefect
+      - alert: EtcdUsersNotIsolated
+        expr: >-
+          max by (cluster, etcd_version, fixed_in) (label_join(quorate_cluster_known_defect{affects_users="true"},
+          "cluster", "/", "namespace", "name")) == 1
+        for: 1h
+        labels:
+          severity: critical
+        annotations:
+          description: 'With etcd {{ $labels.etcd_version }}, EtcdUsers of {{ $labels.cluster }} can read the keys of others. Set spec.version to {{ $labels.fixed_in }}.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusersnotisolated
       - alert: EtcdUserNotReady
         expr: >-
           min by (namespace, name) (quorate_user_ready) == 0 or min by (namespace, name) (quorate_user_enforced) == 0

@@ -45,7 +45,7 @@ fsGroup: ""
 # etcd's image, unless spec.image of an EtcdCluster names another.
 etcd:
   repository: gcr.io/etcd-development/etcd
-  # Text before the version in the tag: "" if the tag is 3.6.16.
+  # Text before the version in the tag: "" if the tag is 3.6.18.
   tagPrefix: v
   # Names of Secrets with registry credentials for members and agents, such as [registry-credentials]. They must exist in the
   # namespaces of these.

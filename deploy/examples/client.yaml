@@ -10,7 +10,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 65532, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: app
-          image: gcr.io/etcd-development/etcd:v3.6.16
+          image: gcr.io/etcd-development/etcd:v3.6.18
           command: [etcdctl, --cacert=/etc/etcd/ca.crt, --cert=/etc/etcd/tls.crt, --key=/etc/etcd/tls.key, put, /app/hello, world]
           env:
             - name: ETCDCTL_ENDPOINTS

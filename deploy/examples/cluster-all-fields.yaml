@@ -35,7 +35,7 @@ spec:
   #   givesUp: 7c3a1f0e
   # 1, 3, 5 or 7.
   replicas: 3
-  # A minor (the newest patch that the operator knows) or a patch such as 3.6.16.
+  # A minor (the newest patch that the operator knows) or a patch such as 3.6.18.
   version: "3.6"
   # image:
   #   # Without tag: that is tagPrefix and the release.

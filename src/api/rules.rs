@@ -182,7 +182,7 @@ pub(crate) fn replicas_are_odd() -> Rule {
 pub(crate) fn version_is_known() -> Rule {
     explained(
         format!("self.matches('{VERSION}')"),
-        "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.16.'",
+        "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.18.'",
     )
 }
 
@@ -194,7 +194,7 @@ pub(crate) fn version_is_not_dangerous() -> Rule {
              (self.startsWith('3.5') ? 33 : (self.startsWith('3.6') ? 14 : 1))"
         ),
         "'version ' + self + ' has known bugs that lose data or allow unauthorized access. Use ' + \
-         (self.startsWith('3.5') ? '3.5.33' : (self.startsWith('3.6') ? '3.6.14' : '3.7.1')) + ' or newer.'",
+         (self.startsWith('3.5') ? '3.5.37' : (self.startsWith('3.6') ? '3.6.18' : '3.7.5')) + ' or newer.'",
     )
 }
 

@@ -2,6 +2,7 @@
 
 pub mod address;
 pub mod credential_files;
+pub mod defects;
 pub mod error;
 pub mod failure;
 pub mod flags;

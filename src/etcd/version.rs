@@ -20,13 +20,10 @@ pub struct Version {
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum InvalidVersion {
     /// Not of the form 3.x or 3.x.y with a known x.
-    #[error("version {0:?} is not known: use 3.5, 3.6 or 3.7, or a patch of them such as 3.6.16")]
+    #[error("version {0:?} is not known: use 3.5, 3.6 or 3.7, or a patch of them such as 3.6.18")]
     Unknown(String),
     /// Older than the oldest allowed patch.
-    #[error(
-        "version {version} is below {floor}, the oldest without known data loss or security holes: use {floor} or \
-         newer"
-    )]
+    #[error("version {version} is below {floor}, the oldest that is accepted: use {}", .version.minor.newest())]
     BelowFloor { version: Version, floor: Version },
 }
 
@@ -55,15 +52,15 @@ impl Minor {
     /// The newest patch that was tested with this operator.
     pub fn newest(self) -> Version {
         let patch = match self {
-            Self::V3_5 => 35,
-            Self::V3_6 => 16,
-            Self::V3_7 => 3,
+            Self::V3_5 => 37,
+            Self::V3_6 => 18,
+            Self::V3_7 => 5,
         };
         Version { minor: self, patch }
     }
 
-    /// The oldest patch without known data-loss bugs and advisories (etcd issues 19557, 20793, 20967;
-    /// GHSA-xg4h-6gfc-h4m8, GHSA-6vch-q96h-7gc3).
+    /// The oldest patch that a user may choose (etcd issues 19557, 20793, 20967; GHSA-xg4h-6gfc-h4m8, GHSA-6vch-q96h-7gc3).
+    /// It is not raised, because manifests in Git name these patches. Later defects are reported instead (`defects.rs`).
     pub fn floor(self) -> Version {
         let patch = match self {
             Self::V3_5 => 33,
@@ -115,7 +112,7 @@ mod tests {
     #[test]
     fn a_minor_means_its_newest_patch_and_a_patch_means_itself() {
         let resolved = |text| Version::resolve(text).map(|version| version.to_string());
-        assert_eq!(resolved("3.6"), Ok("3.6.16".to_owned()));
+        assert_eq!(resolved("3.6"), Ok("3.6.18".to_owned()));
         assert_eq!(resolved("3.5.34"), Ok("3.5.34".to_owned()));
         assert!(matches!(resolved("3.4"), Err(InvalidVersion::Unknown(_))));
         assert!(matches!(resolved("3.6.4"), Err(InvalidVersion::BelowFloor { .. })));

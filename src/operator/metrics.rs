@@ -1,6 +1,6 @@
 //! Metrics for Prometheus. Their labels are namespaces, names and a few fixed values; never keys or UIDs.
 //!
-//! Every object has one [`Sample`] of its kind. A new one replaces the previous one, so no series of former conditions or
+//! Every object has one of each [`Sample`] of its kind. A new one replaces the previous one, so no series of former conditions or
 //! deleted objects remain. `docs/metrics.md` is generated from the help texts.
 
 use std::collections::BTreeMap;
@@ -71,9 +71,16 @@ pub trait Sample: Sized + 'static {
 /// Name and help text of a metric.
 type Heading = (&'static str, &'static str);
 
-/// The metrics of all objects, by kind.
+/// The metrics of all objects, by the type of their sample.
 #[derive(Debug, Default)]
-struct Objects(Mutex<BTreeMap<&'static str, OfKind>>);
+struct Objects(Mutex<BTreeMap<SampleKey, OfKind>>);
+
+/// The kind of the objects, and the name of the sample's type.
+type SampleKey = (&'static str, &'static str);
+
+fn key<S: Sample>() -> SampleKey {
+(S::KIND, std::any::type_name::<S>())
+}
 
 /// The metrics of a kind, and the series of each object, by namespace and name. A kind without objects has its metrics, too.
 #[derive(Debug)]
@@ -150,20 +157,20 @@ impl Metrics {
 
     /// Adds the metrics of a kind.
     pub fn introduce<S: Sample>(&self) {
-        self.objects.lock().entry(S::KIND).or_insert_with(OfKind::new::<S>);
+        self.objects.lock().entry(key::<S>()).or_insert_with(OfKind::new::<S>);
     }
 
     /// Replaces the series of an object.
     pub fn tell<S: Sample>(&self, namespace: &str, name: &str, sample: &S) {
         let series = S::GAUGES.iter().map(|(.., series)| series(sample)).collect();
         let mut objects = self.objects.lock();
-        let of_kind = objects.entry(S::KIND).or_insert_with(OfKind::new::<S>);
+        let of_kind = objects.entry(key::<S>()).or_insert_with(OfKind::new::<S>);
         of_kind.objects.insert((namespace.to_owned(), name.to_owned()), series);
     }
 
     /// Removes the series of a deleted object.
     pub fn forget(&self, kind: &str, namespace: &str, name: &str) {
-        if let Some(of_kind) = self.objects.lock().get_mut(kind) {
+        for (_, of_kind) in self.objects.lock().iter_mut().filter(|((found, _), _)| *found == kind) {
             of_kind.objects.remove(&(namespace.to_owned(), name.to_owned()));
         }
     }
@@ -185,7 +192,7 @@ impl OfKind {
 
 impl Objects {
     /// A panic of another task leaves the map complete, because each change is one step.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, OfKind>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SampleKey, OfKind>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

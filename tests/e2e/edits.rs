@@ -126,7 +126,7 @@ async fn a_restart_is_announced_exactly_when_one_follows() {
             let is_announced = own.iter().any(|line| line.contains(" members restart") || line.contains(" member restarts"));
             assert_eq!(is_announced, restarts(before, after, &status(before)), "{before}\n{after}\n{own:?}");
         }
-        for effect in ["3.7.3 -> 3.6.16", "is downgraded", "removed, 5 -> 3", "auth is turned off", "deleted with it", "are replaced", "are resized", "all members stop"] {
+        for effect in ["3.7.5 -> 3.6.18", "is downgraded", "removed, 5 -> 3", "auth is turned off", "deleted with it", "are replaced", "are resized", "all members stop"] {
             assert!(warnings.contains(effect), "{effect}: {warnings}");
         }
         measured(&format!("{} edits of {fields} fields: a restart is announced exactly when one follows", cases.len()));

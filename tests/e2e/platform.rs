@@ -13,7 +13,7 @@ async fn members_get_what_the_spec_adds_to_pods_volumes_and_the_service() {
         kubectl(&["-n", namespace, "create", "serviceaccount", "members"]);
         let sidecar = json!({
             "name": "gateway",
-            "image": "gcr.io/etcd-development/etcd:v3.6.16",
+            "image": "gcr.io/etcd-development/etcd:v3.6.18",
             "command": ["/usr/local/bin/etcd", "gateway", "start", "--endpoints=127.0.0.1:2379"],
             "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
         });

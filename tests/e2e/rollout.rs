@@ -97,7 +97,7 @@ async fn through_all_versions(story: &Story) {
     let labels = json!({"metadata": {"labels": {"team": "storage"}}});
     rolls_out(story, json!({"version": "3.6", "quotaBackend": "1Gi", "podTemplate": labels})).await;
     let status = story.status().await;
-    assert_eq!(status.version.and_then(|version| version.running).as_deref(), Some("3.6.16"));
+    assert_eq!(status.version.and_then(|version| version.running).as_deref(), Some("3.6.18"));
     // The log still has entries of 3.5, with which 3.7 would panic.
     rolls_out(story, json!({"version": "3.7", "image": {"pullPolicy": "Never"}})).await;
     // And back, for which etcd must first store the data in the older format.

@@ -548,7 +548,7 @@ impl Story {
 
     /// Runs one command of etcd's image in a Pod of its own, with the client Secret mounted; its exit code and words.
     pub(crate) async fn run_in_pod(&self, command: &[&str]) -> (i32, String) {
-        self.run_in_pod_of("gcr.io/etcd-development/etcd:v3.6.16", "main", command).await
+        self.run_in_pod_of("gcr.io/etcd-development/etcd:v3.6.18", "main", command).await
     }
 
     /// The same of any image, with the client Secret of a cluster.

@@ -56,3 +56,25 @@ tests:
             exp_annotations:
               description: 'Certificates of a/dc are not renewed: CertificateExpired.'
               runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdcertificateexpiring
+  - name: a cluster with known defects causes one alert, which is critical with EtcdUsers
+    interval: 5m
+    input_series:
+      - {series: 'quorate_cluster_known_defect{namespace="a", name="shared", defect="RangeBypassesAuth", etcd_version="3.6.16", fixed_in="3.6.18", affects_users="true"}', values: 1x14}
+      - {series: 'quorate_cluster_known_defect{namespace="a", name="shared", defect="DefragmentationNotDurable", etcd_version="3.6.16", fixed_in="3.6.18", affects_users="true"}', values: 1x14}
+      - {series: 'quorate_cluster_known_defect{namespace="a", name="plain", defect="DefragmentationNotDurable", etcd_version="3.6.16", fixed_in="3.6.18", affects_users="false"}', values: 1x14}
+      - {series: 'quorate_cluster_known_defect{namespace="a", name="upgraded", defect="RangeBypassesAuth", etcd_version="3.6.16", fixed_in="3.6.18", affects_users="true"}', values: 1x3}
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: EtcdKnownDefect
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: a/plain, etcd_version: 3.6.16, fixed_in: 3.6.18}
+            exp_annotations:
+              description: a/plain runs etcd 3.6.16, which has a known defect. Set spec.version to 3.6.18.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdknowndefect
+      - eval_time: 65m
+        alertname: EtcdUsersNotIsolated
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: a/shared, etcd_version: 3.6.16, fixed_in: 3.6.18}
+            exp_annotations:
+              description: With etcd 3.6.16, EtcdUsers of a/shared can read the keys of others. Set spec.version to 3.6.18.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusersnotisolated

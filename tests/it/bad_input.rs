@@ -298,32 +298,32 @@ fn the_schema_and_the_operator_have_the_same_lowest_versions() {
 
 #[test]
 fn the_operator_can_read_every_version_that_is_accepted() {
-    for text in ["3.5", "3.6", "3.7", "3.5.33", "3.6.16", "3.7.3", "3.6.999"] {
+    for text in ["3.5", "3.6", "3.7", "3.5.33", "3.6.18", "3.7.5", "3.6.999"] {
         assert_eq!(refusals(&cluster(&json!({"version": text})), None), Vec::<String>::new(), "{text}");
         assert!(Version::resolve(text).is_ok(), "{text}");
     }
-    for text in ["", "3", "3.4", "3.8", "v3.6", "3.6.", "3.6.016", "3.6.16-rc.0", "3.6.1000", "latest"] {
+    for text in ["", "3", "3.4", "3.8", "v3.6", "3.6.", "3.6.016", "3.6.18-rc.0", "3.6.1000", "latest"] {
         assert_eq!(refusals(&cluster(&json!({"version": text})), None).len(), 1, "{text}");
     }
 }
 
 #[test]
 fn a_version_goes_down_by_one_minor() {
-    let upgraded = running("3.7", &[Some("3.7.3"), Some("3.7.3"), Some("3.7.3")]);
+    let upgraded = running("3.7", &[Some("3.7.5"), Some("3.7.5"), Some("3.7.5")]);
     expect![""].assert_eq(&version_change(&upgraded, "3.6"));
     expect![
         "version 3.5 skips 3.6 for members that run 3.7; go down one minor at a time. Use 3.6 until every member runs it."
     ]
     .assert_eq(&version_change(&upgraded, "3.5"));
-    let halfway = running("3.6", &[Some("3.6.16"), Some("3.7.3"), Some("3.7.3")]);
+    let halfway = running("3.6", &[Some("3.6.18"), Some("3.7.5"), Some("3.7.5")]);
     assert!(version_change(&halfway, "3.5").starts_with("version 3.5 skips 3.6"));
-    let down = running("3.6", &[Some("3.6.16"), Some("3.6.16"), Some("3.6.16")]);
+    let down = running("3.6", &[Some("3.6.18"), Some("3.6.18"), Some("3.6.18")]);
     expect![""].assert_eq(&version_change(&down, "3.5"));
     let never_formed = with_status(&json!({"version": "3.7"}), &json!({"observedGeneration": 1}));
     expect![""].assert_eq(&version_change(&never_formed, "3.5"));
 }
 
-/// All members ran 3.6.16, then every Pod was re-created with 3.7, and none answers. Returns the version of new Pods after a
+/// All members ran 3.6.18, then every Pod was re-created with 3.7, and none answers. Returns the version of new Pods after a
 /// change back to 3.6, judged by the status that the operator has written meanwhile.
 fn way_back(pod: impl Fn(MemberPod) -> MemberPod, begins_anew: bool) -> String {
     let desired = quorate_fixtures::desired(&json!({}), &json!({"version": "3.7"}));
@@ -335,7 +335,7 @@ fn way_back(pod: impl Fn(MemberPod) -> MemberPod, begins_anew: bool) -> String {
     observed.survey.clear();
     for (name, found) in &mut observed.pods {
         let new =
-            MemberPod { release: Some("3.7.3".to_owned()), ready: false, ..quorate_fixtures::pod(name) };
+            MemberPod { release: Some("3.7.5".to_owned()), ready: false, ..quorate_fixtures::pod(name) };
         *found = pod(new);
     }
     if begins_anew {
@@ -354,25 +354,25 @@ fn way_back(pod: impl Fn(MemberPod) -> MemberPod, begins_anew: bool) -> String {
 fn a_version_that_never_ran_can_be_reverted() {
     let waits =
         |pod| MemberPod { running: false, ran: false, waiting: Some("ErrImagePull: ".to_owned()), ..pod };
-    assert_eq!(way_back(waits, false), "3.6.16");
-    assert_eq!(way_back(waits, true), "3.7.3", "a new member copies data of 3.7");
+    assert_eq!(way_back(waits, false), "3.6.18");
+    assert_eq!(way_back(waits, true), "3.7.5", "a new member copies data of 3.7");
     let ended = |line: &str| {
         let report = GuardReport { exit: Some(1), lines: vec![line.to_owned()], ..GuardReport::default() };
         way_back(move |pod| MemberPod { running: false, last_exit: Some(report.clone()), ..pod }, false)
     };
-    assert_eq!(ended("flag provided but not defined: -experimental-initial-corrupt-check"), "3.6.16");
+    assert_eq!(ended("flag provided but not defined: -experimental-initial-corrupt-check"), "3.6.18");
     // etcd 3.7 has opened the data, and it is unknown whether it has changed their format.
-    assert_eq!(ended("panic: something new"), "3.7.3");
+    assert_eq!(ended("panic: something new"), "3.7.5");
 }
 
 #[test]
 fn the_next_minor_is_refused_until_every_member_runs_the_current_one() {
-    let halfway = running("3.6", &[Some("3.6.16"), Some("3.5.35"), Some("3.5.35")]);
+    let halfway = running("3.6", &[Some("3.6.18"), Some("3.5.37"), Some("3.5.37")]);
     expect![
         "version 3.7 skips 3.6 for members that still run 3.5; upgrade one minor at a time. Use 3.6 until every member runs it."
     ]
     .assert_eq(&version_change(&halfway, "3.7"));
-    let done = running("3.6", &[Some("3.6.16"), Some("3.6.16"), None]);
+    let done = running("3.6", &[Some("3.6.18"), Some("3.6.18"), None]);
     expect![""].assert_eq(&version_change(&done, "3.7"));
 }
 

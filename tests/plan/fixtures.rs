@@ -161,7 +161,7 @@ pub fn answer(id: u64, members: &[ListedMember]) -> Answer {
         revision: 50,
         db_size_bytes: 4096,
         db_used_bytes: 4096,
-        version: "3.6.16".to_owned(),
+        version: "3.6.18".to_owned(),
         format: Some(Minor::V3_6),
         downgrade: None,
         errors: Vec::new(),

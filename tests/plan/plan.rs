@@ -200,7 +200,7 @@ fn any_state(random: &mut StdRng) -> (Desired, Observed) {
     }
     if random.random_bool(0.1) {
         for answer in observed.survey.values_mut().flatten() {
-            (answer.version, answer.format) = ("3.7.3".to_owned(), Some(Minor::V3_7));
+            (answer.version, answer.format) = ("3.7.5".to_owned(), Some(Minor::V3_7));
         }
     }
     (desired, observed)

@@ -115,9 +115,9 @@ fn a_member_with_another_minor_version_than_the_spec_proves_nothing() {
     let mut observed = tried(running(), None);
     observed.pods.get_mut("main-2").unwrap().settings = with(&spec).settings;
     assert_eq!(restarts(&plan(&spec, &observed)), Some("main-1"));
-    observed.survey.get_mut("main-2").unwrap().as_mut().unwrap().version = "3.7.3".to_owned();
+    observed.survey.get_mut("main-2").unwrap().as_mut().unwrap().version = "3.7.5".to_owned();
     assert_eq!(restarts(&plan(&spec, &observed)), None);
-    let sentence = "spec.version asks for etcd 3.6, but the image of spec.image has 3.7.3";
+    let sentence = "spec.version asks for etcd 3.6, but the image of spec.image has 3.7.5";
     let cause = Some("BadConfiguration".to_owned());
     let end = GuardReport { cause, message: Some(sentence.to_owned()), ..GuardReport::default() };
     let (phase, template) = ("Failed".to_owned(), Some(template_hash(&spec)));
@@ -258,9 +258,9 @@ fn runs(observed: &mut Observed, version: &str, format: Minor, downgrade: Option
 #[test]
 fn members_go_down_a_minor_version_when_their_data_are_in_its_format() {
     let mut observed = running();
-    runs(&mut observed, "3.7.3", Minor::V3_7, None);
+    runs(&mut observed, "3.7.5", Minor::V3_7, None);
     // First the status says so, then etcd is asked, then it does so, and then the status names the lower version.
-    let mut version = json!({"requested": "3.7", "resolved": "3.7.3"});
+    let mut version = json!({"requested": "3.7", "resolved": "3.7.5"});
     let mut seen = Vec::new();
     for _ in 0..4 {
         let desired =
@@ -269,11 +269,11 @@ fn members_go_down_a_minor_version_when_their_data_are_in_its_format() {
         let called = calls(&plan(&desired, &observed));
         version = serde_json::to_value(desired.release.status(&observed)).unwrap();
         if called == [Call::Downgrade(Some(Minor::V3_6))] {
-            runs(&mut observed, "3.7.3", Minor::V3_6, Some(Minor::V3_6));
+            runs(&mut observed, "3.7.5", Minor::V3_6, Some(Minor::V3_6));
         }
         seen.push((called.len(), version["resolved"].clone(), version["downgrade"].clone()));
     }
-    let (old, new, to) = (json!("3.7.3"), json!("3.6.16"), json!("3.6"));
+    let (old, new, to) = (json!("3.7.5"), json!("3.6.18"), json!("3.6"));
     assert_eq!(seen[0], (0, old.clone(), to.clone()));
     assert_eq!(seen[1], (1, old, to.clone()));
     assert_eq!(seen[2], (0, new.clone(), to.clone()));
@@ -281,23 +281,23 @@ fn members_go_down_a_minor_version_when_their_data_are_in_its_format() {
     // The edit is taken back.
     let back = with_status(&json!({"version": "3.7"}), &json!({"clusterID": "c1", "version": version}));
     assert_eq!(calls(&plan(&back, &observed)), [Call::Downgrade(None)]);
-    runs(&mut observed, "3.7.3", Minor::V3_7, None);
+    runs(&mut observed, "3.7.5", Minor::V3_7, None);
     assert_eq!(back.release.status(&observed).downgrade, None);
 }
 
 /// The image of 3.7 cannot be pulled on the last node. So the format of the data has not risen.
 #[test]
 fn an_upgrade_that_does_not_get_through_can_be_taken_back() {
-    let status = json!({"clusterID": "c1", "version": {"requested": "3.7", "resolved": "3.7.3"}});
+    let status = json!({"clusterID": "c1", "version": {"requested": "3.7", "resolved": "3.7.5"}});
     let back = with_status(&json!({"version": "3.6"}), &status);
     let mut observed = running();
-    runs(&mut observed, "3.7.3", Minor::V3_6, None);
-    observed.record.versions = [("main-2".to_owned(), "3.6.16".parse().unwrap())].into();
-    assert_eq!(back.release.status(&observed).resolved, "3.7.3", "it answers with 3.7 by now");
+    runs(&mut observed, "3.7.5", Minor::V3_6, None);
+    observed.record.versions = [("main-2".to_owned(), "3.6.18".parse().unwrap())].into();
+    assert_eq!(back.release.status(&observed).resolved, "3.7.5", "it answers with 3.7 by now");
     observed.survey.insert("main-2".to_owned(), Err("no answer".to_owned()));
-    assert_eq!(back.release.status(&observed).resolved, "3.7.3", "only the operator cannot reach it");
+    assert_eq!(back.release.status(&observed).resolved, "3.7.5", "only the operator cannot reach it");
     observed.pods.get_mut("main-2").unwrap().running = false;
-    assert_eq!(back.release.status(&observed).resolved, "3.6.16");
+    assert_eq!(back.release.status(&observed).resolved, "3.6.18");
 }
 
 #[test]
@@ -309,9 +309,9 @@ fn etcd_3_7_1_is_updated_before_it_goes_down() {
     let plan = plan(&desired, &observed);
     assert_eq!(calls(&plan), []);
     let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
-    assert!(reported.message.contains("Set spec.version to 3.7.3 first"), "{}", reported.message);
+    assert!(reported.message.contains("Set spec.version to 3.7.5 first"), "{}", reported.message);
     // The user did, and did not wait for the members.
-    let status = json!({"clusterID": "c1", "version": {"requested": "3.7.3", "resolved": "3.7.3", "downgrade": "3.6"}});
+    let status = json!({"clusterID": "c1", "version": {"requested": "3.7.5", "resolved": "3.7.5", "downgrade": "3.6"}});
     let desired = with_status(&json!({"version": "3.6"}), &status);
     assert_eq!(
         restarts(&quorate_plan::rules::plan(&desired, &tried(observed, Some(with(&desired))))),
@@ -335,7 +335,7 @@ fn a_pod_stays_while_only_it_shows_that_its_data_are_newer_than_the_spec() {
         observed.volumes.values_mut().for_each(|volume| volume.identity = None);
         for pod in observed.pods.values_mut() {
             (pod.ready, pod.running, pod.phase) = (false, false, phase.to_owned());
-            pod.release = Some("3.6.16".to_owned());
+            pod.release = Some("3.6.18".to_owned());
             pod.last_exit = Some(GuardReport { signal: Some(9), ..GuardReport::default() });
         }
         let plan = plan(&desired(&json!({}), &json!({"version": version})), &observed);
@@ -632,7 +632,7 @@ fn a_pod_that_does_not_start_names_the_field_to_correct() {
         MemberPod { last_exit: Some(end), ..down.clone() }
     };
     for (pod, text) in [
-        (pulls("etcd:v3.6.16"), "spec.image"),
+        (pulls("etcd:v3.6.18"), "spec.image"),
         (pulls("quorate:test"), "`image` of Quorate's chart"),
         (ended(2, "flag provided but not defined: -no-such-flag"), "Correct spec.extraArgs"),
         (MemberPod { out_of_memory: true, ..ended(137, "OOMKilled") }, "memory in spec.resources"),

@@ -29,7 +29,7 @@ spec:
     - name: toVersion
       expression: >-
         variables.new.version == variables.old.version ? variables.fromVersion :
-        {'3.5': '3.5.35', '3.6': '3.6.16', '3.7': '3.7.3'}[?variables.new.version].orValue(variables.new.version)
+        {'3.5': '3.5.37', '3.6': '3.6.18', '3.7': '3.7.5'}[?variables.new.version].orValue(variables.new.version)
     - name: unverifiedPeers
       expression: >-
         [variables.old, variables.new].map(spec,

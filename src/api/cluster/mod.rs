@@ -177,7 +177,7 @@ pub struct EtcdClusterSpec {
     #[x_kube(validation = rules::replicas_are_odd())]
     pub replicas: i32,
     /// etcd version: a minor version such as "3.6", which means its newest patch that the operator knows, or a patch
-    /// such as "3.6.16". Default: "3.6". The patch chosen for a minor version is kept in status.version.resolved; an
+    /// such as "3.6.18". Default: "3.6". The patch chosen for a minor version is kept in status.version.resolved; an
     /// upgrade of the operator never changes it. An edit may go up or down by one minor version. It restarts the members
     /// one at a time; before they go down, etcd stores their data in the older format.
     #[serde(default = "default_version")]
@@ -358,6 +358,12 @@ fn default_resources() -> ResourceRequirements {
 }
 
 impl EtcdClusterSpec {
+    /// Whether auth is on and some namespace may have EtcdUsers, so that tenants rely on etcd's permissions.
+    pub fn has_tenants(&self) -> bool {
+        let consents = |access: &AccessSpec| !access.namespaces.is_empty() || !access.namespace_selectors.is_empty();
+        self.auth.enabled && self.access.as_ref().is_some_and(consents)
+    }
+
     /// Whether any client can get past auth as a peer. A handover may need that port, so it does not count then.
     pub fn has_open_peer_port(&self) -> bool {
         self.auth.enabled && self.handover.is_none() && self.tls.plain.contains(&Plain::Peers)

@@ -163,7 +163,7 @@ pub struct VersionStatus {
     /// Lower minor version in whose format etcd stores the data, so that the members can go down to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub downgrade: Option<String>,
-    /// etcd version that the members run, or ran last; all of them while they differ, such as "3.6.16, 3.7.3".
+    /// etcd version that the members run, or ran last; all of them while they differ, such as "3.6.18, 3.7.5".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<String>,
 }

@@ -3,12 +3,13 @@
 use jiff::SignedDuration;
 use quorate_api::cluster::CompactionMode;
 use quorate_api::quantity::format_bytes;
+use quorate_etcd::defects::{Defect, describe};
 use quorate_etcd::flags::much_free_space;
 use quorate_etcd::metrics::{
     COMMIT, FSYNC, HAS_LEADER, Histogram, Metrics, QUOTA, ROUND_TRIP, SENT, SLOW_WATCHERS, STARTED,
 };
 use quorate_etcd::survey::Answer;
-use quorate_etcd::version::{InvalidVersion, Minor, Version};
+use quorate_etcd::version::{Minor, Version};
 use quorate_etcd::vitals::is_near_limit;
 
 use super::certificates;
@@ -102,16 +103,25 @@ impl Checks<'_> {
             }
         }
         let minor = version.strip_prefix("3.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
-        if let Err(InvalidVersion::BelowFloor { floor, .. }) = Version::resolve(version) {
-            self.add(
-                Check::OldRelease,
-                &format!("etcd {version} has known data loss or security holes, which {floor} has not"),
-            );
+        if let Ok(version) = version.parse() {
+            self.defects(version);
         } else if minor.is_some_and(|minor| minor < 5) {
             self.add(
                 Check::OldRelease,
                 &format!("etcd {version} is older than {}, and gets no fixes", Minor::V3_5.text()),
             );
+        }
+    }
+
+    fn defects(&mut self, version: Version) {
+        let defects: Vec<Defect> = Defect::of(version).collect();
+        let has_tenants = self.facts.cluster.as_ref().is_some_and(|cluster| cluster.spec.has_tenants());
+        if has_tenants && defects.iter().any(|defect| defect.bypasses_auth()) {
+            self.report.add(Check::OldRelease, "EtcdUsers can read each other's keys.".to_owned());
+        }
+        if !defects.is_empty() {
+            let (effects, newest) = (describe(&defects), version.minor.newest());
+            self.report.add(Check::OldRelease, format!("In etcd {version}, {effects}. That is fixed in {newest}."));
         }
     }
 

@@ -34,7 +34,7 @@ fn facts(before: &str, after: &str) -> Facts {
         revision: 9,
         db_size_bytes: 500_000_000,
         db_used_bytes: 400_000_000,
-        version: "3.6.16".to_owned(),
+        version: "3.6.18".to_owned(),
         format: None,
         downgrade: None,
         errors: Vec::new(),
@@ -128,6 +128,8 @@ fn answers_are_judged_without_metrics_and_the_gap_is_reported() {
     (answer.version, answer.errors) = ("3.4.3".to_owned(), vec!["memberID:1 alarm:NOSPACE ".to_owned()]);
     assert_eq!(found(&facts), "NoSpaceAlarm OldRelease NoMetrics");
     assert!(Report::of(&facts).unchecked[1].contains("metrics cannot be read: refused"));
+    facts.members[0].answer.as_mut().unwrap().version = "3.6.16".to_owned();
+    assert_eq!(found(&facts), "NoSpaceAlarm OldRelease NoMetrics");
     facts.members[0].answer.as_mut().unwrap().version = "3.5.2".to_owned();
     facts.members[0].memory = Some(300_000_000);
     assert_eq!(found(&facts), "NoSpaceAlarm OldRelease LowMemory NoMetrics");

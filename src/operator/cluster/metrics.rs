@@ -13,6 +13,7 @@ use quorate_plan::facts::access::bypass;
 use quorate_plan::names;
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::tls::credentials::{Auth, LeafState};
+use quorate_plan::versions::defects::KnownDefects;
 
 use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth};
 
@@ -144,6 +145,32 @@ impl ClusterSample {
                 .unwrap_or_default(),
         }
     }
+}
+
+/// Further metrics of a cluster. The library exports [`ClusterSample`], so that type cannot get further fields.
+pub struct InternalClusterSample {
+    pub defects: Option<KnownDefects>,
+}
+
+impl Sample for InternalClusterSample {
+    const KIND: &'static str = ClusterSample::KIND;
+    const GAUGES: &'static [ObjectGauge<Self>] = &[(
+        "cluster_known_defect",
+        "1 for each known security hole or loss of data in the cluster's etcd. affects_users is true if any of them lets EtcdUsers exceed their permissions.",
+        |sample| {
+            let Some(KnownDefects { version, defects, affects_users }) = &sample.defects else { return Vec::new() };
+            let series = |defect| {
+                let labels = vec![
+                    ("defect", format!("{defect:?}")),
+                    ("etcd_version", version.to_string()),
+                    ("fixed_in", version.minor.newest().to_string()),
+                    ("affects_users", affects_users.to_string()),
+                ];
+                (labels, Amount::Whole(1))
+            };
+            defects.iter().map(series).collect()
+        },
+    )];
 }
 
 /// `None` if the cluster asks for no auth, or if its state is unknown.

@@ -12,6 +12,7 @@ use quorate_api::condition::{DATA_CONSISTENT, READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_etcd::membership::Call;
 use quorate_plan::actions::{Plan, StatusUpdate, Step};
+use quorate_plan::versions::defects::KnownDefects;
 use quorate_plan::actions::finding::Finding;
 use quorate_plan::desired::{Desired, invalid_settings};
 use quorate_plan::desired::quota::fitting;
@@ -29,7 +30,7 @@ use serde_json::{Value, json};
 use super::apply::apply;
 use super::apply::objects::write_replacement_status;
 use super::finalizer;
-use super::metrics::ClusterSample;
+use super::metrics::{ClusterSample, InternalClusterSample};
 use super::observe::{observe, replacements};
 use super::restore_order::{has_orphan, put_order};
 use super::slots;
@@ -398,4 +399,5 @@ fn measure(
 ) {
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     context.metrics.tell(&namespace, &name, &ClusterSample::of(status, seen));
+    context.metrics.tell(&namespace, &name, &InternalClusterSample { defects: KnownDefects::of(&object.spec, status) });
 }

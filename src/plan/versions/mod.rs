@@ -15,6 +15,7 @@
 //! **Invariant (I-13):** no Pod is created with an etcd that cannot open its member's data.
 
 pub mod choice;
+pub mod defects;
 
 use std::sync::OnceLock;
 

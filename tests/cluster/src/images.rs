@@ -57,7 +57,7 @@ pub(crate) fn pause() -> Result<PathBuf> {
 /// The images of all etcd versions that are among the programs.
 pub(crate) fn etcds(programs: &Path) -> Result<Vec<PathBuf>> {
     let mut images = Vec::new();
-    for (minor, release) in [("3.5", "v3.5.35"), ("3.6", "v3.6.16"), ("3.7", "v3.7.3")] {
+    for (minor, release) in [("3.5", "v3.5.37"), ("3.6", "v3.6.18"), ("3.7", "v3.7.5")] {
         let folder = programs.join(format!("etcd-{minor}"));
         if !folder.exists() {
             continue;

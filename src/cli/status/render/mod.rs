@@ -16,6 +16,7 @@ use quorate_api::repair::RepairsStatus;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_etcd::version::Version;
 use quorate_plan::backup::observed::is_of;
+use quorate_plan::versions::defects::KnownDefects;
 use quorate_report::grouped;
 
 use super::backups::Backups;
@@ -40,6 +41,7 @@ pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -
     text.push('\n');
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);
+    let defects = KnownDefects::of(&cluster.spec, status);
     let lines = [
         ("Quorum", quorum(status, style)),
         ("Leader", leader(status, backups)),
@@ -54,6 +56,7 @@ pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -
         ("Repair", last_repair(status, style)),
         ("Spec", spec(cluster, status)),
         ("Handover", handover(cluster, status)),
+        ("Defect", defects.as_ref().map(|known| defect(known, cluster, style))),
     ];
     for (label, line) in lines {
         if let Some(line) = line {
@@ -70,10 +73,25 @@ pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -
     let mut problems = of_backups.into_iter().chain(of_fence).filter(|_| abnormal(status).is_empty());
     text.push_str(&match problems.next() {
         Some(problem) => labelled("What now", &style.wrap(&problem, LABEL)),
+        None if defects.is_some() && summary.state == State::Healthy && abnormal(status).is_empty() => {
+            labelled("What now", "Upgrade etcd, as shown above.")
+        }
         None => advice(cluster, status, &summary, style),
     });
     text.extend(problems.map(|problem| labelled("Also", &style.wrap(&problem, LABEL))));
     text
+}
+
+fn defect_ink(known: &KnownDefects) -> Ink {
+    if known.affects_users { Ink::Bad } else { Ink::Warning }
+}
+
+fn defect(known: &KnownDefects, cluster: &EtcdCluster, style: &Style) -> String {
+    let (remedy, command) = known.remedy(cluster);
+    let mut lines = vec![style.paint(&style.wrap(&known.problem(), LABEL), defect_ink(known)), style.wrap(&remedy, LABEL)];
+    // It is not wrapped, so that it can be copied.
+    lines.extend(command);
+    lines.join(&format!("\n{:LABEL$}", ""))
 }
 
 /// One row per cluster.
@@ -303,7 +321,9 @@ fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
         Some(condition) => parts.push(format!("Certificates: {}", printable(&condition.reason))),
         None => {}
     }
+    if KnownDefects::of(&cluster.spec, status).is_none() {
     parts.extend(newer_patch(status).map(|newer| format!("etcd {newer} is out: set spec.version to it")));
+}
     (!parts.is_empty()).then(|| parts.join("      "))
 }
 
@@ -517,6 +537,10 @@ fn overview_row(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Vec<
         Some(text) => (printable(&text), Ink::Plain),
         None => ("-".to_owned(), Ink::Faint),
     };
+    let what = match status.and_then(|status| KnownDefects::of(&cluster.spec, status)) {
+        Some(known) => (format!("{}; etcd has known defects", summary.phrase), defect_ink(&known)),
+        None => (summary.phrase.clone(), Ink::Plain),
+    };
     vec![
         (cluster.name_any(), Ink::Plain),
         (summary.state.word().to_owned(), ink(summary.state)),
@@ -525,6 +549,6 @@ fn overview_row(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Vec<
         (version(cluster), Ink::Plain),
         or_dash(status.and_then(|status| status.db.clone())),
         or_dash(age(cluster, style)),
-        (summary.phrase.clone(), Ink::Plain),
+        what,
     ]
 }

@@ -55,7 +55,7 @@ fn but(changes: &[Value]) -> Vec<Value> {
 fn member(name: &str, role: &str, node: &str) -> Value {
     json!({
         "name": name, "memberID": "8e9e05c52164694d", "role": role, "health": "Healthy", "node": node,
-        "version": "3.6.16", "dbSize": 222_298_112, "raftTerm": 12, "raftIndex": 18_300_000,
+        "version": "3.6.18", "dbSize": 222_298_112, "raftTerm": 12, "raftIndex": 18_300_000,
     })
 }
 
@@ -67,7 +67,7 @@ fn status(ready: &str, members: &[Value], conditions: &[Value]) -> Value {
     let healthy = members.iter().filter(|member| member["health"] == "Healthy").count();
     json!({
         "observedGeneration": 2, "ready": ready, "replicas": members.len(), "readyReplicas": healthy,
-        "clusterID": "3f2a9c01be77d0e4", "version": {"requested": "3.6", "resolved": "3.6.16"},
+        "clusterID": "3f2a9c01be77d0e4", "version": {"requested": "3.6", "resolved": "3.6.18"},
         "leader": "main-1", "raftTerm": 12, "revision": 18_233_412, "db": "212Mi/2Gi",
         "members": members, "conditions": conditions,
     })
@@ -249,7 +249,7 @@ pub(super) fn just_created() -> EtcdCluster {
 
 /// The operator has only recorded the version that it will use.
 pub(super) fn recorded() -> EtcdCluster {
-    let version = json!({"requested": "3.6", "resolved": "3.6.16"});
+    let version = json!({"requested": "3.6", "resolved": "3.6.18"});
     cluster("main", &json!({}), &json!({"observedGeneration": 2, "version": version}))
 }
 
@@ -257,7 +257,7 @@ pub(super) fn recorded() -> EtcdCluster {
 pub(super) fn odd() -> EtcdCluster {
     let members = [
         member("main-0", "leader", "worker-1"),
-        json!({"name": "main-3", "role": "learner", "health": "Joining", "message": "\u{1b}[2Jcatching up\n64 %", "version": "3.6.16", "dbSize": -1}),
+        json!({"name": "main-3", "role": "learner", "health": "Joining", "message": "\u{1b}[2Jcatching up\n64 %", "version": "3.6.18", "dbSize": -1}),
     ];
     let conditions = but(&[
         condition("UpToDate", "False", "RollingOut", "0 of 1 members run this spec"),

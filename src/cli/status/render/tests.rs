@@ -15,16 +15,16 @@ fn healthy() {
         &samples::healthy(),
         Exit::Done,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● HEALTHY - serving, can lose 1 member
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● HEALTHY - serving, can lose 1 member
             Quorum    ■ ■ ■  3/3 voters healthy, quorum 2, can lose 1
             Leader    main-1 (term 12)      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
             Spec      up to date      Certificates ok
 
             MEMBER  ROLE      HEALTH  NODE      VERSION  DB
-            main-0  follower  ok      worker-1  3.6.16   212Mi
-            main-1  leader    ok      worker-2  3.6.16   212Mi
-            main-2  follower  ok      worker-3  3.6.16   212Mi
+            main-0  follower  ok      worker-1  3.6.18   212Mi
+            main-1  leader    ok      worker-2  3.6.18   212Mi
+            main-2  follower  ok      worker-3  3.6.18   212Mi
 
             What now  Nothing to do.
         "#]],
@@ -36,7 +36,14 @@ fn a_newer_patch_than_the_cluster_has_is_named() {
     let mut cluster = samples::healthy();
     cluster.status.as_mut().unwrap().version.as_mut().unwrap().resolved = "3.6.14".to_owned();
     let text = details(&cluster, &Related::default(), &samples::style());
-    assert!(text.contains("etcd 3.6.16 is out: set spec.version to it\n"), "{text}");
+    assert!(text.contains("Defect    In etcd 3.6.14,") && text.contains(r#"{"version":"3.6.18"}"#), "{text}");
+    assert!(text.ends_with("What now  Upgrade etcd, as shown above.\n"), "{text}");
+    assert!(overview(&[&cluster], false, &samples::style()).contains("etcd has known defects"));
+
+    // The members run the newest patch, from an image with a digest.
+    cluster.status.as_mut().unwrap().version.as_mut().unwrap().digest = Some("sha256:1".to_owned());
+    let text = details(&cluster, &Related::default(), &samples::style());
+    assert!(text.contains("etcd 3.6.18 is out: set spec.version to it\n"), "{text}");
 }
 
 #[test]
@@ -58,14 +65,14 @@ fn a_single_member_is_healthy_by_choice() {
         &samples::single(),
         Exit::Done,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● HEALTHY - serving, a single member
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● HEALTHY - serving, a single member
             Quorum    ■  1/1 voters healthy, quorum 1, can lose 0
             Leader    main-0 (term 12)      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
             Spec      up to date      Certificates ok
 
             MEMBER  ROLE    HEALTH  NODE      VERSION  DB
-            main-0  leader  ok      worker-1  3.6.16   212Mi
+            main-0  leader  ok      worker-1  3.6.18   212Mi
 
             What now  Nothing to do.
         "#]],
@@ -78,16 +85,16 @@ fn an_empty_cluster_beside_kept_volumes_is_not_called_healthy() {
         &samples::beside_kept_volumes(),
         Exit::Done,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● UNDECIDED - serving, volumes of an earlier cluster of this name exist: adopt, keep or delete them
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● UNDECIDED - serving, volumes of an earlier cluster of this name exist: adopt, keep or delete them
             Quorum    ■ ■ ■  3/3 voters healthy, quorum 2, can lose 1
             Leader    main-1 (term 12)      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
             Spec      up to date      Certificates ok
 
             MEMBER  ROLE      HEALTH  NODE      VERSION  DB
-            main-0  follower  ok      worker-1  3.6.16   212Mi
-            main-1  leader    ok      worker-2  3.6.16   212Mi
-            main-2  follower  ok      worker-3  3.6.16   212Mi
+            main-0  follower  ok      worker-1  3.6.18   212Mi
+            main-1  leader    ok      worker-2  3.6.18   212Mi
+            main-2  follower  ok      worker-3  3.6.18   212Mi
 
             What now  ForeignVolume: Volumes of an earlier EtcdCluster main exist: main-0 (of 7f0c2f5e). (12m)
             Details   They are left alone.
@@ -133,15 +140,15 @@ fn one_member_down() {
         &samples::degraded(),
         Exit::Degraded,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● DEGRADED - serving, one failure from outage
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● DEGRADED - serving, one failure from outage
             Quorum    ■ ■ □  2/3 voters healthy, quorum 2, can lose 0
             Leader    main-1 (term 12)      Revision 18,233,412
             DB        ████████████████████░░░░  1.7Gi of 2Gi quota (85 %)
             Spec      up to date      Certificates ok
 
             MEMBER  ROLE      HEALTH         NODE      VERSION  DB
-            main-0  follower  ok             worker-1  3.6.16   212Mi
-            main-1  leader    ok             worker-2  3.6.16   212Mi
+            main-0  follower  ok             worker-1  3.6.18   212Mi
+            main-1  leader    ok             worker-2  3.6.18   212Mi
             main-2  -         Unschedulable  worker-3  -        -      0/3 nodes have room
 
             Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
@@ -158,7 +165,7 @@ fn quorum_lost() {
         &samples::quorum_lost(),
         Exit::Unavailable,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● UNAVAILABLE - quorum lost
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● UNAVAILABLE - quorum lost
             Quorum    ■ □ □  1/3 voters healthy, quorum 2, 1 short
             Leader    none (term 12)      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
@@ -166,7 +173,7 @@ fn quorum_lost() {
             Spec      up to date      Certificates ok
 
             MEMBER  ROLE  HEALTH      NODE      VERSION  DB
-            main-0  -     ok          worker-1  3.6.16   212Mi
+            main-0  -     ok          worker-1  3.6.18   212Mi
             main-1  -     DataLost    worker-3  -        -      the volume is empty
             main-2  -     MemberDown  worker-3  -        -      dial tcp 10.0.3.7:2379: i/o timeout
 
@@ -183,7 +190,7 @@ fn data_lost_stalls() {
         &samples::stalled(),
         Exit::Unavailable,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● STALLED - a member has lost its data; you have to act
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● STALLED - a member has lost its data; you have to act
             Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
             Spec      up to date      Certificates ok
 
@@ -205,7 +212,7 @@ fn bootstrapping() {
         &samples::bootstrapping(),
         Exit::Unavailable,
         &expect![[r#"
-            main (default)  3.6.16  40d  ● STARTING - bootstrap, 0 of 3 members healthy
+            main (default)  3.6.18  40d  ● STARTING - bootstrap, 0 of 3 members healthy
             Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
 
             MEMBER  ROLE  HEALTH         NODE      VERSION  DB
@@ -226,16 +233,16 @@ fn paused() {
         &samples::paused(),
         Exit::Done,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● PAUSED - serving, the operator changes nothing
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● PAUSED - serving, the operator changes nothing
             Quorum    ■ ■ ■  3/3 voters healthy, quorum 2, can lose 1
             Leader    main-1 (term 12)      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
             Spec      up to date      Certificates ok
 
             MEMBER  ROLE      HEALTH  NODE      VERSION  DB
-            main-0  follower  ok      worker-1  3.6.16   212Mi
-            main-1  leader    ok      worker-2  3.6.16   212Mi
-            main-2  follower  ok      worker-3  3.6.16   212Mi
+            main-0  follower  ok      worker-1  3.6.18   212Mi
+            main-1  leader    ok      worker-2  3.6.18   212Mi
+            main-2  follower  ok      worker-3  3.6.18   212Mi
 
             What now  PausedByUser: spec.paused is true: the operator changes nothing. (12m)
             Details   Set it to false to continue.
@@ -250,15 +257,15 @@ fn asleep() {
         &samples::asleep(),
         Exit::Unavailable,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● ASLEEP - all members are stopped, their data are kept
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● ASLEEP - all members are stopped, their data are kept
             Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
             Leader    main-1 (term 12)      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
 
             MEMBER  ROLE  HEALTH      NODE  VERSION  DB
-            main-0  -     Hibernated  -     3.6.16   -
-            main-1  -     Hibernated  -     3.6.16   -
-            main-2  -     Hibernated  -     3.6.16   -
+            main-0  -     Hibernated  -     3.6.18   -
+            main-1  -     Hibernated  -     3.6.18   -
+            main-2  -     Hibernated  -     3.6.18   -
 
             What now  Hibernated: spec.state is Hibernated: no member runs, and the volumes are kept. (12m)
             Details   To wake the cluster, set spec.state to Running.
@@ -276,7 +283,7 @@ fn paused_while_it_starts() {
         &cluster,
         Exit::Unavailable,
         &expect![[r#"
-            main (default)  3.6.16  40d  ● PAUSED - not started yet, the operator changes nothing
+            main (default)  3.6.18  40d  ● PAUSED - not started yet, the operator changes nothing
             Quorum    □ □ □  0/3 voters healthy, quorum 2, 2 short
 
             MEMBER  ROLE  HEALTH         NODE      VERSION  DB
@@ -311,7 +318,7 @@ fn only_the_intent_is_recorded() {
         &samples::recorded(),
         Exit::Unavailable,
         &expect![[r#"
-        main (default)  3.6.16  40d  ● STARTING - bootstrap
+        main (default)  3.6.18  40d  ● STARTING - bootstrap
 
         What now  Check again in a few seconds.
     "#]],
@@ -324,15 +331,15 @@ fn a_learner_a_newer_spec_and_hostile_text() {
         &samples::odd(),
         Exit::Done,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● HEALTHY - serving, a single member
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● HEALTHY - serving, a single member
             Quorum    ■ ◇  1/1 voters healthy, quorum 1, can lose 0, 1 learner
             Leader    main-1 (term 12)      Revision 18,233,412
             DB        plenty
             Spec      changed, not seen by the operator yet      Certificates ok
 
             MEMBER  ROLE     HEALTH   NODE      VERSION  DB
-            main-0  leader   ok       worker-1  3.6.16   212Mi
-            main-3  learner  Joining  -         3.6.16   -       [2Jcatching up 64 %
+            main-0  leader   ok       worker-1  3.6.18   212Mi
+            main-3  learner  Joining  -         3.6.18   -       [2Jcatching up 64 %
 
             Also      NewThing: FromTheFuture is False. (12m)
             What now  RollingOut: 0 of 1 members run this spec. (12m)
@@ -361,16 +368,16 @@ fn being_deleted() {
         &cluster,
         Exit::Degraded,
         &expect![[r#"
-            main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● DELETING - being deleted
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● DELETING - being deleted
             Quorum    ■ ■ ■  3/3 voters healthy, quorum 2, can lose 1
             Leader    main-1 (term 12)      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
             Spec      up to date      Certificates ok
 
             MEMBER  ROLE      HEALTH  NODE      VERSION  DB
-            main-0  follower  ok      worker-1  3.6.16   212Mi
-            main-1  leader    ok      worker-2  3.6.16   212Mi
-            main-2  follower  ok      worker-3  3.6.16   212Mi
+            main-0  follower  ok      worker-1  3.6.18   212Mi
+            main-1  leader    ok      worker-2  3.6.18   212Mi
+            main-2  follower  ok      worker-3  3.6.18   212Mi
 
             What now  Nothing: it is being deleted.
         "#]],
@@ -383,15 +390,15 @@ fn in_ascii() {
     let text = details(&samples::degraded(), &Related::default(), &style);
     assert!(text.is_ascii(), "{text}");
     expect![[r#"
-        main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  * DEGRADED - serving, one failure from outage
+        main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  * DEGRADED - serving, one failure from outage
         Quorum    # # .  2/3 voters healthy, quorum 2, can lose 0
         Leader    main-1 (term 12)      Revision 18,233,412
         DB        ####################----  1.7Gi of 2Gi quota (85 %)
         Spec      up to date      Certificates ok
 
         MEMBER  ROLE      HEALTH         NODE      VERSION  DB
-        main-0  follower  ok             worker-1  3.6.16   212Mi
-        main-1  leader    ok             worker-2  3.6.16   212Mi
+        main-0  follower  ok             worker-1  3.6.18   212Mi
+        main-1  leader    ok             worker-2  3.6.18   212Mi
         main-2  -         Unschedulable  worker-3  -        -      0/3 nodes have room
 
         Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
@@ -406,15 +413,15 @@ fn in_ascii() {
 fn in_colour() {
     let style = Style { color: true, ..samples::style() };
     expect![[r#"
-        ESC[1mmainESC[0m (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ESC[33m● DEGRADEDESC[0m - serving, one failure from outage
+        ESC[1mmainESC[0m (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ESC[33m● DEGRADEDESC[0m - serving, one failure from outage
         Quorum    ESC[32m■ESC[0m ESC[32m■ESC[0m ESC[31m□ESC[0m  2/3 voters healthy, quorum 2, can lose 0
         Leader    main-1 (term 12)      Revision 18,233,412
         DB        ESC[33m████████████████████ESC[0mESC[2m░░░░ESC[0m  1.7Gi of 2Gi quota (85 %)
         Spec      up to date      Certificates ok
 
         ESC[2mMEMBERESC[0m  ESC[2mROLEESC[0m      ESC[2mHEALTHESC[0m         ESC[2mNODEESC[0m      ESC[2mVERSIONESC[0m  ESC[2mDBESC[0m
-        main-0  follower  ESC[32mokESC[0m             worker-1  3.6.16   212Mi
-        main-1  leader    ESC[32mokESC[0m             worker-2  3.6.16   212Mi
+        main-0  follower  ESC[32mokESC[0m             worker-1  3.6.18   212Mi
+        main-1  leader    ESC[32mokESC[0m             worker-2  3.6.18   212Mi
         main-2  ESC[2m-ESC[0m         ESC[31mUnschedulableESC[0m  worker-3  ESC[2m-ESC[0m        ESC[2m-ESC[0m      0/3 nodes have room
 
         Also      OneFailureFromOutage: 2 of 3 voters are healthy: one more failure costs quorum. (12m)
@@ -439,7 +446,7 @@ fn colour_changes_no_alignment() {
 fn on_a_narrow_terminal() {
     let style = Style { width: Some(100), ..samples::style() };
     expect![[r#"
-        main (default)  3.6.16  cluster 3f2a9c01be77d0e4  40d  ● UNAVAILABLE - quorum lost
+        main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● UNAVAILABLE - quorum lost
         Quorum    ■ □ □  1/3 voters healthy, quorum 2, 1 short
         Leader    none (term 12)      Revision 18,233,412
         DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
@@ -447,7 +454,7 @@ fn on_a_narrow_terminal() {
         Spec      up to date      Certificates ok
 
         MEMBER  ROLE  HEALTH      NODE      VERSION  DB
-        main-0  -     ok          worker-1  3.6.16   212Mi
+        main-0  -     ok          worker-1  3.6.18   212Mi
         main-1  -     DataLost    worker-3  -        -      the volume is empty
         main-2  -     MemberDown  worker-3  -        -      dial tcp 10.0.3.7:2379: i/o timeout
 
@@ -467,15 +474,15 @@ fn many_clusters_worst_first() {
     }
     expect![[r#"
         NAMESPACE  NAME   STATE        MEMBERS  LEADER  VERSION  DB         AGE  WHAT
-        default    gamma  UNAVAILABLE  1/3      -       3.6.16   212Mi/2Gi  40d  quorum lost
+        default    gamma  UNAVAILABLE  1/3      -       3.6.18   212Mi/2Gi  40d  quorum lost
         default    delta  PENDING      -        -       3.6      -          40d  the operator has not seen it yet
-        default    beta   DEGRADED     2/3      main-1  3.6.16   1.7Gi/2Gi  40d  serving, one failure from outage
-        default    alpha  HEALTHY      3/3      main-1  3.6.16   212Mi/2Gi  40d  serving, can lose 1 member
+        default    beta   DEGRADED     2/3      main-1  3.6.18   1.7Gi/2Gi  40d  serving, one failure from outage
+        default    alpha  HEALTHY      3/3      main-1  3.6.18   212Mi/2Gi  40d  serving, can lose 1 member
     "#]].assert_eq(&overview(&Fleet::of(&clusters, true).listed, true, &samples::style()));
     expect![[r#"
         NAME   STATE     MEMBERS  LEADER  VERSION  DB         AGE  WHAT
-        beta   DEGRADED  2/3      main-1  3.6.16   1.7Gi/2Gi  40d  serving, one failure from outage
-        alpha  HEALTHY   3/3      main-1  3.6.16   212Mi/2Gi  40d  serving, can lose 1 member
+        beta   DEGRADED  2/3      main-1  3.6.18   1.7Gi/2Gi  40d  serving, one failure from outage
+        alpha  HEALTHY   3/3      main-1  3.6.18   212Mi/2Gi  40d  serving, can lose 1 member
     "#]]
     .assert_eq(&overview(&Fleet::of(&clusters[..2], true).listed, false, &samples::style()));
 }

@@ -142,9 +142,10 @@ fn changed(from: &Value, to: &Value) -> Value {
 
 /// How many entries must still be written before the first member may start with etcd 3.7.
 ///
-/// Since its last snapshot, the log of a member may contain entries that etcd 3.5 has written. 3.6 reads them, 3.7 panics
+/// Since its last snapshot, the log of a member may contain entries that etcd 3.5 has written. 3.6 reads them, 3.7.3 and older panic
 /// ("unmarshal should never fail"). A quiet cluster makes a snapshot only after weeks. So entries that change nothing are
-/// written until every member, all of which run 3.6 now, has made one.
+/// written until every member, all of which run 3.6 now, has made one. Later patches skip such entries, but
+/// a user can still choose an older one afterwards.
 fn entries_before_3_7(roster: &Roster) -> Option<u32> {
     let Inputs { desired, observed } = roster.inputs;
     let runs = |version: &str| {
