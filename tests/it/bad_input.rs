@@ -289,7 +289,7 @@ fn the_schema_and_the_operator_have_the_same_lowest_versions() {
         assert_eq!(rejections(floor), "", "{floor} is the floor");
         assert_eq!(rejections(minor.newest()), "");
         assert!(
-            rejections(below).contains(&format!("Use {floor} or newer")),
+            rejections(below).contains(&format!("Use {} or newer", minor.newest())),
             "{below}: {}",
             rejections(below)
         );

@@ -3,7 +3,7 @@
 use etcd_client::{Client, GetOptions, Permission, Txn, TxnOp, WatchOptions};
 use serde_json::json;
 
-use super::{apply, auth_is_on, client, is_answered, is_permitted, is_refused_soon, root, secret, until};
+use super::{apply, auth_is_on, client, get_with_empty_range_end, is_answered, is_permitted, is_refused_soon, root, secret, until};
 use crate::handover::old::shell;
 use crate::support::{Story, eventually, in_namespace, story};
 
@@ -70,6 +70,9 @@ async fn matrix(home: &Story, app: &Story, minor: &str) {
         assert_eq!(attempts, [false; 5]);
         assert!(shell(home, &format!("quorate ctl main --as {own} -- put /shop/a b")).await.contains("OK"));
     }
+    root(home, "main").await.unwrap().put("/tenant/secret", "", None).await.unwrap();
+    let fields = secret(app, "root-etcd").await.unwrap();
+    assert_eq!(get_with_empty_range_end(home, &fields, "/shop/a").await, ["/shop/a"]);
     let mut without_login = secret(app, "gateway-etcd").await.unwrap();
     without_login.remove("password");
     assert_eq!(permitted(&mut client(home, "main", &without_login).await.unwrap(), "/shop/a").await, "");

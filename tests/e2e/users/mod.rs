@@ -10,11 +10,13 @@ mod tenants;
 use std::collections::BTreeMap;
 
 use etcd_client::Client;
+use etcd_client::proto::PbRangeResponse;
+use prost::Message as _;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Patch, PatchParams};
 use quorate::api::EtcdUser;
 use quorate_client::connect::{Dialer, connect};
-use quorate_etcd::address::{ClientIdentity, Login};
+use quorate_etcd::address::{Address, ClientIdentity, Login};
 use serde_json::{Value, json};
 
 use crate::handover::old::shell;
@@ -63,6 +65,27 @@ fn identity(fields: &Fields) -> ClientIdentity {
 
 pub(crate) async fn root(home: &Story, cluster: &str) -> Option<Client> {
     client(home, cluster, &secret(home, &format!("{cluster}-operator")).await?).await
+}
+
+/// Reads one key with a `range_end` that is present but empty, which no client library sends. Returns the keys in the answer.
+pub(crate) async fn get_with_empty_range_end(home: &Story, fields: &Fields, key: &str) -> Vec<String> {
+    let (directory, length) = (tempfile::tempdir().unwrap(), u8::try_from(key.len()).unwrap());
+    for name in ["ca.crt", "tls.crt", "tls.key"] {
+        std::fs::write(directory.path().join(name), &fields[name]).unwrap();
+    }
+    // gRPC's header, field 1 with the key, and field 2 without bytes.
+    let request = [&[0, 0, 0, 0, length + 4, 0x0a, length], key.as_bytes(), &[0x12, 0]].concat();
+    std::fs::write(directory.path().join("request"), request).unwrap();
+    let Address { dial, name } = home.addresses().await.into_values().next().unwrap();
+    let mut curl = tokio::process::Command::new("curl");
+    curl.args(["--silent", "--show-error", "--http2", "--max-time", "60", "--noproxy", "*"]);
+    curl.args(["--cacert", "ca.crt", "--cert", "tls.crt", "--key", "tls.key"]);
+    curl.args(["--header", "Content-Type: application/grpc", "--data-binary", "@request"]);
+    curl.args(["--connect-to", &format!("::{dial}"), &format!("https://{name}:2379/etcdserverpb.KV/Range")]);
+    let output = curl.current_dir(&directory).output().await.unwrap();
+    assert!(output.status.success() && output.stdout.len() > 5, "{output:?}");
+    let answer = PbRangeResponse::decode(&output.stdout[5..]).unwrap();
+    answer.kvs.into_iter().map(|pair| String::from_utf8(pair.key).unwrap()).collect()
 }
 
 /// Whether any member takes a new connection with this certificate.

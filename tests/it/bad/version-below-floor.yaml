@@ -1,4 +1,4 @@
-# expect: version 3.5.32 has known bugs that lose data or allow unauthorized access. Use 3.5.33 or newer.
+# expect: version 3.5.32 has known bugs that lose data or allow unauthorized access. Use 3.5.37 or newer.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
