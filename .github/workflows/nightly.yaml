@@ -18,6 +18,7 @@ jobs:
           - thorough-tests
           - thorough-stories
           - thorough-installation
+          - upgrade
           - sites
           - kubernetes-1.30
           - kubernetes-1.33
@@ -49,6 +50,8 @@ jobs:
     timeout-minutes: 350
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the part upgrade builds an earlier release
       - uses: ./.github/actions/cluster
         with:
           cache: full

@@ -18,7 +18,7 @@ image:
 watchNamespaces: []
 
 crds:
-  # Install the CRDs, and the admission policies for spec.deletionProtection, adoptions and warnings. At most one release in a Kubernetes cluster may do that.
+  # Install the CRDs, and the admission policies for spec.deletionProtection, adoptions, older CRDs and warnings. At most one release in a Kubernetes cluster may do that.
   enabled: true
   # Keep them when the release is uninstalled. Deleting them deletes every EtcdCluster.
   keep: true

@@ -54,5 +54,6 @@ mod sites;
 mod sizes;
 mod spread;
 mod strangers;
+mod upgrade;
 mod users;
 mod witnesses;

@@ -49,6 +49,11 @@ pub(crate) fn first_block(page: &str) -> String {
     blocks(&read(page)).next().unwrap().1.to_owned()
 }
 
+/// The command that begins with these words.
+pub(crate) fn command(page: &str, beginning: &str) -> String {
+    read(page).lines().find(|line| line.starts_with(beginning)).unwrap().to_owned()
+}
+
 pub(crate) fn script(page: &str) -> String {
     let command = |(language, text): (&str, &str)| match language {
         "sh" => Some(text.to_owned()),

@@ -59,22 +59,22 @@ pub(crate) fn etcds(programs: &Path) -> Result<Vec<PathBuf>> {
     let mut images = Vec::new();
     for (minor, release) in [("3.5", "v3.5.37"), ("3.6", "v3.6.18"), ("3.7", "v3.7.5")] {
         let folder = programs.join(format!("etcd-{minor}"));
-        if !folder.exists() {
-            continue;
+        if folder.exists() {
+            images.push(etcd(&folder, release)?);
         }
-        let files = [
-            ("etcd", "usr/local/bin/etcd"),
-            ("etcdctl", "usr/local/bin/etcdctl"),
-            ("etcdutl", "usr/local/bin/etcdutl"),
-        ];
-        images.push(image(&Image {
-            name: &format!("gcr.io/etcd-development/etcd:{release}"),
-            entrypoint: &["/usr/local/bin/etcd"],
-            files: files.into_iter().map(|(program, path)| (folder.join(program), path)).collect(),
-            ..Image::default()
-        })?);
     }
     Ok(images)
+}
+
+/// The image of the etcd in this folder.
+pub(crate) fn etcd(folder: &Path, release: &str) -> Result<PathBuf> {
+    let files = [("etcd", "usr/local/bin/etcd"), ("etcdctl", "usr/local/bin/etcdctl"), ("etcdutl", "usr/local/bin/etcdutl")];
+    image(&Image {
+        name: &format!("gcr.io/etcd-development/etcd:{release}"),
+        entrypoint: &["/usr/local/bin/etcd"],
+        files: files.into_iter().map(|(program, path)| (folder.join(program), path)).collect(),
+        ..Image::default()
+    })
 }
 
 /// Images with a shell, for the guests of handovers.
@@ -102,13 +102,17 @@ pub(crate) fn guests(programs: &Path) -> Result<Vec<PathBuf>> {
 
 /// The image of this checkout's programs.
 pub(crate) fn quorate(built: &Built) -> Result<PathBuf> {
+quorate_named(QUORATE, built, &[])
+}
+
+pub(crate) fn quorate_named(name: &str, built: &Built, environment: &[&str]) -> Result<PathBuf> {
     let libraries = libraries(&built.quorate);
     let mut files = vec![
         (built.quorate.clone(), "usr/local/bin/quorate"),
         (built.guard.clone(), "usr/local/bin/quorate-guard"),
     ];
     files.extend(libraries.iter().map(|library| at_its_path(library)));
-    image(&Image { name: QUORATE, entrypoint: &["/usr/local/bin/quorate"], files, ..Image::default() })
+    image(&Image { name, environment, entrypoint: &["/usr/local/bin/quorate"], files, ..Image::default() })
 }
 
 /// The paths of the loader and the shared libraries that a program needs. For a static one `ldd` fails, or names none.

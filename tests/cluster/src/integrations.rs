@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::programs::{self, Extent};
 use crate::root::Root;
-use crate::setup;
+use crate::{released, setup};
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
 
@@ -21,6 +21,9 @@ pub(crate) const INTEGRATIONS: [&str; 4] = [ADDONS, BUCKETS, CLIENTS, DASHBOARDS
 
 /// These need two Kubernetes clusters.
 pub(crate) const SITES: &str = "sites::";
+
+/// These need earlier releases, and a cluster without Quorate.
+pub(crate) const UPGRADE: &str = "upgrade::";
 
 /// These need Docker and kind.
 pub(crate) const INSTALLATION: &str = "installation::";
@@ -41,6 +44,11 @@ pub(crate) fn provide(filters: &[&str], plan: &mut Plan) -> Result<()> {
             BUCKETS if std::env::var_os("QUORATE_AZURITE").is_none() => {
                 setup::for_npm(&Root::obtain()?)?;
                 ("QUORATE_AZURITE", programs::azurite()?)
+            }
+            UPGRADE => {
+                let directory = released::build()?;
+                plan.images.extend(released::images(&directory)?);
+                ("QUORATE_RELEASED", directory)
             }
             _ => continue,
         };

@@ -46,6 +46,7 @@ mod preflight;
 mod process;
 mod programs;
 mod progress;
+mod released;
 mod rights;
 mod root;
 mod selection;

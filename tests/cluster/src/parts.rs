@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use crate::installation::Optimisation;
-use crate::integrations::{self, ADDONS, BUCKETS, CLIENTS, DASHBOARDS, SITES};
+use crate::integrations::{self, ADDONS, BUCKETS, CLIENTS, DASHBOARDS, SITES, UPGRADE};
 use crate::kubernetes::Kubernetes;
 use crate::programs::{self, Extent};
 use crate::root::Root;
@@ -33,7 +33,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of installation and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the \
+        shows: "all stories but those of installation, upgrade and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the \
                 operator uses each of its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
@@ -45,6 +45,13 @@ pub(crate) const PARTS: &[Part] = &[
         run: Run::Installation(Optimisation::None),
         variables: &[],
         minutes: 90,
+    },
+    Part {
+        name: "upgrade",
+        shows: "the previous release runs a cluster with a user, a mirror and backups; an upgrade, a rollback and older CRDs restart no member and lose no write or field",
+        run: Run::Stories(UPGRADE),
+        variables: &[],
+        minutes: 30,
     },
     Part {
         name: "sites",
@@ -278,13 +285,13 @@ pub(crate) fn named(name: &str) -> Result<Vec<&'static Part>> {
 
 impl Part {
     pub(crate) fn is_thorough(&self) -> bool {
-        // The story of two sites has only one form.
+        // The stories of two sites and of upgrades have only one form.
         matches!(
             self.run,
             Run::ThoroughTests
                 | Run::ThoroughStories
                 | Run::Installation(Optimisation::None)
-                | Run::Stories(SITES)
+                | Run::Stories(SITES | UPGRADE)
         )
     }
 
@@ -376,7 +383,7 @@ mod tests {
         assert_eq!(names("many at once"), ["many-at-once"]);
         assert_eq!(
             names("thorough"),
-            ["thorough-tests", "thorough-stories", "thorough-installation", "sites"]
+            ["thorough-tests", "thorough-stories", "thorough-installation", "upgrade", "sites"]
         );
         assert_eq!(names("thorough-handovers"), ["thorough-stories"]);
         assert!(named("many").is_err());

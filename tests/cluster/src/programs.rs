@@ -313,6 +313,11 @@ pub(crate) fn addons() -> Result<PathBuf> {
     })
 }
 
+/// Builds etcd's programs from a Go module outside of this checkout.
+pub(crate) fn build_etcd(source: &Path, directory: &Path) -> Result<()> {
+    go_build(&Go::find()?, &etcd("etcd", &[]), source, directory)
+}
+
 /// Builds etcd's `benchmark`, and returns its path.
 pub(crate) fn benchmark() -> Result<PathBuf> {
     let module = Module { name: "benchmark", packages: &["go.etcd.io/etcd/v3/tools/benchmark"], ..ADDONS };
@@ -412,7 +417,7 @@ impl Go {
 }
 
 /// Makes a directory unless it exists. `fill` gets a temporary directory, which is then renamed.
-fn once(directory: PathBuf, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+pub(crate) fn once(directory: PathBuf, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     // Before the lock, so that a run which has all it needs does not wait for the builds of another one.
     if directory.exists() {
         return Ok(directory);

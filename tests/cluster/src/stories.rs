@@ -37,8 +37,8 @@ pub(crate) struct Plan {
     pub(crate) program: PathBuf,
     /// Quorate's command line.
     pub(crate) quorate: PathBuf,
-    /// Quorate's image.
-    pub(crate) image: PathBuf,
+    /// Quorate's image, and those that only these stories need.
+    pub(crate) images: Vec<PathBuf>,
     /// They run at the same time.
     pub(crate) stages: Vec<Stage>,
     /// These run after all stages, on the cluster of the last one.
@@ -89,7 +89,7 @@ impl Plan {
         let (program, built) = (workspace::stories()?, workspace::build()?);
         Ok(Self {
             program,
-            image: images::quorate(&built)?,
+            images: vec![images::quorate(&built)?],
             quorate: built.quorate,
             stages: Vec::new(),
             last_stories: Selection::default(),
@@ -184,14 +184,14 @@ impl Plan {
     /// Runs stories on a cluster that is up and stays, as root.
     pub(crate) fn run_on(&self, name: &str, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
         let cluster = Cluster::existing(name)?;
-        lifecycle::load(&cluster, std::slice::from_ref(&self.image))?;
+        lifecycle::load(&cluster, &self.images)?;
         self.stories(&[("stories", &cluster, Vec::new())], stop, tally)
     }
 
     fn up(&self, blueprint: &Blueprint, tally: &mut Tally) -> Result<Cluster> {
         let begun = Beginning::now();
         let cluster = lifecycle::up(blueprint)?;
-        lifecycle::load(&cluster, std::slice::from_ref(&self.image))?;
+        lifecycle::load(&cluster, &self.images)?;
         let Kind { nodes, strict_owners, kubernetes, ipv6, .. } = cluster.kind;
         let rules = if strict_owners { "strict " } else { "" };
         let family = if ipv6 { " with IPv6 only" } else { "" };
