@@ -49,7 +49,7 @@ jobs:
     # The longest part may take 100 minutes, after an hour of builds with empty caches.
     timeout-minutes: 350
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           fetch-depth: 0 # the part upgrade builds an earlier release
       - uses: ./.github/actions/cluster

@@ -7,6 +7,8 @@ use std::process::Command;
 
 use quorate::api::reason::Reason;
 use quorate::api::schema::all_crds;
+use quorate_etcd::version::Version;
+use quorate_support::size::MINORS;
 
 /// A crate, the crates that it must not depend on, not even through others, and the reason.
 const BOUNDARIES: [(&str, &[&str], &str); 7] = [
@@ -212,6 +214,34 @@ fn complain_about(words: &[&str], why: &str) {
         }
     }
     none(&complaints);
+}
+
+/// The owner of an action can move its tags, and the release's job can sign and publish.
+#[test]
+fn actions_are_pinned_by_hash() {
+    let texts = texts();
+    let lines = texts.iter().filter(|(path, _)| path.starts_with(".github/")).flat_map(|(_, text)| text.lines());
+    let actions: Vec<&str> = lines.filter_map(|line| line.split_once("uses: ")?.1.split(' ').next()).collect();
+    assert!(!actions.is_empty(), "no workflow is found");
+    for action in actions.into_iter().filter(|action| !action.starts_with("./")) {
+        let is_hash = |text: &str| text.len() == 40 && text.chars().all(|digit| digit.is_ascii_hexdigit());
+        assert!(action.rsplit('@').next().is_some_and(is_hash), "{action} is not pinned by a commit's hash");
+    }
+}
+
+/// `.github/check-upstream` looks only at the Go modules.
+#[test]
+fn the_default_patches_are_those_that_are_tested_and_announced() {
+    for minor in MINORS {
+        let newest = Version::resolve(minor).unwrap();
+        for (file, text) in [
+            (format!("tests/cluster/programs/etcd-{minor}/go.mod").as_str(), format!("server/v3 v{newest} ")),
+            ("tests/cluster/src/images.rs", format!("\"v{newest}\"")),
+            ("deploy/chart/templates/edit-warnings.yaml", format!("'{newest}'")),
+        ] {
+            assert!(read(file).contains(&text), "{file} does not have {newest}");
+        }
+    }
 }
 
 #[test]

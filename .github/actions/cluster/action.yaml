@@ -14,7 +14,7 @@ runs:
       with:
         cache: verify
     - id: go
-      uses: actions/setup-go@v5
+      uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
       with:
         go-version: "1.26"
         cache: false # the built programs are cached instead
@@ -22,12 +22,12 @@ runs:
       run: echo "key=programs-${{ inputs.cache }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('tests/cluster/programs/**', 'tests/cluster/src/programs.rs', 'tests/cluster/src/packages.rs') }}" >> "$GITHUB_OUTPUT"
       shell: bash
     - if: inputs.save == 'true'
-      uses: actions/cache@v4
+      uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
         path: ~/.cache/quorate/programs
         key: ${{ steps.key.outputs.key }}
     - if: inputs.save != 'true'
-      uses: actions/cache/restore@v4
+      uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
         path: ~/.cache/quorate/programs
         key: ${{ steps.key.outputs.key }}

@@ -9,7 +9,7 @@ runs:
   steps:
     - run: rustup toolchain install --no-self-update
       shell: bash
-    - uses: actions/cache@v4
+    - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
         path: |
           ~/.cargo/registry/cache
