@@ -2,7 +2,8 @@
 //! has its own ones (`definition`).
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, ExternalDocumentation, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
+    CustomResourceDefinition, ExternalDocumentation, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
+    JSONSchemaPropsOrBool,
 };
 use kube::CustomResourceExt;
 use serde_json::json;
@@ -31,7 +32,10 @@ pub(crate) fn definition<K: CustomResourceExt>(
         }
         // The admission policy crd-downgrade reads this. An annotation would survive an older CRD from another field manager.
         root.external_docs = Some(ExternalDocumentation {
-            description: Some(concat!("Quorate ", env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR")).to_owned()),
+            description: Some(
+                concat!("Quorate ", env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"))
+                    .to_owned(),
+            ),
             url: Some("https://github.com/quorate/quorate/blob/main/docs/api.md".to_owned()),
         });
         complete(root);

@@ -17,7 +17,8 @@ pub enum Defect {
 
 impl Defect {
     /// The most serious first.
-    const ALL: [Self; 4] = [Self::OldRelease, Self::RangeBypassesAuth, Self::AlarmBypassesAuth, Self::DefragmentationNotDurable];
+    const ALL: [Self; 4] =
+        [Self::OldRelease, Self::RangeBypassesAuth, Self::AlarmBypassesAuth, Self::DefragmentationNotDurable];
 
     pub fn of(version: Version) -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().filter(move |defect| version.patch < defect.first_good_patch(version.minor))
@@ -48,7 +49,9 @@ impl Defect {
             Self::OldRelease => "known bugs lose data or allow unauthorized access",
             Self::RangeBypassesAuth => "a user who may read one key can read all keys that sort after it",
             Self::AlarmBypassesAuth => "permissions for changes are not checked during an alarm",
-            Self::DefragmentationNotDurable => "a power failure just after a defragmentation can undo a member's newest writes",
+            Self::DefragmentationNotDurable => {
+                "a power failure just after a defragmentation can undo a member's newest writes"
+            }
         }
     }
 }

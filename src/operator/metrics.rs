@@ -79,7 +79,7 @@ struct Objects(Mutex<BTreeMap<SampleKey, OfKind>>);
 type SampleKey = (&'static str, &'static str);
 
 fn key<S: Sample>() -> SampleKey {
-(S::KIND, std::any::type_name::<S>())
+    (S::KIND, std::any::type_name::<S>())
 }
 
 /// The metrics of a kind, and the series of each object, by namespace and name. A kind without objects has its metrics, too.

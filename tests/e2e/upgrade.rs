@@ -19,7 +19,8 @@ const KUBECTL: &str = "command kubectl";
 
 /// The directory `deploy` of an earlier release.
 fn released(name: &str) -> String {
-    let directory = std::env::var("QUORATE_RELEASED").expect("`cargo verify --full --part upgrade` sets QUORATE_RELEASED");
+    let directory = std::env::var("QUORATE_RELEASED")
+        .expect("`cargo verify --full --part upgrade` sets QUORATE_RELEASED");
     format!("{directory}/{name}/deploy")
 }
 
@@ -34,13 +35,23 @@ async fn begin(namespace: &str) -> Story {
 }
 
 async fn install(story: &Story, deploy: &str, values: &str) {
-    shell(story, &format!("{HELM} upgrade --install quorate {deploy}/chart --create-namespace --set {values} --wait")).await;
+    shell(
+        story,
+        &format!("{HELM} upgrade --install quorate {deploy}/chart --create-namespace --set {values} --wait"),
+    )
+    .await;
 }
 
 /// The apiserver learns of a new policy a moment later.
 async fn policy_is_active(story: &Story) {
-    let dry_run = format!("{KUBECTL} apply --server-side --force-conflicts --dry-run=server -f {}/../crds", released("previous"));
-    eventually("older CRDs are refused", async || try_shell(story, &dry_run).await.1.contains("Roll back").then_some(())).await;
+    let dry_run = format!(
+        "{KUBECTL} apply --server-side --force-conflicts --dry-run=server -f {}/../crds",
+        released("previous")
+    );
+    eventually("older CRDs are refused", async || {
+        try_shell(story, &dry_run).await.1.contains("Roll back").then_some(())
+    })
+    .await;
 }
 
 async fn is_refused(story: &Story, script: &str) {
@@ -82,7 +93,13 @@ async fn older_crds_are_refused_by_every_way_and_no_field_is_lost() {
 
     // The CRDs of a later release are accepted, and then today's are not.
     let apply = format!("{KUBECTL} apply --server-side --force-conflicts -f");
-    shell(story, &format!("sed 's/description: Quorate [0-9.]*$/description: Quorate 10.0/' crds/etcdusers.yaml | {apply} -")).await;
+    shell(
+        story,
+        &format!(
+            "sed 's/description: Quorate [0-9.]*$/description: Quorate 10.0/' crds/etcdusers.yaml | {apply} -"
+        ),
+    )
+    .await;
     is_refused(story, &format!("{apply} crds/etcdusers.yaml")).await;
 }
 
@@ -90,7 +107,8 @@ async fn older_crds_are_refused_by_every_way_and_no_field_is_lost() {
 async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
     let story = &begin("upgrade").await;
     install(story, &released("previous"), "image.tag=previous").await;
-    let access = json!({"gateway": "OwnPort", "namespaces": [{"name": story.namespace, "prefixes": ["/app/"]}]});
+    let access =
+        json!({"gateway": "OwnPort", "namespaces": [{"name": story.namespace, "prefixes": ["/app/"]}]});
     story.create(json!({"auth": {"enabled": true}, "access": access})).await;
     users::apply(story, story, "app", json!({"permissions": [{"prefix": "/app/"}]})).await;
     users::until(story, "app", "Healthy").await;
@@ -115,7 +133,8 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         works_with(story, tag).await;
         assert_eq!(lasting_state(story).await, before, "with {tag}");
     };
-    let roll_back = "command ".to_owned() + &manual::command("docs/upgrade.md", "helm upgrade").replace("v0.3.0", "previous");
+    let roll_back = "command ".to_owned()
+        + &manual::command("docs/upgrade.md", "helm upgrade").replace("v0.3.0", "previous");
     let changes = async {
         install(story, "deploy", "image.tag=").await;
         is_unharmed_with(CURRENT).await;
@@ -135,11 +154,16 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
     advised_edit_closes_the_hole(story, &fields).await;
     works_with(story, CURRENT).await;
     for cluster in ["main", "standby"] {
-        let acknowledged = GetOptions::new().with_range(format!("/app/{:06}", written.get())).with_count_only();
-        let found = users::root(story, cluster).await.unwrap().get("/app/", Some(acknowledged)).await.unwrap();
+        let acknowledged =
+            GetOptions::new().with_range(format!("/app/{:06}", written.get())).with_count_only();
+        let found =
+            users::root(story, cluster).await.unwrap().get("/app/", Some(acknowledged)).await.unwrap();
         assert_eq!(found.count(), written.get(), "in {cluster}");
     }
-    measured(&format!("three upgrades and two rollbacks of Quorate: no restart, and none of {} writes failed", written.get()));
+    measured(&format!(
+        "three upgrades and two rollbacks of Quorate: no restart, and none of {} writes failed",
+        written.get()
+    ));
 }
 
 /// Waits until the operator, the mirror's agent and the backups run this image, and each has handled something new.
@@ -159,7 +183,9 @@ async fn works_with(story: &Story, tag: &str) {
     shell(story, ready).await;
     let key = format!("/other/{}", rand::random::<u32>());
     let put = users::root(story, "main").await.unwrap().put(key.as_str(), "", None).await.unwrap();
-    let is_copied = async || (users::root(story, "standby").await?.get(key.as_str(), None).await.ok()?.count() == 1).then_some(());
+    let is_copied = async || {
+        (users::root(story, "standby").await?.get(key.as_str(), None).await.ok()?.count() == 1).then_some(())
+    };
     eventually("the key is mirrored", is_copied).await;
     eventually("the change is in the store", async || {
         let ranges = report(story, "backups main").await["timelines"][0]["ranges"].take();
@@ -171,10 +197,25 @@ async fn works_with(story: &Story, tag: &str) {
 /// The members' processes, all specs, the records in the statuses, and the user's Secret.
 async fn lasting_state(story: &Story) -> Value {
     let members = "kubectl get pods -l quorate.dev/member -o jsonpath='{..metadata.uid} {..containerID}'";
-    let objects: Value = serde_json::from_str(&kubectl(&["get", "ec,em,ebs,eu", "-n", &story.namespace, "-o", "json"])).unwrap();
+    let objects: Value =
+        serde_json::from_str(&kubectl(&["get", "ec,em,ebs,eu", "-n", &story.namespace, "-o", "json"]))
+            .unwrap();
     let lasting = |object: &Value| {
-        let records = ["clusterID", "bootstrap", "version", "nextSerial", "authority", "auth", "provenSettings", "source"];
-        json!([object["metadata"]["generation"], object["spec"], records.map(|record| &object["status"][record])])
+        let records = [
+            "clusterID",
+            "bootstrap",
+            "version",
+            "nextSerial",
+            "authority",
+            "auth",
+            "provenSettings",
+            "source",
+        ];
+        json!([
+            object["metadata"]["generation"],
+            object["spec"],
+            records.map(|record| &object["status"][record])
+        ])
     };
     let objects: Value = objects["items"].as_array().unwrap().iter().map(lasting).collect();
     json!([shell(story, members).await, objects, users::secret(story, "app-etcd").await.unwrap()["tls.crt"]])
@@ -186,7 +227,10 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     let alerts = || operator.metrics().keys().any(|series| series.contains(r#"affects_users="true""#));
     assert!(read().await.iter().any(|key| key.starts_with("/other/")), "the previous default has no hole");
     assert!(alerts());
-    let (status, doctor) = (shell(story, "quorate status main").await, try_shell(story, "quorate doctor main --interval=1s").await.1);
+    let (status, doctor) = (
+        shell(story, "quorate status main").await,
+        try_shell(story, "quorate doctor main --interval=1s").await.1,
+    );
     for screen in [&status, &doctor] {
         assert!(screen.contains("EtcdUsers can read each other's keys"), "{screen}");
     }

@@ -37,13 +37,19 @@ pub(crate) struct Crates {
 impl Crates {
     /// Runs rustdoc on all crates of a workspace that are published.
     pub(crate) fn document(checkout: &Path) -> Result<Self> {
-        let metadata: Value = serde_json::from_slice(&cargo(checkout, &["metadata", "--no-deps", "--format-version=1"])?)?;
-        let target = metadata.get("target_directory").and_then(Value::as_str).context("cargo names no target directory")?;
+        let metadata: Value =
+            serde_json::from_slice(&cargo(checkout, &["metadata", "--no-deps", "--format-version=1"])?)?;
+        let target = metadata
+            .get("target_directory")
+            .and_then(Value::as_str)
+            .context("cargo names no target directory")?;
         // With fewer packages cargo would choose other features than `cargo lint`, and check the dependencies again.
         cargo(checkout, &["doc", "--workspace", "--lib", "--no-deps", "--quiet"])?;
         let mut crates = Self::default();
         for package in metadata.get("packages").and_then(Value::as_array).into_iter().flatten() {
-            if package.get("publish").is_some_and(Value::is_null) && let Some(name) = package.get("name").and_then(Value::as_str) {
+            if package.get("publish").is_some_and(Value::is_null)
+                && let Some(name) = package.get("name").and_then(Value::as_str)
+            {
                 let file = format!("{target}/doc/{}.json", name.replace('-', "_"));
                 crates.add(&file).with_context(|| format!("cannot read {file}"))?;
             }
@@ -83,7 +89,8 @@ impl Crates {
     /// Every public path of the library. A module and a function can have the same one.
     pub(crate) fn exports(&self) -> Result<BTreeMap<String, Vec<ItemRef>>> {
         let root = self.definitions.get(&(vec![LIBRARY.to_owned()], ItemKind::Module));
-        let mut waiting = VecDeque::from([(LIBRARY.to_owned(), *root.context("the workspace lacks the library")?)]);
+        let mut waiting =
+            VecDeque::from([(LIBRARY.to_owned(), *root.context("the workspace lacks the library")?)]);
         let mut exports: BTreeMap<String, Vec<ItemRef>> = BTreeMap::new();
         for _ in 0..MAX_PATHS {
             let Some((parent, module)) = waiting.pop_front() else { break };
@@ -96,7 +103,8 @@ impl Crates {
                     (_, Some(name)) => (Some(name), Some(child.id)),
                     (_, None) => continue,
                 };
-                let item = module.with_id(id.with_context(|| format!("a re-export in {parent} has no target"))?);
+                let item =
+                    module.with_id(id.with_context(|| format!("a re-export in {parent} has no target"))?);
                 let item = self.definition(item).unwrap_or(item);
                 if let Some(name) = name {
                     let path = format!("{parent}::{name}");
@@ -115,7 +123,9 @@ impl Crates {
 fn cargo(checkout: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
     let mut command = Command::new("cargo");
     // Build scripts that read these variables of `cargo run` would run again.
-    for (name, _) in env::vars().filter(|(name, _)| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+    for (name, _) in
+        env::vars().filter(|(name, _)| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+    {
         command.env_remove(name);
     }
     command.env("RUSTDOC", concat!(env!("CARGO_MANIFEST_DIR"), "/rustdoc"));

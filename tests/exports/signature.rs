@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use rustdoc_types::{
-    AssocItemConstraintKind, Function, GenericArg, GenericArgs, GenericBound, GenericParamDefKind, Generics, Id, Item, ItemEnum,
-    Path, Term, TraitBoundModifier, Type, WherePredicate,
+    AssocItemConstraintKind, Function, GenericArg, GenericArgs, GenericBound, GenericParamDefKind, Generics,
+    Id, Item, ItemEnum, Path, Term, TraitBoundModifier, Type, WherePredicate,
 };
 
 use crate::crates::{Crates, ItemRef};
@@ -66,7 +66,10 @@ impl<'a> Printer<'a> {
                 format!("dyn {}", join(traits.chain(object.lifetime.clone()), " + "))
             }
             Type::FunctionPointer(pointer) => {
-                format!("fn{}", self.call(pointer.sig.inputs.iter().map(|(_, input)| input), pointer.sig.output.as_ref()))
+                format!(
+                    "fn{}",
+                    self.call(pointer.sig.inputs.iter().map(|(_, input)| input), pointer.sig.output.as_ref())
+                )
             }
             Type::Tuple(types) => self.call(types, None),
             Type::Slice(element) => format!("[{}]", self.type_(element)),
@@ -119,11 +122,19 @@ impl<'a> Printer<'a> {
                 GenericParamDefKind::Lifetime { outlives } => outlives.join(" + "),
                 GenericParamDefKind::Const { type_, .. } => self.type_(type_),
             };
-            parts.push(if bounds.is_empty() { parameter.name.clone() } else { format!("{}: {bounds}", parameter.name) });
+            parts.push(if bounds.is_empty() {
+                parameter.name.clone()
+            } else {
+                format!("{}: {bounds}", parameter.name)
+            });
         }
         parts.extend(generics.where_predicates.iter().map(|predicate| match predicate {
-            WherePredicate::BoundPredicate { type_, bounds, .. } => format!("{}: {}", self.type_(type_), self.bounds(bounds)),
-            WherePredicate::LifetimePredicate { lifetime, outlives } => format!("{lifetime}: {}", outlives.join(" + ")),
+            WherePredicate::BoundPredicate { type_, bounds, .. } => {
+                format!("{}: {}", self.type_(type_), self.bounds(bounds))
+            }
+            WherePredicate::LifetimePredicate { lifetime, outlives } => {
+                format!("{lifetime}: {}", outlives.join(" + "))
+            }
             WherePredicate::EqPredicate { lhs, rhs } => format!("{} = {}", self.type_(lhs), self.term(rhs)),
         }));
         in_angle_brackets(parts)
@@ -131,7 +142,9 @@ impl<'a> Printer<'a> {
 
     pub(crate) fn bounds(self, bounds: &[GenericBound]) -> String {
         let bounds = bounds.iter().map(|bound| match bound {
-            GenericBound::TraitBound { trait_, modifier: TraitBoundModifier::Maybe, .. } => format!("?{}", self.path(trait_)),
+            GenericBound::TraitBound { trait_, modifier: TraitBoundModifier::Maybe, .. } => {
+                format!("?{}", self.path(trait_))
+            }
             GenericBound::TraitBound { trait_, .. } => self.path(trait_),
             GenericBound::Outlives(lifetime) => lifetime.clone(),
             GenericBound::Use(captured) => format!("use{captured:?}"),
@@ -148,9 +161,15 @@ impl<'a> Printer<'a> {
                     GenericArg::Const(constant) => constant.expr.clone(),
                     GenericArg::Infer => "_".to_owned(),
                 });
-                in_angle_brackets(arguments.chain(constraints.iter().map(|constraint| match &constraint.binding {
-                    AssocItemConstraintKind::Equality(term) => format!("{} = {}", constraint.name, self.term(term)),
-                    AssocItemConstraintKind::Constraint(bounds) => format!("{}: {}", constraint.name, self.bounds(bounds)),
+                in_angle_brackets(arguments.chain(constraints.iter().map(|constraint| {
+                    match &constraint.binding {
+                        AssocItemConstraintKind::Equality(term) => {
+                            format!("{} = {}", constraint.name, self.term(term))
+                        }
+                        AssocItemConstraintKind::Constraint(bounds) => {
+                            format!("{}: {}", constraint.name, self.bounds(bounds))
+                        }
+                    }
                 })))
             }
             Some(GenericArgs::Parenthesized { inputs, output }) => self.call(inputs, output.as_ref()),

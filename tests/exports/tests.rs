@@ -34,10 +34,13 @@ const COMPATIBLE: [Change; 5] = [
 fn list(is_edited: bool, released: Option<&Listing>) -> Listing {
     let (mut inner, mut outer) = (String::new(), String::new());
     for [name, source, from, to] in BREAKS.into_iter().chain(COMPATIBLE) {
-        inner += &format!("pub mod {name} {{ {} }}\n", source.replace(from, if is_edited { to } else { from }));
+        inner +=
+            &format!("pub mod {name} {{ {} }}\n", source.replace(from, if is_edited { to } else { from }));
         outer += &format!("#[doc(hidden)] pub mod {name} {{ pub use inner::{name}::A; }}\n");
     }
-    let manifest = |name: &str| format!("package = {{ name = '{name}', version = '1.0.0', edition = '2024' }}\nlib.path = 'lib.rs'\n");
+    let manifest = |name: &str| {
+        format!("package = {{ name = '{name}', version = '1.0.0', edition = '2024' }}\nlib.path = 'lib.rs'\n")
+    };
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("inner")).unwrap();
     for (file, text) in [

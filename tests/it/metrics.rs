@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use expect_test::expect;
+use quorate_etcd::defects::Defect;
 use quorate_mirror::metrics::METRICS;
 use quorate_operator::backup::metrics::ScheduleSample;
 use quorate_operator::cluster::metrics::{ClusterSample, InternalClusterSample};
-use quorate_etcd::defects::Defect;
-use quorate_plan::versions::defects::KnownDefects;
 use quorate_operator::metrics::{Metrics, ReconcileLabels};
 use quorate_operator::mirror::metrics::MirrorSample;
+use quorate_plan::versions::defects::KnownDefects;
 
 fn sample() -> ClusterSample {
     let condition =
@@ -60,7 +60,11 @@ pub(crate) fn all() -> Metrics {
         .get_or_create(&ReconcileLabels { kind: "EtcdCluster".to_owned(), result: "success" })
         .inc();
     metrics.tell("team", "main", &sample());
-    let defects = KnownDefects { version: "3.6.16".parse().unwrap(), defects: vec![Defect::RangeBypassesAuth], affects_users: true };
+    let defects = KnownDefects {
+        version: "3.6.16".parse().unwrap(),
+        defects: vec![Defect::RangeBypassesAuth],
+        affects_users: true,
+    };
     metrics.tell("team", "main", &InternalClusterSample { defects: Some(defects) });
     metrics.tell(
         "team",

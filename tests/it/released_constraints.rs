@@ -10,14 +10,32 @@ use sha2::{Digest, Sha256};
 
 /// Each field's path, and the hashes of its constraints.
 const RELEASED: &str = include_str!("../fixtures/9dda8a8/constraints.txt");
-const KEYWORDS: [&str; 13] = ["enum", "format", "maxItems", "maxLength", "maxProperties", "maximum", "minItems", "minLength", "minProperties", "minimum", "pattern", "required", "type"];
+const KEYWORDS: [&str; 13] = [
+    "enum",
+    "format",
+    "maxItems",
+    "maxLength",
+    "maxProperties",
+    "maximum",
+    "minItems",
+    "minLength",
+    "minProperties",
+    "minimum",
+    "pattern",
+    "required",
+    "type",
+];
 
 fn new_constraints(path: &str, schema: &Value) -> Vec<String> {
     let Some(released) = RELEASED.lines().find_map(|line| line.strip_prefix(path)?.strip_prefix(' ')) else {
         // No stored spec has this field.
         return Vec::new();
     };
-    let rules = schema["x-kubernetes-validations"].as_array().into_iter().flatten().map(|rule| ("rule", &rule["rule"]));
+    let rules = schema["x-kubernetes-validations"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|rule| ("rule", &rule["rule"]));
     let keywords = KEYWORDS.into_iter().filter_map(|keyword| Some((keyword, schema.get(keyword)?)));
     let mut found = Vec::new();
     for (keyword, value) in rules.filter(|(_, rule)| !rule.to_string().contains("oldSelf")).chain(keywords) {
@@ -51,7 +69,8 @@ fn no_released_field_has_a_new_constraint() {
 fn a_planted_constraint_is_found_in_each_kind() {
     for kind in all_crds().into_iter().map(|definition| definition.spec.names.kind) {
         let mut schema = schema_of(&kind);
-        schema["properties"]["spec"]["x-kubernetes-validations"] = json!([{"rule": "false"}, {"rule": "self == oldSelf"}]);
+        schema["properties"]["spec"]["x-kubernetes-validations"] =
+            json!([{"rule": "false"}, {"rule": "self == oldSelf"}]);
         assert_eq!(new_constraints(&kind, &schema).len(), 1, "{kind}");
     }
 }

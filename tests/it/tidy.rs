@@ -220,8 +220,10 @@ fn complain_about(words: &[&str], why: &str) {
 #[test]
 fn actions_are_pinned_by_hash() {
     let texts = texts();
-    let lines = texts.iter().filter(|(path, _)| path.starts_with(".github/")).flat_map(|(_, text)| text.lines());
-    let actions: Vec<&str> = lines.filter_map(|line| line.split_once("uses: ")?.1.split(' ').next()).collect();
+    let lines =
+        texts.iter().filter(|(path, _)| path.starts_with(".github/")).flat_map(|(_, text)| text.lines());
+    let actions: Vec<&str> =
+        lines.filter_map(|line| line.split_once("uses: ")?.1.split(' ').next()).collect();
     assert!(!actions.is_empty(), "no workflow is found");
     for action in actions.into_iter().filter(|action| !action.starts_with("./")) {
         let is_hash = |text: &str| text.len() == 40 && text.chars().all(|digit| digit.is_ascii_hexdigit());

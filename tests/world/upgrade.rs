@@ -89,7 +89,12 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
     let old_patch = json!("3.6.13");
     for (field, edits) in [
         ("version", vec![("/status/version/resolved", old_patch.clone())]),
-        ("version", ["/spec/version", "/status/version/requested", "/status/version/resolved"].map(|path| (path, old_patch.clone())).to_vec()),
+        (
+            "version",
+            ["/spec/version", "/status/version/requested", "/status/version/resolved"]
+                .map(|path| (path, old_patch.clone()))
+                .to_vec(),
+        ),
         ("version", vec![("/spec/version", json!("3.4"))]),
         ("quotaBackend", vec![("/spec/quotaBackend", json!("2.0Gi"))]),
         ("progressDeadline", vec![("/spec/progressDeadline", json!("1d"))]),
@@ -98,7 +103,8 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
         ("access.aliases", vec![("/spec/access/aliases", json!([{"service": CLUSTER}]))]),
     ] {
         let mut world = formed(3, "3.6", true);
-        let wiped = world.api.get("EtcdCluster", CLUSTER).unwrap()["status"]["members"][1]["memberID"].clone();
+        let wiped =
+            world.api.get("EtcdCluster", CLUSTER).unwrap()["status"]["members"][1]["memberID"].clone();
         world.api.change(&key("EtcdCluster", CLUSTER), |cluster| {
             for (path, value) in edits {
                 *path.split('/').skip(1).fold(&mut *cluster, |parent, name| &mut parent[name]) = value;
@@ -119,6 +125,9 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
         let status = &world.api.get("EtcdCluster", CLUSTER).unwrap()["status"];
         assert!(status["ready"] == "3/3" && status["members"][1]["memberID"] != wiped, "{field}: {status}");
         assert!(world.api.get("Secret", &names::client_certificate(CLUSTER)).is_some(), "{field}");
-        assert!(status["summary"].as_str().unwrap().starts_with(&format!("InvalidSpec: spec.{field}:")), "{status}");
+        assert!(
+            status["summary"].as_str().unwrap().starts_with(&format!("InvalidSpec: spec.{field}:")),
+            "{status}"
+        );
     }
 }

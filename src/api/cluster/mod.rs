@@ -360,7 +360,8 @@ fn default_resources() -> ResourceRequirements {
 impl EtcdClusterSpec {
     /// Whether auth is on and some namespace may have EtcdUsers, so that tenants rely on etcd's permissions.
     pub fn has_tenants(&self) -> bool {
-        let consents = |access: &AccessSpec| !access.namespaces.is_empty() || !access.namespace_selectors.is_empty();
+        let consents =
+            |access: &AccessSpec| !access.namespaces.is_empty() || !access.namespace_selectors.is_empty();
         self.auth.enabled && self.access.as_ref().is_some_and(consents)
     }
 

@@ -302,7 +302,8 @@ fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
     let Some(status) = current(cluster) else { return Ok(false) };
     // An invalid setting stops the operator only if `Ready` names it.
     let failure = status.conditions.iter().find(|one| {
-        one.reason == Reason::RestoreFailed.to_string() || (one.type_ == READY && one.reason == Reason::InvalidSpec.to_string())
+        one.reason == Reason::RestoreFailed.to_string()
+            || (one.type_ == READY && one.reason == Reason::InvalidSpec.to_string())
     });
     if let Some(failure) = failure {
         anyhow::bail!("{}: {}", failure.reason, failure.message);

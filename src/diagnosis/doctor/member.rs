@@ -121,7 +121,8 @@ impl Checks<'_> {
         }
         if !defects.is_empty() {
             let (effects, newest) = (describe(&defects), version.minor.newest());
-            self.report.add(Check::OldRelease, format!("In etcd {version}, {effects}. That is fixed in {newest}."));
+            self.report
+                .add(Check::OldRelease, format!("In etcd {version}, {effects}. That is fixed in {newest}."));
         }
     }
 

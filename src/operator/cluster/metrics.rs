@@ -158,7 +158,9 @@ impl Sample for InternalClusterSample {
         "cluster_known_defect",
         "1 for each known security hole or loss of data in the cluster's etcd. affects_users is true if any of them lets EtcdUsers exceed their permissions.",
         |sample| {
-            let Some(KnownDefects { version, defects, affects_users }) = &sample.defects else { return Vec::new() };
+            let Some(KnownDefects { version, defects, affects_users }) = &sample.defects else {
+                return Vec::new();
+            };
             let series = |defect| {
                 let labels = vec![
                     ("defect", format!("{defect:?}")),

@@ -11,12 +11,11 @@ use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus, MemberStatus};
 use quorate_api::condition::{DATA_CONSISTENT, READY, STALLED};
 use quorate_api::reason::Reason;
 use quorate_etcd::membership::Call;
-use quorate_plan::actions::{Plan, StatusUpdate, Step};
-use quorate_plan::versions::defects::KnownDefects;
 use quorate_plan::actions::finding::Finding;
-use quorate_plan::desired::{Desired, invalid_settings};
+use quorate_plan::actions::{Plan, StatusUpdate, Step};
 use quorate_plan::desired::quota::fitting;
 use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage};
+use quorate_plan::desired::{Desired, invalid_settings};
 use quorate_plan::facts::slot;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
@@ -24,6 +23,7 @@ use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::rules::lifecycle::restore;
 use quorate_plan::rules::members::replacement_status::without_cluster;
+use quorate_plan::versions::defects::KnownDefects;
 use quorate_plan::{names, status};
 use serde_json::{Value, json};
 
@@ -399,5 +399,9 @@ fn measure(
 ) {
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     context.metrics.tell(&namespace, &name, &ClusterSample::of(status, seen));
-    context.metrics.tell(&namespace, &name, &InternalClusterSample { defects: KnownDefects::of(&object.spec, status) });
+    context.metrics.tell(
+        &namespace,
+        &name,
+        &InternalClusterSample { defects: KnownDefects::of(&object.spec, status) },
+    );
 }

@@ -37,7 +37,10 @@ impl Finding {
 
     /// The operator works with a fallback for a setting.
     pub fn invalid(setting: &InvalidSpec) -> Self {
-        Self::stalled(Reason::InvalidSpec, format!("{setting}. Repairs, renewals and backups continue meanwhile."))
+        Self::stalled(
+            Reason::InvalidSpec,
+            format!("{setting}. Repairs, renewals and backups continue meanwhile."),
+        )
     }
 
     /// The cluster needs the name of an object that belongs to another owner.

@@ -119,7 +119,8 @@ impl Desired {
         let (mut spec, restore) = overlaid(object);
         let (restore, restore_stage) = restore.unzip();
         let is_new = object.cluster_id().is_none() && !Record::of(object.status.as_ref()).gives_data_up();
-        let Parsed { release, quota_bytes, progress_deadline, lives, replicas, invalid } = Parsed::of(object, &mut spec)?;
+        let Parsed { release, quota_bytes, progress_deadline, lives, replicas, invalid } =
+            Parsed::of(object, &mut spec)?;
         if is_new && let Some(first) = invalid.into_iter().next() {
             return Err(first);
         }

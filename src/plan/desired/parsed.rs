@@ -7,12 +7,12 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use jiff::SignedDuration;
 use kube::ResourceExt;
 use quorate_api::cluster::{EtcdCluster, EtcdClusterSpec, RotationSpec};
 use quorate_api::duration::{InvalidDuration, parse_duration};
 use quorate_api::quantity::parse_bytes;
 use quorate_etcd::version::Version;
-use jiff::SignedDuration;
 
 use crate::names;
 use crate::versions::choice::Release;
@@ -73,23 +73,30 @@ impl Parsed {
         fallbacks.take("version", Version::resolve(&version.to_string()), || Some(version))?;
 
         let quota_of_members = || u64::try_from(status?.member_quota?).ok();
-        let quota_bytes = fallbacks.take("quotaBackend", parse_bytes(&spec.quota_backend), quota_of_members)?;
+        let quota_bytes =
+            fallbacks.take("quotaBackend", parse_bytes(&spec.quota_backend), quota_of_members)?;
         let progress_deadline =
-            fallbacks.take("progressDeadline", parse_duration(&spec.progress_deadline), || Some(FALLBACK_PROGRESS_DEADLINE))?;
-        let lives = fallbacks.take("tls.rotation", lives(&spec.tls.rotation), || lives(&RotationSpec::default()).ok())?;
+            fallbacks.take("progressDeadline", parse_duration(&spec.progress_deadline), || {
+                Some(FALLBACK_PROGRESS_DEADLINE)
+            })?;
+        let lives = fallbacks
+            .take("tls.rotation", lives(&spec.tls.rotation), || lives(&RotationSpec::default()).ok())?;
 
         let count = usize::try_from(spec.replicas).unwrap_or_default();
         let replicas = match count {
             1 | 3 | 5 | 7 => Ok(count),
             _ => Err(format!("{} is not possible. Use 1, 3, 5 or 7", spec.replicas)),
         };
-        let replicas = fallbacks.take("replicas", replicas, || matches!(count, 2 | 4 | 6).then_some(count + 1))?;
+        let replicas =
+            fallbacks.take("replicas", replicas, || matches!(count, 2 | 4 | 6).then_some(count + 1))?;
 
         let own = [object.name_any(), names::peers(&object.name_any())];
         if let Some(access) = &mut spec.access {
             for alias in access.aliases.extract_if(.., |alias| own.contains(&alias.service)) {
-                let message =
-                    format!("{} is the cluster's own Service. Remove the alias, or give the EtcdCluster another name", alias.service);
+                let message = format!(
+                    "{} is the cluster's own Service. Remove the alias, or give the EtcdCluster another name",
+                    alias.service
+                );
                 fallbacks.used.push(InvalidSpec { field: "access.aliases", message });
             }
         }
@@ -129,4 +136,3 @@ fn lives(rotation: &RotationSpec) -> Result<Lives, InvalidDuration> {
         authority: of(&rotation.authority_life)?,
     })
 }
-

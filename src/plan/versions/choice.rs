@@ -43,7 +43,9 @@ impl Release {
         let is_same = chosen.is_some_and(|chosen| chosen.requested == requested);
         let version = match chosen {
             // The oldest permitted patch applies only to a new choice.
-Some(chosen) if is_same => chosen.resolved.parse().or_else(|()| Version::resolve(&chosen.resolved))?,
+            Some(chosen) if is_same => {
+                chosen.resolved.parse().or_else(|()| Version::resolve(&chosen.resolved))?
+            }
             Some(_) | None => Version::resolve(&requested)?,
         };
         let asked = VersionChoice { requested, version, digest };
@@ -53,8 +55,9 @@ Some(chosen) if is_same => chosen.resolved.parse().or_else(|()| Version::resolve
         };
         // A restore in place keeps its minor version until it has ended, because the former data may still be taken back.
         let restores = !is_same && Record::of(status).gives_data_up();
-        let before =
-            chosen.filter(|_| (restores || status.is_some_and(has_run)) && !is_same).and_then(recorded_choice);
+        let before = chosen
+            .filter(|_| (restores || status.is_some_and(has_run)) && !is_same)
+            .and_then(recorded_choice);
         Ok(match before.filter(|before| asked.version.minor != before.version.minor) {
             Some(before) if restores => Self { now: before, next: None, downgrade },
             Some(before) if asked.version.minor < before.version.minor => {

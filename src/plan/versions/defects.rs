@@ -17,13 +17,17 @@ pub struct KnownDefects {
 
 impl KnownDefects {
     pub fn of(spec: &EtcdClusterSpec, status: &EtcdClusterStatus) -> Option<Self> {
-        let mut versions: Vec<&String> = status.members.iter().filter_map(|member| member.version.as_ref()).collect();
+        let mut versions: Vec<&String> =
+            status.members.iter().filter_map(|member| member.version.as_ref()).collect();
         // With a digest, only the members know which patch the image has.
-        versions.extend(status.version.iter().filter(|chosen| chosen.digest.is_none()).map(|chosen| &chosen.resolved));
+        versions.extend(
+            status.version.iter().filter(|chosen| chosen.digest.is_none()).map(|chosen| &chosen.resolved),
+        );
         // Auth may also have been turned on by hand.
         let has_auth = spec.auth.enabled || status.auth.as_deref().is_some_and(|auth| auth != "Disabled");
         let all = versions.into_iter().filter_map(|text| text.parse().ok()).map(|version| {
-            let defects: Vec<Defect> = Defect::of(version).filter(|defect| has_auth || !defect.bypasses_auth()).collect();
+            let defects: Vec<Defect> =
+                Defect::of(version).filter(|defect| has_auth || !defect.bypasses_auth()).collect();
             let affects_users = spec.has_tenants() && defects.iter().any(|defect| defect.bypasses_auth());
             Self { version, defects, affects_users }
         });
@@ -42,9 +46,13 @@ impl KnownDefects {
         // An upgrade or downgrade that is under way must not be reverted.
         let asked = Version::resolve(&spec.version).unwrap_or(self.version);
         let newest = asked.minor.newest().max(asked);
-        let first = if spec.state == ClusterState::Hibernated { "After the cluster has woken, set" } else { "Set" };
+        let first =
+            if spec.state == ClusterState::Hibernated { "After the cluster has woken, set" } else { "Set" };
         if spec.image.as_ref().is_some_and(|image| image.digest.is_some()) {
-            return (format!("{first} spec.version to {newest}, and spec.image.digest to that of its image."), None);
+            return (
+                format!("{first} spec.version to {newest}, and spec.image.digest to that of its image."),
+                None,
+            );
         }
         let chosen = cluster.status.as_ref().and_then(|status| status.version.as_ref());
         let is_chosen = match chosen {
@@ -76,7 +84,9 @@ mod tests {
             "version": {"requested": "3.6", "resolved": resolved, "digest": spec.pointer("/image/digest")},
             "members": [{"name": "main-0", "role": "leader", "health": "Healthy", "version": runs}],
         });
-        let cluster: EtcdCluster = serde_json::from_value(json!({"metadata": {"name": "main"}, "spec": spec, "status": status})).unwrap();
+        let cluster: EtcdCluster =
+            serde_json::from_value(json!({"metadata": {"name": "main"}, "spec": spec, "status": status}))
+                .unwrap();
         let known = KnownDefects::of(&cluster.spec, cluster.status.as_ref().unwrap());
         known.map(|known| format!("{} {}", known.problem(), known.remedy(&cluster).0)).unwrap_or_default()
     }
@@ -100,7 +110,11 @@ mod tests {
         assert_eq!(report(&digest, "3.6.16", "3.6.18"), "");
         for (spec, resolved, remedy) in [
             (json!({}), "3.6.16", "Set spec.version to 3.6.18, which restarts one member at a time."),
-            (json!({"state": "Hibernated", "replicas": 1}), "3.6.16", "woken, set spec.version to 3.6.18, which restarts the only member."),
+            (
+                json!({"state": "Hibernated", "replicas": 1}),
+                "3.6.16",
+                "woken, set spec.version to 3.6.18, which restarts the only member.",
+            ),
             (json!({}), "3.6.18", "have restarted with 3.6.18."),
             (json!({"version": "3.7"}), "3.6.16", "have restarted with 3.7.5."),
             (digest, "3.6.18", "and spec.image.digest to that of its image."),

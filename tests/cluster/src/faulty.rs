@@ -58,7 +58,7 @@ pub(crate) fn matrix(options: &Matrix) -> Result<()> {
         let file = |name| {
             release.join(name).canonicalize().with_context(|| format!("{} has no {name}", release.display()))
         };
-        plan.image = file("image.tar")?;
+        plan.images = vec![file("image.tar")?];
         plan.variables.push(("QUORATE_BASELINE".to_owned(), file("install.yaml")?.display().to_string()));
     }
     run(plan)

@@ -68,7 +68,11 @@ pub(crate) fn etcds(programs: &Path) -> Result<Vec<PathBuf>> {
 
 /// The image of the etcd in this folder.
 pub(crate) fn etcd(folder: &Path, release: &str) -> Result<PathBuf> {
-    let files = [("etcd", "usr/local/bin/etcd"), ("etcdctl", "usr/local/bin/etcdctl"), ("etcdutl", "usr/local/bin/etcdutl")];
+    let files = [
+        ("etcd", "usr/local/bin/etcd"),
+        ("etcdctl", "usr/local/bin/etcdctl"),
+        ("etcdutl", "usr/local/bin/etcdutl"),
+    ];
     image(&Image {
         name: &format!("gcr.io/etcd-development/etcd:{release}"),
         entrypoint: &["/usr/local/bin/etcd"],
@@ -102,7 +106,7 @@ pub(crate) fn guests(programs: &Path) -> Result<Vec<PathBuf>> {
 
 /// The image of this checkout's programs.
 pub(crate) fn quorate(built: &Built) -> Result<PathBuf> {
-quorate_named(QUORATE, built, &[])
+    quorate_named(QUORATE, built, &[])
 }
 
 pub(crate) fn quorate_named(name: &str, built: &Built, environment: &[&str]) -> Result<PathBuf> {

@@ -4,9 +4,9 @@ use anyhow::Result;
 
 use crate::programs::{self, Extent};
 use crate::root::Root;
-use crate::{released, setup};
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
+use crate::{released, setup};
 
 /// These stories need Azurite.
 pub(crate) const BUCKETS: &str = "buckets::";

@@ -1,4 +1,4 @@
-//! The versions of Kubernetes that a cluster can have. 1.36 is one of the Go modules in `programs/`, and takes a quarter
+//! The versions of Kubernetes that a cluster can have. 1.37 is one of the Go modules in `programs/`, and takes a quarter
 //! of an hour to build. The others are downloaded from conda-forge in less than a minute, for x86-64 only.
 
 use std::fmt::{Display, Formatter};
@@ -21,7 +21,7 @@ pub(crate) enum Kubernetes {
     Downloaded,
     /// Built from source.
     #[default]
-    #[value(name = "1.36")]
+    #[value(name = "1.37", alias = "1.36")]
     Built,
 }
 
@@ -31,7 +31,7 @@ impl Display for Kubernetes {
             Self::Oldest => "1.30",
             Self::Resizing => "1.33",
             Self::Downloaded => "1.34",
-            Self::Built => "1.36",
+            Self::Built => "1.37",
         })
     }
 }

@@ -33,7 +33,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of installation, upgrade and sites, on Kubernetes 1.34 with IPv6 and on 1.36; the \
+        shows: "all stories but those of installation, upgrade and sites, on Kubernetes 1.34 with IPv6 and on 1.37; the \
                 operator uses each of its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],

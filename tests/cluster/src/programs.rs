@@ -66,7 +66,7 @@ const SMALL: &[&str] = &["-ldflags", "-s -w"];
 /// kubectl and the kubelet complain if a program does not know its version.
 const KUBERNETES: &[&str] = &[
     "-ldflags",
-    "-s -w -X k8s.io/component-base/version.gitVersion=v1.36.3 -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=36",
+    "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.3 -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=37",
 ];
 /// Without the seccomp tag runc cannot start a Pod with RuntimeDefault.
 const RUNC: &[&str] = &["-tags", "seccomp", "-ldflags", "-s -w"];
@@ -370,10 +370,10 @@ pub(crate) fn old_etcds() -> Result<PathBuf> {
     once(cache()?.join("programs/old-etcds"), packages::old_etcds)
 }
 
-/// The version of Kubernetes whose programs are there sooner: 1.34 or, where it cannot be downloaded, 1.36.
+/// The version of Kubernetes whose programs are there sooner: 1.34 or, where it cannot be downloaded, 1.37.
 pub(crate) fn sooner() -> Kubernetes {
     if let Err(error) = download(packages::KUBERNETES) {
-        eprintln!("Kubernetes 1.34 cannot be downloaded, so 1.36 is used, built from source: {error:#}");
+        eprintln!("Kubernetes 1.34 cannot be downloaded, so 1.37 is used, built from source: {error:#}");
         return Kubernetes::Built;
     }
     Kubernetes::Downloaded

@@ -40,7 +40,8 @@ pub(crate) fn build() -> Result<PathBuf> {
 pub(crate) fn images(directory: &Path) -> Result<[PathBuf; 2]> {
     let built = Built { quorate: directory.join("quorate"), guard: directory.join("quorate-guard") };
     // Without optimisation that release overflows the default stack.
-    let quorate = images::quorate_named("ghcr.io/quorate/quorate:previous", &built, &["RUST_MIN_STACK=33554432"])?;
+    let quorate =
+        images::quorate_named("ghcr.io/quorate/quorate:previous", &built, &["RUST_MIN_STACK=33554432"])?;
     Ok([quorate, images::etcd(directory, PREVIOUS_ETCD)?])
 }
 

@@ -3,7 +3,10 @@
 use etcd_client::{Client, GetOptions, Permission, Txn, TxnOp, WatchOptions};
 use serde_json::json;
 
-use super::{apply, auth_is_on, client, get_with_empty_range_end, is_answered, is_permitted, is_refused_soon, root, secret, until};
+use super::{
+    apply, auth_is_on, client, get_with_empty_range_end, is_answered, is_permitted, is_refused_soon, root,
+    secret, until,
+};
 use crate::handover::old::shell;
 use crate::support::{Story, eventually, in_namespace, story};
 

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 
 use etcd_client::Client;
 use etcd_client::proto::PbRangeResponse;
-use prost::Message as _;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Patch, PatchParams};
+use prost::Message as _;
 use quorate::api::EtcdUser;
 use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::{Address, ClientIdentity, Login};

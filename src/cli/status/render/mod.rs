@@ -88,7 +88,10 @@ fn defect_ink(known: &KnownDefects) -> Ink {
 
 fn defect(known: &KnownDefects, cluster: &EtcdCluster, style: &Style) -> String {
     let (remedy, command) = known.remedy(cluster);
-    let mut lines = vec![style.paint(&style.wrap(&known.problem(), LABEL), defect_ink(known)), style.wrap(&remedy, LABEL)];
+    let mut lines = vec![
+        style.paint(&style.wrap(&known.problem(), LABEL), defect_ink(known)),
+        style.wrap(&remedy, LABEL),
+    ];
     // It is not wrapped, so that it can be copied.
     lines.extend(command);
     lines.join(&format!("\n{:LABEL$}", ""))
@@ -322,8 +325,8 @@ fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
         None => {}
     }
     if KnownDefects::of(&cluster.spec, status).is_none() {
-    parts.extend(newer_patch(status).map(|newer| format!("etcd {newer} is out: set spec.version to it")));
-}
+        parts.extend(newer_patch(status).map(|newer| format!("etcd {newer} is out: set spec.version to it")));
+    }
     (!parts.is_empty()).then(|| parts.join("      "))
 }
 

@@ -116,7 +116,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 /// whose syncs show that it follows the log.
 fn successor<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
     let Observed { record, pods, .. } = cluster.inputs.observed;
-let examination = &cluster.inputs.observed.internal().vitals;
+    let examination = &cluster.inputs.observed.internal().vitals;
     let id = *record.members.get(slow).filter(|_| record.guests.is_empty())?;
     if let Some(roster) = cluster.roster.as_ref() {
         let other = roster.successor(|other| other.id != id).filter(|_| roster.leader == Some(id))?;
