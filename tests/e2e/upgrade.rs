@@ -188,8 +188,8 @@ async fn works_with(story: &Story, tag: &str) {
     };
     eventually("the key is mirrored", is_copied).await;
     eventually("the change is in the store", async || {
-        let ranges = report(story, "backups main").await["timelines"][0]["ranges"].take();
-        (ranges.as_array()?.last()?["to"].as_i64()? >= put.header()?.revision()).then_some(())
+        let windows = report(story, "backups main").await["timelines"][0]["windows"].take();
+        (windows.as_array()?.last()?["lastRevision"].as_i64()? >= put.header()?.revision()).then_some(())
     })
     .await;
 }
