@@ -125,6 +125,20 @@ fn a_single_member_with_a_damaged_or_missing_log_gives_its_database() {
 
 #[test]
 #[ignore = "needs etcd"]
+fn a_database_that_is_ahead_of_an_intact_log_is_used() {
+    on_every_minor(|minor| {
+        let cluster = stopped(minor);
+        let survivor = &cluster.members[0];
+        edit_log(survivor, |bytes, frames| bytes.truncate(frames[frames.len() / 2]));
+        assert_eq!(inspect(survivor)["damage"], Value::Null);
+        let heir = heir(&cluster, survivor);
+        let _serving = heir.serve();
+        assert_eq!(http::count(heir.client, 'a'), Ok(30));
+    });
+}
+
+#[test]
+#[ignore = "needs etcd"]
 fn no_member_starts_from_a_foreign_volume_or_a_bad_database_and_the_next_try_begins_anew() {
     let cluster = stopped("3.6");
     let survivor = &cluster.members[0];
