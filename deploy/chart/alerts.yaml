@@ -47,7 +47,8 @@ groups:
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdclusternofailuremargin
       - alert: EtcdOperationStuck
         expr: >-
-          max by (cluster, reason) (label_join(quorate_cluster_condition{type="Stalled", status="True"}, "cluster",
+          max by (cluster, reason) (label_join(quorate_cluster_condition{type="Stalled", status="True"} or
+          quorate_cluster_condition{type="UpToDate", status="False", reason="InvalidSpec"}, "cluster",
           "/", "namespace", "name")) == 1
         for: 5m
         labels:

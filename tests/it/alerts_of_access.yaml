@@ -78,3 +78,16 @@ tests:
             exp_annotations:
               description: With etcd 3.6.16, EtcdUsers of a/shared can read the keys of others. Set spec.version to 3.6.18.
               runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdusersnotisolated
+  - name: a setting that is no longer accepted causes an alert, although the cluster is not Stalled
+    interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_condition{namespace="a", name="old", type="UpToDate", status="False", reason="InvalidSpec"}', values: 1x9}
+      - {series: 'quorate_cluster_condition{namespace="a", name="busy", type="UpToDate", status="False", reason="RollingOut"}', values: 1x9}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: EtcdOperationStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: a/old, reason: InvalidSpec}
+            exp_annotations:
+              description: 'a/old needs a person: InvalidSpec.'
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdoperationstuck

@@ -10,8 +10,11 @@ use sha2::{Digest, Sha256};
 
 /// Each field's path, and the hashes of its constraints.
 const RELEASED: &str = include_str!("../fixtures/9dda8a8/constraints.txt");
-const KEYWORDS: [&str; 13] = [
+const KEYWORDS: [&str; 20] = [
+    "anyOf",
     "enum",
+    "exclusiveMaximum",
+    "exclusiveMinimum",
     "format",
     "maxItems",
     "maxLength",
@@ -21,10 +24,16 @@ const KEYWORDS: [&str; 13] = [
     "minLength",
     "minProperties",
     "minimum",
+    "nullable",
+    "oneOf",
     "pattern",
     "required",
     "type",
+    "x-kubernetes-list-map-keys",
+    "x-kubernetes-list-type",
 ];
+/// A rule with this beginning passes for every stored value.
+const UNLESS_UNCHANGED: &str = "self == oldSelf ||";
 
 fn new_constraints(path: &str, schema: &Value) -> Vec<String> {
     let Some(released) = RELEASED.lines().find_map(|line| line.strip_prefix(path)?.strip_prefix(' ')) else {
@@ -38,7 +47,9 @@ fn new_constraints(path: &str, schema: &Value) -> Vec<String> {
         .map(|rule| ("rule", &rule["rule"]));
     let keywords = KEYWORDS.into_iter().filter_map(|keyword| Some((keyword, schema.get(keyword)?)));
     let mut found = Vec::new();
-    for (keyword, value) in rules.filter(|(_, rule)| !rule.to_string().contains("oldSelf")).chain(keywords) {
+    for (keyword, value) in
+        rules.filter(|(_, rule)| !rule.as_str().unwrap().starts_with(UNLESS_UNCHANGED)).chain(keywords)
+    {
         let digest = Sha256::digest(format!("{keyword}{value}"));
         let hash = format!("{:08x}", u32::from_be_bytes(digest[..4].try_into().unwrap()));
         if !released.contains(&hash) {
@@ -60,7 +71,7 @@ fn no_released_field_has_a_new_constraint() {
         let found = new_constraints(&kind, &schema_of(&kind));
         assert!(
             found.is_empty(),
-            "{found:#?}\nA stricter rule must pass when self == oldSelf. For a looser one, add its hash to tests/fixtures/9dda8a8/constraints.txt."
+            "{found:#?}\nA stricter rule must begin with `{UNLESS_UNCHANGED}`. For a looser one, add its hash to tests/fixtures/9dda8a8/constraints.txt."
         );
     }
 }
@@ -70,7 +81,7 @@ fn a_planted_constraint_is_found_in_each_kind() {
     for kind in all_crds().into_iter().map(|definition| definition.spec.names.kind) {
         let mut schema = schema_of(&kind);
         schema["properties"]["spec"]["x-kubernetes-validations"] =
-            json!([{"rule": "false"}, {"rule": "self == oldSelf"}]);
-        assert_eq!(new_constraints(&kind, &schema).len(), 1, "{kind}");
+            json!([{"rule": "false"}, {"rule": "self != oldSelf"}, {"rule": "self == oldSelf || false"}]);
+        assert_eq!(new_constraints(&kind, &schema).len(), 2, "{kind}");
     }
 }

@@ -110,6 +110,7 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
                 *path.split('/').skip(1).fold(&mut *cluster, |parent, name| &mut parent[name]) = value;
             }
         });
+        let untouched = world.api.get("Pod", "main-2").unwrap()["metadata"]["uid"].clone();
         let acts = [
             Act::DeletePod("main-0".to_owned()),
             Act::Work(90),
@@ -125,9 +126,11 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
         let status = &world.api.get("EtcdCluster", CLUSTER).unwrap()["status"];
         assert!(status["ready"] == "3/3" && status["members"][1]["memberID"] != wiped, "{field}: {status}");
         assert!(world.api.get("Secret", &names::client_certificate(CLUSTER)).is_some(), "{field}");
-        assert!(
-            status["summary"].as_str().unwrap().starts_with(&format!("InvalidSpec: spec.{field}:")),
-            "{status}"
-        );
+        assert_eq!(world.api.get("Pod", "main-2").unwrap()["metadata"]["uid"], untouched, "{field}");
+        let conditions = status["conditions"].as_array().unwrap();
+        let warnings: Vec<_> =
+            conditions.iter().filter(|condition| condition["reason"] == "InvalidSpec").collect();
+        assert!(warnings.len() == 1 && warnings[0]["type"] == "UpToDate", "{field}: {status}");
+        assert!(warnings[0]["message"].as_str().unwrap().starts_with(&format!("spec.{field}:")), "{status}");
     }
 }

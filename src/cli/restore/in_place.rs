@@ -300,12 +300,8 @@ fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
     let is_kept = requested(cluster) == Some(from);
     anyhow::ensure!(is_kept, "spec.state or spec.startFrom was changed meanwhile, perhaps by a GitOps tool");
     let Some(status) = current(cluster) else { return Ok(false) };
-    // An invalid setting stops the operator only if `Ready` names it.
-    let failure = status.conditions.iter().find(|one| {
-        one.reason == Reason::RestoreFailed.to_string()
-            || (one.type_ == READY && one.reason == Reason::InvalidSpec.to_string())
-    });
-    if let Some(failure) = failure {
+    let failures = [Reason::RestoreFailed, Reason::InvalidSpec].map(|reason| reason.to_string());
+    if let Some(failure) = status.conditions.iter().find(|one| failures.contains(&one.reason)) {
         anyhow::bail!("{}: {}", failure.reason, failure.message);
     }
     Ok(status.cluster_id.is_some()

@@ -309,10 +309,8 @@ async fn carry_out(
     let refusals = applied.as_ref().map(|applied| applied.refusals.clone()).unwrap_or_default();
     let mut findings = [refusals, plan.findings].concat();
     findings.extend(applied.as_ref().ok().and_then(|applied| applied.refused.clone()));
-    // These are added after planning, so that they hold no work up. An EtcdRestore would take them for its own failure.
-    if desired.restore.is_none() {
-        findings.extend(invalid_settings(object).iter().map(Finding::invalid));
-    }
+    // These are added after planning, so that they hold no work up.
+    findings.extend(invalid_settings(object).iter().map(Finding::invalid));
     findings.sort_by_key(|finding| !finding.stalled);
     let mut after = status::status(&before, desired, observed, &findings, context.now());
     measure(context, object, &after, Some((desired, observed)));

@@ -35,9 +35,9 @@ impl Finding {
         Self::waiting(Reason::ReconcileError, message).about(member)
     }
 
-    /// The operator works with a fallback for a setting.
+    /// The operator works with a fallback for a setting. `Stalled` would hide worse problems, and stop Flux.
     pub fn invalid(setting: &InvalidSpec) -> Self {
-        Self::stalled(
+        Self::waiting(
             Reason::InvalidSpec,
             format!("{setting}. Repairs, renewals and backups continue meanwhile."),
         )

@@ -184,7 +184,8 @@ impl Desired {
     pub fn grown_quota(&self) -> Option<u64> {
         let own = parse_bytes(&self.spec.quota_backend);
         let quota = self.lower_quota.unwrap_or(self.quota_bytes);
-        own.is_ok_and(|own| quota > own).then_some(quota)
+        // An invalid quotaBackend must not erase the record of an earlier growth.
+        own.ok().is_none_or(|own| quota > own).then_some(quota)
     }
 
     /// The quota as users read it.

@@ -2,7 +2,8 @@
 //!
 //! **Invariant:** a cluster with data is repaired, renewed and backed up even if another release has stored a setting that this
 //! one refuses. So each such setting has a fallback, and is reported. The exceptions are those for which any guess could cost
-//! data: members that run an unknown minor version of etcd, and a number of members outside of 1 to 7.
+//! data: members that run an unknown minor version of etcd, a number of members outside of 1 to 7, and an object that cannot be
+//! deserialized, such as one with an unknown value of an enum.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use kube::ResourceExt;
 use quorate_api::cluster::{EtcdCluster, EtcdClusterSpec, RotationSpec};
-use quorate_api::duration::{InvalidDuration, parse_duration};
+use quorate_api::duration::parse_duration;
 use quorate_api::quantity::parse_bytes;
 use quorate_etcd::version::Version;
 
@@ -79,8 +80,7 @@ impl Parsed {
             fallbacks.take("progressDeadline", parse_duration(&spec.progress_deadline), || {
                 Some(FALLBACK_PROGRESS_DEADLINE)
             })?;
-        let lives = fallbacks
-            .take("tls.rotation", lives(&spec.tls.rotation), || lives(&RotationSpec::default()).ok())?;
+        let lives = lives(&spec.tls.rotation, &mut fallbacks)?;
 
         let count = usize::try_from(spec.replicas).unwrap_or_default();
         let replicas = match count {
@@ -126,13 +126,15 @@ impl Fallbacks {
     }
 }
 
-fn lives(rotation: &RotationSpec) -> Result<Lives, InvalidDuration> {
+fn lives(rotation: &RotationSpec, fallbacks: &mut Fallbacks) -> Result<Lives, InvalidSpec> {
     let of = |text: &str| {
         parse_duration(text).map(|life| SignedDuration::try_from(life).unwrap_or(LONGEST).min(LONGEST))
     };
-    Ok(Lives {
-        renew_before: of(&rotation.renew_before)?,
-        leaf: of(&rotation.leaf_life)?,
-        authority: of(&rotation.authority_life)?,
-    })
+    let (field, default) = ("tls.rotation", RotationSpec::default());
+    let leaf = fallbacks.take(field, of(&rotation.leaf_life), || of(&default.leaf_life).ok())?;
+    let authority =
+        fallbacks.take(field, of(&rotation.authority_life), || of(&default.authority_life).ok())?;
+    // With the default, short-lived certificates and CAs would always be due.
+    let fitting = || Some(of(&default.renew_before).ok()?.min(leaf / 3).min(authority / 10));
+    Ok(Lives { renew_before: fallbacks.take(field, of(&rotation.renew_before), fitting)?, leaf, authority })
 }

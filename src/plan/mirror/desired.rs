@@ -14,6 +14,9 @@ use crate::desired::InvalidSpec;
 use crate::installation::Installation;
 use crate::names;
 
+const FALLBACK_VERIFY_INTERVAL: Duration = Duration::from_hours(24);
+const FALLBACK_LAG_OBJECTIVE: Duration = Duration::from_mins(1);
+
 /// An EtcdMirror with a valid spec.
 #[derive(Clone, Debug)]
 pub struct Desired {
@@ -71,10 +74,12 @@ impl Desired {
             let message = format!("{} is no name in sites. Use one of them.", spec.active);
             return Err(invalid("active", message));
         }
-        let interval = parse_duration(&spec.verify.interval)
-            .map_err(|error| invalid("verify.interval", error.to_string()))?;
-        let lag_objective = parse_duration(&spec.lag_objective.time)
-            .map_err(|error| invalid("lagObjective.time", error.to_string()))?;
+        let has_run = object.status.as_ref().is_some_and(|status| status.term.is_some());
+        if !has_run && let Some(invalid) = invalid_duration(&spec) {
+            return Err(invalid);
+        }
+        let interval = parse_duration(&spec.verify.interval).unwrap_or(FALLBACK_VERIFY_INTERVAL);
+        let lag_objective = parse_duration(&spec.lag_objective.time).unwrap_or(FALLBACK_LAG_OBJECTIVE);
         let asked = |annotation: &str| object.annotations().get(annotation).cloned();
         Ok(Self {
             namespace: object.namespace().unwrap_or_default(),
@@ -120,6 +125,15 @@ impl Desired {
         let [first, second] = &self.sites;
         if first.name == site { second } else { first }
     }
+}
+
+/// A mirror that has run gets a fallback for it, so that its agent and its certificates are still maintained.
+pub(super) fn invalid_duration(spec: &EtcdMirrorSpec) -> Option<InvalidSpec> {
+    [("verify.interval", &spec.verify.interval), ("lagObjective.time", &spec.lag_objective.time)]
+        .into_iter()
+        .find_map(|(field, text)| {
+            Some(InvalidSpec { field, message: parse_duration(text).err()?.to_string() })
+        })
 }
 
 /// The requests that are done. An earlier release kept no record: if the mirror has run with it, all requests count as

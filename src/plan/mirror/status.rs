@@ -17,7 +17,7 @@ use quorate_report::mirror::status::{
     AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
 };
 
-use super::desired::Desired;
+use super::desired::{Desired, invalid_duration};
 use super::observed::Observed;
 use super::plan::{MirrorFinding, Plan, active};
 use super::readiness;
@@ -291,9 +291,10 @@ impl StatusInputs<'_> {
     /// The problem for which the user has to act.
     fn stalled(&self) -> Option<(Reason, String)> {
         let finding = self.plan.findings.iter().find(|finding| finding.stalled);
-        finding.map(reason_and_message).or_else(|| {
-            self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, reason, text)| (reason, text))
-        })
+        let lasting =
+            || self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, reason, text)| (reason, text));
+        let invalid = || Some((Reason::InvalidSpec, invalid_duration(&self.desired.spec)?.to_string()));
+        finding.map(reason_and_message).or_else(lasting).or_else(invalid)
     }
 
     /// The problem that the agent reports, and whether it is temporary.
