@@ -14,7 +14,7 @@ mod tests;
 use std::env;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::crates::Crates;
 use crate::listing::Listing;
@@ -32,6 +32,7 @@ fn main() -> Result<()> {
 
 fn check() -> Result<()> {
     let released = Listing::parse(include_str!("released.txt"));
+    ensure!(released.len() > 0, "released.txt is empty");
     let crates = Crates::document(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."))?;
     let breaks = released.breaks(&Listing::of(&crates, Some(&released))?);
     if !breaks.is_empty() {

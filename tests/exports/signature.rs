@@ -11,6 +11,7 @@ use crate::crates::{Crates, ItemRef};
 
 /// Stands for a type that no program can name. Such a type may change.
 pub(crate) const INTERNAL: &str = "{internal}";
+const STANDARD: [&str; 3] = ["std", "core", "alloc"];
 
 /// Prints what the definition of one item refers to.
 #[derive(Clone, Copy)]
@@ -39,7 +40,10 @@ impl<'a> Printer<'a> {
         let Some(definition) = self.crates.definition(item) else {
             // Other crates move their items between private modules.
             return match self.crates.summary(item).map(|summary| summary.path.as_slice()) {
-                Some([first, .., last]) if ["std", "core", "alloc"].contains(&first.as_str()) => last.clone(),
+                Some([first, module, .., last]) if STANDARD.contains(&first.as_str()) && last == "Error" => {
+                    format!("{module}::{last}")
+                }
+                Some([first, .., last]) if STANDARD.contains(&first.as_str()) => last.clone(),
                 Some([first, .., last]) => format!("{first}::{last}"),
                 Some(_) | None => INTERNAL.to_owned(),
             };

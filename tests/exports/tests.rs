@@ -8,7 +8,8 @@ use crate::listing::Listing;
 /// The name of an exported module, its released source, and an edit of that: from, to.
 type Change = [&'static str; 4];
 
-const BREAKS: [Change; 13] = [
+const BREAKS: [Change; 14] = [
+    ["error", "pub fn A(_: std::io::Error) {}", "io", "fmt"],
     ["field", "pub struct A { pub a: u8 }", "u8", "u8, pub b: u8"],
     ["private_field", "pub struct A { pub a: u8 }", "u8", "u8, b: u8"],
     ["field_type", "pub struct A(pub Option<u8>);", "u8", "u16"],

@@ -158,14 +158,14 @@ impl Sample for InternalClusterSample {
         "cluster_known_defect",
         "1 for each known security hole or loss of data in the cluster's etcd. affects_users is true if any of them lets EtcdUsers exceed their permissions.",
         |sample| {
-            let Some(KnownDefects { version, defects, affects_users }) = &sample.defects else {
+            let Some(KnownDefects { version, fixed_in, defects, affects_users }) = &sample.defects else {
                 return Vec::new();
             };
             let series = |defect| {
                 let labels = vec![
                     ("defect", format!("{defect:?}")),
                     ("etcd_version", version.to_string()),
-                    ("fixed_in", version.minor.newest().to_string()),
+                    ("fixed_in", fixed_in.to_string()),
                     ("affects_users", affects_users.to_string()),
                 ];
                 (labels, Amount::Whole(1))

@@ -9,6 +9,8 @@ use quorate_etcd::version::Version;
 pub struct KnownDefects {
     /// The oldest version with defects that a member runs, or will run.
     pub version: Version,
+    /// The version to set. It does not revert an upgrade or downgrade that is under way.
+    pub fixed_in: Version,
     /// Those that matter with this cluster's settings.
     pub defects: Vec<Defect>,
     /// Whether EtcdUsers can exceed their permissions.
@@ -29,7 +31,8 @@ impl KnownDefects {
             let defects: Vec<Defect> =
                 Defect::of(version).filter(|defect| has_auth || !defect.bypasses_auth()).collect();
             let affects_users = spec.has_tenants() && defects.iter().any(|defect| defect.bypasses_auth());
-            Self { version, defects, affects_users }
+            let asked = Version::resolve(&spec.version).unwrap_or(version);
+            Self { version, fixed_in: asked.minor.newest().max(asked), defects, affects_users }
         });
         all.filter(|known| !known.defects.is_empty()).min_by_key(|known| known.version)
     }
@@ -42,10 +45,7 @@ impl KnownDefects {
 
     /// What to do in the cluster's present state, and the command if one suffices.
     pub fn remedy(&self, cluster: &EtcdCluster) -> (String, Option<String>) {
-        let spec = &cluster.spec;
-        // An upgrade or downgrade that is under way must not be reverted.
-        let asked = Version::resolve(&spec.version).unwrap_or(self.version);
-        let newest = asked.minor.newest().max(asked);
+        let (spec, newest) = (&cluster.spec, self.fixed_in);
         let first =
             if spec.state == ClusterState::Hibernated { "After the cluster has woken, set" } else { "Set" };
         if spec.image.as_ref().is_some_and(|image| image.digest.is_some()) {
@@ -57,7 +57,7 @@ impl KnownDefects {
         let chosen = cluster.status.as_ref().and_then(|status| status.version.as_ref());
         let is_chosen = match chosen {
             Some(chosen) if chosen.requested == spec.version => chosen.resolved == newest.to_string(),
-            Some(_) | None => asked == newest,
+            Some(_) | None => Version::resolve(&spec.version).is_ok_and(|asked| asked == newest),
         };
         if is_chosen {
             return (format!("That ends when all members have restarted with {newest}."), None);
