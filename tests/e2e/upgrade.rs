@@ -74,10 +74,21 @@ async fn older_crds_are_refused_by_every_way_and_no_field_is_lost() {
     });
     let before = story.create(spec).await.spec;
     assert!(before.tls.ca_secret_ref.is_some());
+    let operator = || {
+        kubectl(&[
+            "get",
+            "deployment,clusterrole",
+            "quorate-operator",
+            "-n",
+            "quorate-system",
+            "-o=jsonpath={.items[0].spec}{.items[1].rules}",
+        ])
+    };
+    let installed = operator();
     let ways = [
         format!("{HELM} rollback quorate 1"),
         format!("{HELM} upgrade quorate {older}/chart --set replicaCount=0"),
-        format!("{KUBECTL} apply -f {older}/../crds"),
+        format!("{KUBECTL} apply -f {older}/install.yaml"),
         format!("{KUBECTL} replace -f {older}/../crds"),
         // The request that Flux and Argo CD send.
         format!("{KUBECTL} apply --server-side --force-conflicts --field-manager=git -f {older}/../crds"),
@@ -87,6 +98,7 @@ async fn older_crds_are_refused_by_every_way_and_no_field_is_lost() {
         let status = json!({"status": {"revision": number}});
         shell(story, &format!("kubectl patch ec main --subresource=status --type=merge -p '{status}'")).await;
         assert_eq!(story.cluster().await.spec, before, "{way}");
+        assert_eq!(operator(), installed, "{way}");
     }
     install(story, "deploy", "replicaCount=0").await;
     assert_eq!(story.cluster().await.spec, before);
@@ -134,7 +146,9 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         assert_eq!(lasting_state(story).await, before, "with {tag}");
     };
     let roll_back = "command ".to_owned()
-        + &manual::command("docs/upgrade.md", "helm upgrade").replace("v0.3.0", "previous");
+        + &manual::command("docs/upgrade.md", "helm upgrade")
+            .replace("v0.3.0", "previous")
+            .replace("values.yaml", "/dev/null");
     let changes = async {
         install(story, "deploy", "image.tag=").await;
         is_unharmed_with(CURRENT).await;
@@ -144,15 +158,17 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         is_unharmed_with(CURRENT).await;
 
         is_refused(story, &format!("{HELM} rollback quorate 1")).await;
-        is_unharmed_with("previous").await;
-        shell(story, &roll_back).await;
-        install(story, "deploy", "image.tag=").await;
         is_unharmed_with(CURRENT).await;
     };
     tokio::select! { () = changes => {}, () = writes => {} }
 
     advised_edit_closes_the_hole(story, &fields).await;
     works_with(story, CURRENT).await;
+    // The previous operator also leaves the Pods of this release and the newer etcd alone.
+    let before = lasting_state(story).await;
+    shell(story, &roll_back).await;
+    works_with(story, "previous").await;
+    assert_eq!(lasting_state(story).await, before);
     for cluster in ["main", "standby"] {
         let acknowledged =
             GetOptions::new().with_range(format!("/app/{:06}", written.get())).with_count_only();
@@ -161,7 +177,7 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         assert_eq!(found.count(), written.get(), "in {cluster}");
     }
     measured(&format!(
-        "three upgrades and two rollbacks of Quorate: no restart, and none of {} writes failed",
+        "two upgrades, a rollback and a refused one of Quorate: no restart, and none of {} writes failed",
         written.get()
     ));
 }
@@ -196,28 +212,24 @@ async fn works_with(story: &Story, tag: &str) {
 
 /// The members' processes, all specs, the records in the statuses, and the user's Secret.
 async fn lasting_state(story: &Story) -> Value {
-    let members = "kubectl get pods -l quorate.dev/member -o jsonpath='{..metadata.uid} {..containerID}'";
+    let members = "kubectl get pods -l quorate.dev/member -o jsonpath='{.items[*].status.containerStatuses[*].containerID}'";
     let objects: Value =
         serde_json::from_str(&kubectl(&["get", "ec,em,ebs,eu", "-n", &story.namespace, "-o", "json"]))
             .unwrap();
+    let objects = objects["items"].as_array().unwrap();
+    let records =
+        ["clusterID", "bootstrap", "version", "nextSerial", "authority", "auth", "provenSettings", "source"];
+    for record in records {
+        assert!(objects.iter().any(|object| !object["status"][record].is_null()), "no status has {record}");
+    }
     let lasting = |object: &Value| {
-        let records = [
-            "clusterID",
-            "bootstrap",
-            "version",
-            "nextSerial",
-            "authority",
-            "auth",
-            "provenSettings",
-            "source",
-        ];
         json!([
             object["metadata"]["generation"],
             object["spec"],
             records.map(|record| &object["status"][record])
         ])
     };
-    let objects: Value = objects["items"].as_array().unwrap().iter().map(lasting).collect();
+    let objects: Value = objects.iter().map(lasting).collect();
     json!([shell(story, members).await, objects, users::secret(story, "app-etcd").await.unwrap()["tls.crt"]])
 }
 

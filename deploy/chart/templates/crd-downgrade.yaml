@@ -26,18 +26,27 @@ spec:
           - etcdmirrors.quorate.dev
           - etcdrestores.quorate.dev
           - etcdusers.quorate.dev
+      {{- /* Helm and kubectl go on after a refusal, and would start the older operator. */}}
+      - apiGroups: [apps, rbac.authorization.k8s.io]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [deployments, clusterroles, roles]
+        resourceNames: [quorate-operator, quorate-operator-clusters]
   variables:
-    {{- /* The minor releases of the stored and the new CRD, as numbers. CRDs up to 0.3.0 name none. */}}
+    {{- /* The minor releases of the stored and the new object, as numbers. The manifests up to 0.3.0 name none. */}}
     - name: releases
       expression: >-
-        [oldObject, object]
-        .map(crd, string(crd.spec.versions[0].?schema.?openAPIV3Schema.?externalDocs.?description.orValue('')).findAll('[0-9]+'))
+        [dyn(oldObject), dyn(object)]
+        .map(item, request.kind.kind == 'CustomResourceDefinition'
+        ? item.spec.versions[0].?schema.?openAPIV3Schema.?externalDocs.?description.orValue('')
+        : item.metadata.?labels[?'quorate.dev/release'].orValue(''))
+        .map(text, string(text).findAll('[0-9]+'))
         .map(numbers, numbers.size() < 2 ? 0 : int(numbers[0]) * 1000 + int(numbers[1]))
   validations:
     - expression: variables.releases[1] >= variables.releases[0]
       reason: Forbidden
       message: >-
-        This CRD is older than the installed one, and would erase newer fields from your objects. To roll Quorate back, apply the newer
+        This manifest is from an older release, whose CRDs can erase newer fields from your objects. To roll Quorate back, apply the newer
         chart or install.yaml with the older image: see "Roll back" in docs/upgrade.md.
 ---
 apiVersion: admissionregistration.k8s.io/v1

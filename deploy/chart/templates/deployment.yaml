@@ -15,6 +15,7 @@ metadata:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: operator
     app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+    quorate.dev/release: {{ .Chart.AppVersion | quote }}
 spec:
   replicas: {{ .Values.replicaCount }}
   selector:

@@ -116,6 +116,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $clusterRole }}
+  labels:
+    quorate.dev/release: {{ $.Chart.AppVersion | quote }}
 rules:
 {{- if not .Values.watchNamespaces }}
 {{- include "quorate.rules" . }}
@@ -141,6 +143,8 @@ kind: Role
 metadata:
   name: quorate-operator-clusters
   namespace: {{ . }}
+  labels:
+    quorate.dev/release: {{ $.Chart.AppVersion | quote }}
 rules:
 {{- include "quorate.rules" $ }}
 ---
@@ -164,6 +168,8 @@ kind: Role
 metadata:
   name: quorate-operator
   namespace: {{ .Release.Namespace }}
+  labels:
+    quorate.dev/release: {{ $.Chart.AppVersion | quote }}
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
