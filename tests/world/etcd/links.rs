@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_etcd::MemberId;
+use quorate_etcd::version::Minor;
 
-use super::{Etcd, Link, Millis, Process, REMOVED_LINE, SILENCE};
+use super::{Etcd, Link, Millis, Process, REMOVED_LINE, SILENCE, SILENCE_OF_OLDER_PATCHES};
 
 impl Etcd {
     /// Whether a message from one process reaches another.
@@ -70,11 +71,13 @@ impl Etcd {
 
     fn links_of(&self, index: usize) -> BTreeMap<MemberId, Link> {
         let own = &self.processes[index];
+        // The simulator has no patches, so 3.5 stands for the older ones of each minor version.
+        let silence = if own.start.minor == Minor::V3_5 { SILENCE_OF_OLDER_PATCHES } else { SILENCE };
         let mut links = BTreeMap::new();
         for id in own.list().keys().filter(|id| **id != own.member()) {
             let peer = self.peer(index, *id).filter(|peer| self.connects(index, *peer));
             let order = peer.map(|peer| self.processes[peer].order);
-            if let Some(link) = self.linked(own.links.get(id), order) {
+            if let Some(link) = self.linked(own.links.get(id), order, silence) {
                 links.insert(*id, link);
             }
         }
@@ -82,14 +85,14 @@ impl Etcd {
     }
 
     /// The new state of a connection, from the state before and the process that is reachable now.
-    fn linked(&self, before: Option<&Link>, order: Option<u64>) -> Option<Link> {
+    fn linked(&self, before: Option<&Link>, order: Option<u64>, silence: Millis) -> Option<Link> {
         let now = self.now;
         match (before, order) {
             (None, None) => None,
             (Some(link), Some(order)) if link.order == order && !link.is_broken(now) => {
                 Some(Link { broken: None, ..*link })
             }
-            (_, Some(order)) => Some(Link { since: now, broken: None, order, is_inactive: false }),
+            (_, Some(order)) => Some(Link { since: now, broken: None, silence, order, is_inactive: false }),
             (Some(link), None) => {
                 let peer = self.processes.iter().find(|process| process.order == link.order);
                 // The kernel resets the connections of a process that has ended, but keeps those of a paused one.
@@ -160,6 +163,6 @@ impl Etcd {
 
 impl Link {
     fn is_broken(self, now: Millis) -> bool {
-        self.broken.is_some_and(|broken| now - broken >= SILENCE)
+        self.broken.is_some_and(|broken| now - broken >= self.silence)
     }
 }

@@ -36,11 +36,11 @@ const STEP: Millis = 100;
 const ELECTION: Millis = 1000;
 /// A leader without a majority steps down after this time on average: raft checks once in each election timeout.
 const LEASE: Millis = 1500;
-/// A cut connection is noticed after this time. Measured with 3.6.16: the leader noticed it after 77 s, when its send
-/// buffer was full, and a follower after 165 s, by TCP's keep-alive. `rafthttp.ConnReadTimeout` is five seconds, but it
-/// has no effect on connections that etcd dials: `NewTransport` sets `DialContext`, which takes precedence over the
-/// dialler with that timeout (the same in 3.5.35, 3.6.16 and 3.7.3).
-const SILENCE: Millis = 120_000;
+/// A cut connection is noticed after this time (`rafthttp.ConnReadTimeout`).
+const SILENCE: Millis = 5000;
+/// The same up to 3.5.35, 3.6.16 and 3.7.3, where that timeout has no effect on the connections that etcd dials. Measured with
+/// 3.6.16: the leader noticed a cut after 77 s, when its send buffer was full, and a follower after 165 s, by TCP's keep-alive.
+const SILENCE_OF_OLDER_PATCHES: Millis = 120_000;
 /// Members must have been connected for this time before the member list may change (`etcdserver.HealthInterval`).
 const HEALTHY: Millis = 5000;
 /// After this time etcd gives up a request and repeats it (`ReqTimeout`).
@@ -215,6 +215,8 @@ struct Progress {
 struct Link {
     since: Millis,
     broken: Option<Millis>,
+    /// How long a cut goes unnoticed.
+    silence: Millis,
     order: u64,
     /// It carries messages, but its member counts it as lost (etcd issue 14523).
     is_inactive: bool,
