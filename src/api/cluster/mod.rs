@@ -365,6 +365,12 @@ impl EtcdClusterSpec {
         self.auth.enabled && self.access.as_ref().is_some_and(consents)
     }
 
+    /// Whether auth is requested, or was turned on by hand.
+    pub fn has_auth(&self, status: Option<&EtcdClusterStatus>) -> bool {
+        self.auth.enabled
+            || status.and_then(|status| status.auth.as_deref()).is_some_and(|auth| auth != "Disabled")
+    }
+
     /// Whether any client can get past auth as a peer. A handover may need that port, so it does not count then.
     pub fn has_open_peer_port(&self) -> bool {
         self.auth.enabled && self.handover.is_none() && self.tls.plain.contains(&Plain::Peers)

@@ -25,8 +25,7 @@ impl KnownDefects {
         versions.extend(
             status.version.iter().filter(|chosen| chosen.digest.is_none()).map(|chosen| &chosen.resolved),
         );
-        // Auth may also have been turned on by hand.
-        let has_auth = spec.auth.enabled || status.auth.as_deref().is_some_and(|auth| auth != "Disabled");
+        let has_auth = spec.has_auth(Some(status));
         let all = versions.into_iter().filter_map(|text| text.parse().ok()).map(|version| {
             let defects: Vec<Defect> =
                 Defect::of(version).filter(|defect| has_auth || !defect.bypasses_auth()).collect();
