@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tower::util::MapResponseLayer;
 
 use crate::clock::ApiserverClock;
+use crate::cluster::metrics::InternalClusterSample;
 use crate::context::Context;
 use crate::control::{Shared, control};
 use crate::lease::Candidate;
@@ -137,6 +138,7 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 
 /// Runs the controllers of all kinds, for each watched namespace or for all.
 async fn controllers(context: &Arc<Context>, watches: Client) {
+    context.metrics.introduce::<InternalClusterSample>();
     let scopes = &context.scopes;
     let shared = Shared::new(context.clone(), watches);
     let kinds = async |scope: Scope| {
