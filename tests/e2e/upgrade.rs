@@ -162,7 +162,20 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
     };
     tokio::select! { () = changes => {}, () = writes => {} }
 
-    advised_edit_closes_the_hole(story, &fields).await;
+    // The edit restarts the members, so this writer connects again and retries.
+    let without_failure = written.get();
+    let retried_writes = async {
+        loop {
+            let key = format!("/app/{:06}", written.get());
+            let put =
+                async || users::client(story, "main", &fields).await?.put(key.as_str(), "", None).await.ok();
+            eventually("a write is acknowledged", put).await;
+            written.set(written.get() + 1);
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::select! { () = advised_edit_closes_the_hole(story, &fields) => {}, () = retried_writes => {} }
+    assert!(written.get() > without_failure);
     works_with(story, CURRENT).await;
     // The previous operator also leaves the Pods of this release and the newer etcd alone.
     let before = lasting_state(story).await;
@@ -177,8 +190,7 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         assert_eq!(found.count(), written.get(), "in {cluster}");
     }
     measured(&format!(
-        "two upgrades, a rollback and a refused one of Quorate: no restart, and none of {} writes failed",
-        written.get()
+        "two upgrades, a rollback and a refused one of Quorate: no restart, and none of {without_failure} writes failed"
     ));
 }
 

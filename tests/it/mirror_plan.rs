@@ -1308,3 +1308,23 @@ fn gits_old_value_does_not_reach_the_agent() {
     let plan = decide(&desired, &ready_to_start());
     assert_eq!((file(&plan).active.as_str(), plan.findings[0].reason), ("north", Reason::ActiveMismatch));
 }
+
+#[test]
+fn an_invalid_duration_stops_only_a_mirror_that_has_never_run() {
+    let installation = Installation::of("quorate:test");
+    let (mut interval, mut lag) = (object(&json!({})), object(&json!({})));
+    interval.spec.verify.interval = "daily".to_owned();
+    lag.spec.lag_objective.time = "short".to_owned();
+    for (mut stored, field) in [(interval, "verify.interval"), (lag, "lagObjective.time")] {
+        assert_eq!(Desired::of(&stored, &installation).unwrap_err().field, field);
+        stored.status = Some(EtcdMirrorStatus { term: Some(1), ..EtcdMirrorStatus::default() });
+        let desired = Desired::of(&stored, &installation).unwrap();
+        let observed = answering(&desired, streaming());
+        assert!(observed.children.contains_key(&(ObjectKind::Deployment, "dc-agent".to_owned())));
+        let shown = conditions(&told(&desired, &observed));
+        assert!(
+            shown.lines().any(|line| line.starts_with("Stalled InvalidSpec") && line.contains(field)),
+            "{shown}"
+        );
+    }
+}
