@@ -285,8 +285,12 @@ async fn what_goes_missing_is_told_and_cured_without_touching_the_agent() {
     assert_eq!(conditions, ["", "False AgentStarting"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_agent_that_answers_is_told_of_and_gets_an_edit_without_a_restart() {
+    // The simulator runs at low priority, where a real request can miss its deadline. Tokio does not advance a paused
+    // clock while a blocking task runs.
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_mins(5)));
     let host = host();
     let context = context(&host);
     look(&context, &host).await;
