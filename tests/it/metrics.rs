@@ -62,6 +62,7 @@ pub(crate) fn all() -> Metrics {
     metrics.tell("team", "main", &sample());
     let defects = KnownDefects {
         version: "3.6.16".parse().unwrap(),
+        fixed_in: "3.6.18".parse().unwrap(),
         defects: vec![Defect::RangeBypassesAuth],
         affects_users: true,
     };
