@@ -58,7 +58,7 @@ fn each_mistake_is_rejected_with_its_own_sentence() {
     rejects(running(&json!({}), None), "no cluster ID yet");
     rejects(running(&json!({}), Some("b2")), "has the cluster ID b2");
     rejects(running(&json!({"paused": true}), Some("a1")), "is paused");
-    rejects(running(&json!({"replicas": 2}), Some("a1")), "is invalid");
+    rejects(running(&json!({"replicas": 9}), Some("a1")), "is invalid");
     rejects(
         running(&json!({"startFrom": {"store": store(), "givesUp": "a1"}}), Some("a1")),
         "another restore",

@@ -102,6 +102,10 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
         ("replicas", vec![("/spec/replicas", json!(2))]),
         ("access.aliases", vec![("/spec/access/aliases", json!([{"service": CLUSTER}]))]),
     ] {
+        // Such a cluster's Pods would have the old patch's image, so all of them are created again.
+        let is_old_patch = edits.iter().any(|(_, value)| *value == old_patch);
+        let lost =
+            (0..if is_old_patch { 3 } else { 1 }).map(|serial| Act::DeletePod(format!("main-{serial}")));
         let mut world = formed(3, "3.6", true);
         let wiped =
             world.api.get("EtcdCluster", CLUSTER).unwrap()["status"]["members"][1]["memberID"].clone();
@@ -112,7 +116,6 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
         });
         let untouched = world.api.get("Pod", "main-2").unwrap()["metadata"]["uid"].clone();
         let acts = [
-            Act::DeletePod("main-0".to_owned()),
             Act::Work(90),
             Act::Put,
             Act::Wipe("main-1".to_owned()),
@@ -120,13 +123,19 @@ fn a_cluster_with_a_setting_that_is_no_longer_accepted_is_still_repaired() {
             Act::Remove("Secret", names::client_certificate(CLUSTER)),
             Act::Work(5),
         ];
+        let acts: Vec<Act> = lost.chain(acts).collect();
         let (report, world) = run_story_from(world, &acts, checked_plan);
         assert_eq!(report.violation, None, "{field}: {}", report.journal.join("\n"));
         let world = lock(&world);
         let status = &world.api.get("EtcdCluster", CLUSTER).unwrap()["status"];
         assert!(status["ready"] == "3/3" && status["members"][1]["memberID"] != wiped, "{field}: {status}");
         assert!(world.api.get("Secret", &names::client_certificate(CLUSTER)).is_some(), "{field}");
-        assert_eq!(world.api.get("Pod", "main-2").unwrap()["metadata"]["uid"], untouched, "{field}");
+        let pod = world.api.get("Pod", "main-2").unwrap();
+        if is_old_patch {
+            assert!(pod["spec"]["containers"][0]["image"].as_str().unwrap().ends_with("3.6.13"), "{pod}");
+        } else {
+            assert_eq!(pod["metadata"]["uid"], untouched, "{field}");
+        }
         let conditions = status["conditions"].as_array().unwrap();
         let warnings: Vec<_> =
             conditions.iter().filter(|condition| condition["reason"] == "InvalidSpec").collect();

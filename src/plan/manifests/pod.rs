@@ -478,7 +478,8 @@ mod tests {
     /// Otherwise every cluster would report after an upgrade of the operator that its members run an older spec.
     #[test]
     fn what_a_volume_makes_of_the_command_line_is_no_part_of_the_template() {
-        let default = desired(&json!({}));
+        // The default of 0.3.0, which its clusters have recorded.
+        let default = desired(&json!({"version": "3.6.16"}));
         assert_eq!(template_hash(&default), "910910e9cd666914");
         assert_eq!(snapshot_counts(&default, Some(8 << 30)), ["--snapshot-count=1986"]);
         let own = desired(&json!({"extraArgs": {"snapshot-count": "5000"}}));
