@@ -80,6 +80,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
@@ -614,7 +617,7 @@ spec:
                     - messageExpression: "'image.repository ' + self + ' must be a repository without tag or digest, such as registry.example/etcd. The tag comes from spec.version; use image.digest for a digest.'"
                       rule: self.matches('^([a-zA-Z0-9.-]+(:[0-9]+)?/)?[a-z0-9]+([._/-]+[a-z0-9]+)*$')
                   tagPrefix:
-                    description: "Text before the version number in the image's tag, such as \"\" if the tag is 3.6.16. Default: the text that is set for the installation, else v."
+                    description: "Text before the version number in the image's tag, such as \"\" if the tag is 3.6.18. Default: the text that is set for the installation, else v."
                     maxLength: 64
                     nullable: true
                     type: string
@@ -3484,13 +3487,13 @@ spec:
                     size(self.plain) == 2)
               version:
                 default: "3.6"
-                description: "etcd version: a minor version such as \"3.6\", which means its newest patch that the operator knows, or a patch such as \"3.6.16\". Default: \"3.6\". The patch chosen for a minor version is kept in status.version.resolved; an upgrade of the operator never changes it. An edit may go up or down by one minor version. It restarts the members one at a time; before they go down, etcd stores their data in the older format."
+                description: "etcd version: a minor version such as \"3.6\", which means its newest patch that the operator knows, or a patch such as \"3.6.18\". Default: \"3.6\". The patch chosen for a minor version is kept in status.version.resolved; an upgrade of the operator never changes it. An edit may go up or down by one minor version. It restarts the members one at a time; before they go down, etcd stores their data in the older format."
                 maxLength: 16
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.16.'"
+                - messageExpression: "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.18.'"
                   rule: self.matches('^3[.][567]([.](0|[1-9][0-9]{0,2}))?$')
-                - messageExpression: "'version ' + self + ' has known bugs that lose data or allow unauthorized access. Use ' + (self.startsWith('3.5') ? '3.5.33' : (self.startsWith('3.6') ? '3.6.14' : '3.7.1')) + ' or newer.'"
+                - messageExpression: "'version ' + self + ' has known bugs that lose data or allow unauthorized access. Use ' + (self.startsWith('3.5') ? '3.5.37' : (self.startsWith('3.6') ? '3.6.18' : '3.7.5')) + ' or newer.'"
                   rule: "!self.matches('^3[.][567]([.](0|[1-9][0-9]{0,2}))?$') || self.split('.').size() < 3 || int(self.split('.')[2]) >= (self.startsWith('3.5') ? 33 : (self.startsWith('3.6') ? 14 : 1))"
             type: object
             x-kubernetes-validations:
@@ -4289,7 +4292,7 @@ spec:
                   running:
                     description: >-
                       etcd version that the members run, or ran last; all of them while they differ,
-                      such as "3.6.16, 3.7.3".
+                      such as "3.6.18, 3.7.5".
                     nullable: true
                     type: string
                 required:
@@ -4397,6 +4400,9 @@ spec:
         description: >-
           Replaces one member of an etcd cluster by a new one, once. The operator creates
           such objects for its own repairs, too.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "Settings of the replacement. They cannot be changed: create another EtcdMemberReplacement, or delete this one. If it is deleted before the old member has left, the replacement is undone; after that the new member still joins."
@@ -4755,6 +4761,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "Settings of the mirror. Only the two sites and the active one are required: by default the whole keyspace of the active site is copied to the other one."
@@ -5811,6 +5820,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: A backup of an etcd cluster, made once. Deleting the object keeps the file.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "What to back up, and where to. It cannot be changed: create another EtcdBackup."
@@ -6246,6 +6258,9 @@ spec:
         description: >-
           Regular backups of an etcd cluster. The first one is made at once. Deleting the
           object keeps the files.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: What to back up, when, and where to. An edit takes effect at the next backup.
@@ -6751,6 +6766,9 @@ spec:
         description: >-
           Replaces the data of an etcd cluster with a backup or with the data of a
           surviving member, once. All members stop for it; a backup is checked first.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore."
@@ -7322,6 +7340,9 @@ spec:
         description: >-
           A user and a role NAMESPACE/NAME in an etcd cluster, and the Secret NAME-etcd
           with which an application connects as that user.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: The cluster, and what the application may do there.
@@ -7517,6 +7538,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: quorate-operator
+  labels:
+    quorate.dev/release: "v0.3.0"
 rules:
   - apiGroups: [quorate.dev]
     resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
@@ -7685,6 +7708,8 @@ kind: Role
 metadata:
   name: quorate-operator
   namespace: quorate-system
+  labels:
+    quorate.dev/release: "v0.3.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -7715,6 +7740,7 @@ metadata:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: operator
     app.kubernetes.io/version: "v0.3.0"
+    quorate.dev/release: "v0.3.0"
 spec:
   replicas: 2
   selector:
@@ -7852,6 +7878,52 @@ spec:
         This is only a notice: with auth only root may compact, so with spec.compaction.mode Disabled the history fills the database.
         Use another mode
 ---
+# Source: quorate/templates/crd-downgrade.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: crd-downgrade.quorate.dev
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+    helm.sh/resource-policy: keep
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [apiextensions.k8s.io]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [customresourcedefinitions]
+        resourceNames:
+          - etcdbackups.quorate.dev
+          - etcdbackupschedules.quorate.dev
+          - etcdclusters.quorate.dev
+          - etcdmemberreplacements.quorate.dev
+          - etcdmirrors.quorate.dev
+          - etcdrestores.quorate.dev
+          - etcdusers.quorate.dev
+      - apiGroups: [apps, rbac.authorization.k8s.io]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [deployments, clusterroles, roles]
+        resourceNames: [quorate-operator, quorate-operator-clusters]
+  variables:
+    - name: releases
+      expression: >-
+        [dyn(oldObject), dyn(object)]
+        .map(item, request.kind.kind == 'CustomResourceDefinition'
+        ? item.spec.versions[0].?schema.?openAPIV3Schema.?externalDocs.?description.orValue('')
+        : item.metadata.?labels[?'quorate.dev/release'].orValue(''))
+        .map(text, string(text).findAll('[0-9]+'))
+        .map(numbers, numbers.size() < 2 ? 0 : int(numbers[0]) * 1000 + int(numbers[1]))
+  validations:
+    - expression: variables.releases[1] >= variables.releases[0]
+      reason: Forbidden
+      message: >-
+        This manifest is from an older release, whose CRDs can erase newer fields from your objects. To roll Quorate back, apply the newer
+        chart or install.yaml with the older image: see "Roll back" in docs/upgrade.md.
+---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -7924,7 +7996,7 @@ spec:
     - name: toVersion
       expression: >-
         variables.new.version == variables.old.version ? variables.fromVersion :
-        {'3.5': '3.5.35', '3.6': '3.6.16', '3.7': '3.7.3'}[?variables.new.version].orValue(variables.new.version)
+        {'3.5': '3.5.37', '3.6': '3.6.18', '3.7': '3.7.5'}[?variables.new.version].orValue(variables.new.version)
     - name: unverifiedPeers
       expression: >-
         [variables.old, variables.new].map(spec,
@@ -8070,6 +8142,20 @@ metadata:
 spec:
   policyName: auth-warning.quorate.dev
   validationActions: [Warn]
+
+---
+# Source: quorate/templates/crd-downgrade.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: crd-downgrade.quorate.dev
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+    helm.sh/resource-policy: keep
+spec:
+  policyName: crd-downgrade.quorate.dev
+  validationActions: [Deny]
 
 ---
 # Source: quorate/templates/deletion-protection.yaml

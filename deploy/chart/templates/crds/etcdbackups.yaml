@@ -55,6 +55,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: A backup of an etcd cluster, made once. Deleting the object keeps the file.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "What to back up, and where to. It cannot be changed: create another EtcdBackup."

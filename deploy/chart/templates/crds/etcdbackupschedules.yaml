@@ -57,6 +57,9 @@ spec:
         description: >-
           Regular backups of an etcd cluster. The first one is made at once. Deleting the
           object keeps the files.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: What to back up, when, and where to. An edit takes effect at the next backup.

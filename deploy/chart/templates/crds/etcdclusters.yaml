@@ -84,6 +84,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
@@ -618,7 +621,7 @@ spec:
                     - messageExpression: "'image.repository ' + self + ' must be a repository without tag or digest, such as registry.example/etcd. The tag comes from spec.version; use image.digest for a digest.'"
                       rule: self.matches('^([a-zA-Z0-9.-]+(:[0-9]+)?/)?[a-z0-9]+([._/-]+[a-z0-9]+)*$')
                   tagPrefix:
-                    description: "Text before the version number in the image's tag, such as \"\" if the tag is 3.6.16. Default: the text that is set for the installation, else v."
+                    description: "Text before the version number in the image's tag, such as \"\" if the tag is 3.6.18. Default: the text that is set for the installation, else v."
                     maxLength: 64
                     nullable: true
                     type: string
@@ -3488,13 +3491,13 @@ spec:
                     size(self.plain) == 2)
               version:
                 default: "3.6"
-                description: "etcd version: a minor version such as \"3.6\", which means its newest patch that the operator knows, or a patch such as \"3.6.16\". Default: \"3.6\". The patch chosen for a minor version is kept in status.version.resolved; an upgrade of the operator never changes it. An edit may go up or down by one minor version. It restarts the members one at a time; before they go down, etcd stores their data in the older format."
+                description: "etcd version: a minor version such as \"3.6\", which means its newest patch that the operator knows, or a patch such as \"3.6.18\". Default: \"3.6\". The patch chosen for a minor version is kept in status.version.resolved; an upgrade of the operator never changes it. An edit may go up or down by one minor version. It restarts the members one at a time; before they go down, etcd stores their data in the older format."
                 maxLength: 16
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.16.'"
+                - messageExpression: "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.18.'"
                   rule: self.matches('^3[.][567]([.](0|[1-9][0-9]{0,2}))?$')
-                - messageExpression: "'version ' + self + ' has known bugs that lose data or allow unauthorized access. Use ' + (self.startsWith('3.5') ? '3.5.33' : (self.startsWith('3.6') ? '3.6.14' : '3.7.1')) + ' or newer.'"
+                - messageExpression: "'version ' + self + ' has known bugs that lose data or allow unauthorized access. Use ' + (self.startsWith('3.5') ? '3.5.37' : (self.startsWith('3.6') ? '3.6.18' : '3.7.5')) + ' or newer.'"
                   rule: "!self.matches('^3[.][567]([.](0|[1-9][0-9]{0,2}))?$') || self.split('.').size() < 3 || int(self.split('.')[2]) >= (self.startsWith('3.5') ? 33 : (self.startsWith('3.6') ? 14 : 1))"
             type: object
             x-kubernetes-validations:
@@ -4293,7 +4296,7 @@ spec:
                   running:
                     description: >-
                       etcd version that the members run, or ran last; all of them while they differ,
-                      such as "3.6.16, 3.7.3".
+                      such as "3.6.18, 3.7.5".
                     nullable: true
                     type: string
                 required:

@@ -57,6 +57,9 @@ spec:
         description: >-
           Replaces one member of an etcd cluster by a new one, once. The operator creates
           such objects for its own repairs, too.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "Settings of the replacement. They cannot be changed: create another EtcdMemberReplacement, or delete this one. If it is deleted before the old member has left, the replacement is undone; after that the new member still joins."

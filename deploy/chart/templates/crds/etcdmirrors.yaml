@@ -90,6 +90,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "Settings of the mirror. Only the two sites and the active one are required: by default the whole keyspace of the active site is copied to the other one."

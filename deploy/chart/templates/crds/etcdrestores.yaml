@@ -53,6 +53,9 @@ spec:
         description: >-
           Replaces the data of an etcd cluster with a backup or with the data of a
           surviving member, once. All members stop for it; a backup is checked first.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: "The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore."

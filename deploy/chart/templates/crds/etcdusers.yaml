@@ -53,6 +53,9 @@ spec:
         description: >-
           A user and a role NAMESPACE/NAME in an etcd cluster, and the Secret NAME-etcd
           with which an application connects as that user.
+        externalDocs:
+          description: Quorate 0.3
+          url: https://github.com/quorate/quorate/blob/main/docs/api.md
         properties:
           spec:
             description: The cluster, and what the application may do there.
