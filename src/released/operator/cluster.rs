@@ -30,7 +30,7 @@ pub mod follow { pub use quorate_operator::cluster::restore_order::{has_orphan, 
 pub mod inspect {}
 pub mod issue { pub use quorate_operator::cluster::apply::issue::{IssueError, change_authority, issue_authority, issue_leaf,
     issue_old_client}; }
-pub mod judge { pub use quorate_plan::invariants::{allowed, check, checked_plan, checked_plan as judged, violation}; }
+pub mod judge { pub use quorate_plan::invariants::{Violation, allowed, check, checked_plan, checked_plan as judged, violation}; }
 pub mod marks { pub use quorate_plan::observed::high_water::{Mark, raise, reported}; }
 pub mod member_pod { pub use quorate_plan::observed::{guard_report::{GuardReport, Stamp},
         member_pod::{MemberPod, READY, STARTING, spread_restart_requests}}; }
