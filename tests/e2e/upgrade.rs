@@ -66,7 +66,7 @@ async fn older_crds_are_refused_by_every_way_and_no_field_is_lost() {
     install(story, &older, "replicaCount=0").await;
     install(story, "deploy", "replicaCount=0").await;
     policy_is_active(story).await;
-    let selectors = json!([{"matchLabels": {"team": "shop"}, "prefixes": ["/shop/"]}]);
+    let selectors = json!([{"matchLabels": {"team": "shop"}, "prefixes": ["/tenants/{namespace}/"]}]);
     let spec = json!({
         "access": {"gateway": "OwnPort", "namespaceSelectors": selectors},
         "tls": {"caSecretRef": {"name": "ca"}},
