@@ -1,5 +1,5 @@
 //! `cargo bench --bench backup [-- small snapshots]`: backups against `etcdctl snapshot save`, what keeping every change costs the
-//! writers, and how long a revision takes to come back. The results go to docs/benchmarks.md; `small` only tests the bench
+//! writers, and how long a revision takes to come back. The results go to benches/results.md; `small` only tests the bench
 //! itself, and `snapshots` measures only a backup and its restore. With either, nothing is written.
 
 #![expect(

@@ -1,5 +1,5 @@
 //! `cargo bench --bench diagnosis`: `du` against reading the file and against `etcdctl` with `jq`, and what `top` costs writers. The
-//! results go to docs/benchmarks.md. It needs `jq` and GNU `time`, 7 GiB of disk and 16 GiB of memory, most of it for `jq`.
+//! results go to benches/results.md. It needs `jq` and GNU `time`, 7 GiB of disk and 16 GiB of memory, most of it for `jq`.
 
 #![expect(
     clippy::unwrap_used,

@@ -2,7 +2,7 @@
 //! Kubernetes and etcd need in any case. All runs use the same two clusters: an empty one and one with 100 MiB.
 //!
 //! Measures on the cluster that KUBECONFIG names, with Quorate installed in it, or starts one of its own. Its nodes must
-//! be this machine, since volumes are harmed and processes killed by hand. Writes the table to docs/benchmarks.md.
+//! be this machine, since volumes are harmed and processes killed by hand. Writes the table to benches/results.md.
 
 #![expect(
     clippy::unwrap_used,

@@ -2,7 +2,7 @@
 //! the same etcd (`floor-statefulset.yaml`), run by run in turn on the same cluster.
 //!
 //! Measures on the cluster that KUBECONFIG names, with Quorate installed in it, or starts one of its own. Each run has
-//! a namespace of its own, and begins when nothing of the run before is left. Writes the table to docs/benchmarks.md.
+//! a namespace of its own, and begins when nothing of the run before is left. Writes the table to benches/results.md.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,6 +1,6 @@
 //! `cargo bench --bench restore [-- small]`: backups, restores and a drill of 4 GiB, and of a tenth of that, with a real S3 server on
 //! loopback. It needs `weed` (seaweedfs), `curl` and GNU `time` on the PATH, and 40 GiB in the temporary directory. The results go to
-//! docs/benchmarks.md; `small` only tests the bench itself.
+//! benches/results.md; `small` only tests the bench itself.
 
 #![expect(
     clippy::unwrap_used,

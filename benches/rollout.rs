@@ -2,7 +2,7 @@
 //! rollout restart` of a plain StatefulSet (`floor-statefulset.yaml`), run by run in turn. A client writes all the time.
 //!
 //! Measures on the cluster that KUBECONFIG names, with Quorate installed in it, or starts one of its own. Writes the
-//! table to docs/benchmarks.md.
+//! table to benches/results.md.
 
 #![expect(
     clippy::unwrap_used,

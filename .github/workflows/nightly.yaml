@@ -58,6 +58,6 @@ jobs:
           # One part saves the programs for all. This one builds those that most of them need.
           save: ${{ matrix.part == 'thorough-stories' }}
       - run: cargo verify --full --part ${{ matrix.part }}
-      - name: Show the part's row of docs/full.md
+      - name: Show the part's row of docs/contributing/long-tests.md
         if: ${{ !cancelled() }}
-        run: grep -e '^| part |' -e '^|---' -e '^| ${{ matrix.part }} |' docs/full.md >> "$GITHUB_STEP_SUMMARY"
+        run: grep -e '^| part |' -e '^|---' -e '^| ${{ matrix.part }} |' docs/contributing/long-tests.md >> "$GITHUB_STEP_SUMMARY"

@@ -3,7 +3,7 @@
 //! `-- advised` gives the members the memory that the manual advises, and measures only restarts.
 //!
 //! Measures on the cluster that KUBECONFIG names, or starts one of its own. A whole run takes over an hour, so each row goes to
-//! docs/benchmarks.md as soon as it is measured at full size.
+//! benches/results.md as soon as it is measured at full size.
 
 #![expect(
     clippy::unwrap_used,

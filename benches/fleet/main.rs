@@ -2,7 +2,7 @@
 //! apiserver is real; kubelets and members are fakes in this process. With a program, that one is measured, too, after this one at each size.
 //! With the word `quiet` it only counts the requests of quiet clusters, for an hour at each size.
 //!
-//! It runs in a network namespace of its own, and needs `cargo cluster programs`. Each row goes to docs/benchmarks.md when it is measured.
+//! It runs in a network namespace of its own, and needs `cargo cluster programs`. Each row goes to benches/results.md when it is measured.
 
 #![expect(
     clippy::unwrap_used,
@@ -314,11 +314,12 @@ impl Fleet {
             .env("KUBECONFIG", self.plane.kubeconfig())
             .output()
             .unwrap();
+        let counted = format!("{} clusters", others + names.len());
+        assert!(String::from_utf8_lossy(&health.stderr).contains(&counted), "{health:?}");
         format!(
             "{HOMELESS} more clusters that find no node, created at once beside {others}: all have the reason `Unschedulable` after {told:.0} s. \
-             Then the operator sends {rate:.1} requests a second. `health -A` takes {:.1} s and ends with: {}",
-            begun.elapsed().as_secs_f64(),
-            String::from_utf8_lossy(&health.stderr).trim()
+             Then the operator sends {rate:.1} requests a second. `health -A` takes {:.1} s.",
+            begun.elapsed().as_secs_f64()
         )
     }
 }

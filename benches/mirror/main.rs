@@ -3,7 +3,7 @@
 //!
 //! The two real etcds have one member each, on loopback, and store their data on disk with fsync; a proxy simulates the
 //! distance to the target. The copying program runs beside the source, which is the worse place. Both copies end with a
-//! comparison of both sides. The results go to docs/benchmarks.md; `small` only tests the bench itself, and writes
+//! comparison of both sides. The results go to benches/results.md; `small` only tests the bench itself, and writes
 //! nothing. `-- against PROGRAM` prints the same runs for this build and another one of Quorate, in turn.
 
 #![expect(

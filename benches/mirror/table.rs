@@ -1,4 +1,4 @@
-//! The tables of docs/benchmarks.md, and whether the budgets are met.
+//! The tables of benches/results.md, and whether the budgets are met.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(crate) fn write(plan: &Plan, samples: &Samples, load: &str) -> String {
         copied(&mut text, plan, &samples.copied, what, &mut budgets);
     }
     lived(&mut text, plan, &samples.lived, &mut budgets);
-    writeln!(text, "{}\n", budgets.join("; ")).unwrap();
+    writeln!(text, "- {}\n", budgets.join("\n- ")).unwrap();
     write!(
         text,
         "{} runs each of the bare writer and of Quorate (least to most), one of make-mirror. {}",

@@ -1,4 +1,4 @@
-//! Shared by the benches: the cluster that they use, waiting, and their section of docs/benchmarks.md.
+//! Shared by the benches: the cluster that they use, waiting, and their section of benches/results.md.
 
 pub(crate) mod results;
 

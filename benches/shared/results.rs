@@ -1,6 +1,6 @@
-//! Statistics, and the results in docs/benchmarks.md.
+//! Statistics, and the results in benches/results.md.
 
-pub(crate) const RESULTS: &str = "docs/benchmarks.md";
+pub(crate) const RESULTS: &str = "benches/results.md";
 
 /// Median, minimum and maximum of some measurements.
 pub(crate) struct Spread {

@@ -1,4 +1,4 @@
-//! Tables in docs/benchmarks.md that a long bench fills row by row.
+//! Tables in benches/results.md that a long bench fills row by row.
 
 use crate::results::{RESULTS, measured, write_section};
 

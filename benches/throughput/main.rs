@@ -2,7 +2,7 @@
 //! `benchmark`. `-- 3.7` chooses another version, and `-- 1000000` that many keys. `-- apiserver` measures through a kube-apiserver
 //! instead.
 //!
-//! Measures on the cluster that KUBECONFIG names, or starts one of its own with the release build. Writes its rows to docs/benchmarks.md.
+//! Measures on the cluster that KUBECONFIG names, or starts one of its own with the release build. Writes its rows to benches/results.md.
 
 #![expect(
     clippy::unwrap_used,

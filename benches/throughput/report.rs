@@ -1,4 +1,4 @@
-//! The rows in docs/benchmarks.md, and the chart.
+//! The rows in benches/results.md, and the chart.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use crate::setup::Kind;
 use crate::shared::Spread;
 use crate::work::{Figures, Work};
 
-const CHART: &str = "docs/throughput.svg";
+const CHART: &str = "docs/images/throughput.svg";
 const HEAD: &str = "| etcd, keys | work | plain StatefulSet | tuned StatefulSet | empty spec | `OwnPort` | `OwnPort` to plain | to tuned | empty spec to plain |";
 
 pub(crate) type Rounds = BTreeMap<Kind, Vec<Figures>>;

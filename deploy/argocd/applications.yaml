@@ -1,5 +1,5 @@
 # Two applications for an app of apps: first the operator with its CRDs, then clusters. Waves between applications
-# need a health check of Applications in argocd-cm; see docs/gitops.md.
+# need a health check of Applications in argocd-cm; see docs/guides/gitops.md.
 apiVersion: argoproj.io/v1alpha1
 kind: Application
 metadata:

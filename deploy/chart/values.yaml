@@ -57,7 +57,7 @@ rollOuts:
   # With atOnce: how long a cluster must be healthy after its roll-out before the next one begins.
   soak: 5m
 
-# Of the operator; docs/sizing.md says how much many clusters need.
+# Of the operator; docs/reference/operator-sizing.md says how much many clusters need.
 resources:
   requests:
     cpu: 50m

@@ -1,5 +1,5 @@
 # No encryption and no authentication: everyone who reaches the Pods can read and write everything. Only for a
-# network that no other client is on. The mode cannot be changed afterwards.
+# network that no other client is on. TLS can be turned on later.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:

@@ -1,4 +1,4 @@
-# A second cluster, and a mirror that keeps everything in it that is written to the EtcdCluster main.
+# A second cluster, and a mirror that copies all keys of the EtcdCluster main to it, except for locks.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
@@ -14,3 +14,4 @@ spec:
     - {name: south, clusterRef: {name: main}}
     - {name: north, clusterRef: {name: standby}}
   active: south
+  ignore: ["/app/locks/.*"]

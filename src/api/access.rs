@@ -25,7 +25,7 @@ pub struct AccessSpec {
     #[x_kube(validation = rules::names_are_names())]
     pub names: Vec<String>,
     /// A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside
-    /// Kubernetes that read the member list. The certificates must have its host. An edit restarts the members one at a time.
+    /// Kubernetes that read the member list. The certificates must cover its host. An edit restarts the members one at a time.
     /// Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 280))]
@@ -42,12 +42,12 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["service"], "maxItems" = 8))]
     pub aliases: Vec<Alias>,
-    /// The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked.
+    /// The namespaces whose EtcdUsers get access, and to which keys. The cluster's own namespace must be listed, too. What is removed here is revoked.
     /// Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 1000))]
     pub namespaces: Vec<NamespaceAccess>,
-    /// Grants access by label selector to namespaces that are not listed in namespaces. The first selector that matches counts. Anyone with
+    /// Grants access by label selector to namespaces that are not listed in namespaces. The first matching selector applies. Anyone with
     /// permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 8))]
@@ -83,12 +83,12 @@ pub struct NamespaceAccess {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 32), inner(length(min = 1, max = 256)))]
     pub read_only_prefixes: Vec<String>,
-    /// Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older
+    /// Maximum size of the keys and values below prefixes, such as 500Mi. While the namespace stores more, its users may only read. Older
     /// revisions are not counted. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 8), regex(pattern = "^[1-9][0-9]{0,5}(Ki|Mi|Gi)$"))]
     pub budget: Option<String>,
-    /// Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000.
+    /// Maximum number of EtcdUsers in the namespace. Further users are refused, the newest first. Default: only the cluster's limit of 1000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub max_users: Option<i32>,
@@ -114,12 +114,12 @@ pub struct SelectedAccess {
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 8), inner(length(min = 1, max = 128)))]
     #[x_kube(validation = rules::namespace_is_separated())]
     pub read_only_prefixes: Vec<String>,
-    /// Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older
+    /// Maximum size of the keys and values below prefixes, such as 500Mi. While the namespace stores more, its users may only read. Older
     /// revisions are not counted. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 8), regex(pattern = "^[1-9][0-9]{0,5}(Ki|Mi|Gi)$"))]
     pub budget: Option<String>,
-    /// Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000.
+    /// Maximum number of EtcdUsers in the namespace. Further users are refused, the newest first. Default: only the cluster's limit of 1000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub max_users: Option<i32>,
@@ -132,7 +132,7 @@ pub struct Alias {
     #[schemars(length(max = 63), regex(pattern = "^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
     pub service: String,
     /// For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its
-    /// own, while no guest has it.
+    /// own, while no guest uses the name.
     /// Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 9))]
@@ -151,7 +151,7 @@ pub struct ClientServiceSpec {
     /// LoadBalancer (also at a load balancer). Default: ClusterIP.
     #[serde(default, rename = "type")]
     pub type_: ServiceType,
-    /// Class of the load balancer, as spec.loadBalancerClass of a Service. Default: that of the Kubernetes cluster.
+    /// Class of the load balancer, as spec.loadBalancerClass of a Service. Default: the Kubernetes cluster's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub class: Option<String>,

@@ -223,7 +223,7 @@ pub struct EtcdBackupScheduleSpec {
     #[x_kube(validation = rules::resource_is_a_quantity("ephemeral-storage"))]
     #[x_kube(validation = rules::request_fits_limit("ephemeral-storage"))]
     pub resources: Option<ResourceRequirements>,
-    /// Whether no backups are made. Default: false.
+    /// Whether backups are suspended. Default: false.
     #[serde(default)]
     pub paused: bool,
 }
@@ -366,11 +366,11 @@ pub struct StartFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
     pub file: Option<String>,
-    /// Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup.
+    /// Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
+    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]
@@ -417,7 +417,7 @@ pub struct BackupStore {
     #[x_kube(validation = is_a_bucket())]
     pub url: Option<String>,
     /// Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's
-    /// own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the
+    /// own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the
     /// CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to
     /// restore them takes AGE_IDENTITY. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -447,11 +447,11 @@ pub struct StorePodTemplate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
-    /// Labels that a node must have. Default: those of the cluster's members, unless tolerations is set.
+    /// Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub node_selector: BTreeMap<String, String>,
-    /// Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members.
+    /// Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "maxItems" = 32))]
     pub tolerations: Vec<Toleration>,
@@ -476,7 +476,7 @@ pub struct RestoredFrom {
     /// Cluster ID and revision of that state, if the store knows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<ParentTimeline>,
-    /// When etcd had that state, if the store knows that.
+    /// Time of the restored state, if the store records it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
     /// Its age when it was restored.

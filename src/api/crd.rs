@@ -36,7 +36,7 @@ pub(crate) fn definition<K: CustomResourceExt>(
                 concat!("Quorate ", env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"))
                     .to_owned(),
             ),
-            url: Some("https://github.com/quorate/quorate/blob/main/docs/api.md".to_owned()),
+            url: Some("https://github.com/quorate/quorate/blob/main/docs/reference/api.md".to_owned()),
         });
         complete(root);
         unwrap_paragraphs(root);

@@ -79,7 +79,7 @@ pub struct HandoverStatus {
     /// ID of the member whose removal the operator has decided last. Any other that disappears was removed by another client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<String>,
-    /// The learner that has made other data of the guests' log. It is replaced when they have discarded that log.
+    /// The learner whose data differed after it replayed the guests' log. It is replaced when they have discarded that log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<ReplayStatus>,
 }

@@ -153,7 +153,7 @@ pub struct EtcdMirrorSpec {
     #[schemars(length(max = 63))]
     pub active: String,
     /// Your decision that a site is lost: the site in active goes on without it, and without the writes that were not copied.
-    /// status.failover has the value to write. It counts once, and is refused if that site answers. Default: none.
+    /// status.failover has the value to write. It applies to one failover, and is refused if the lost site answers. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gives_up: Option<GivesUp>,
     /// Independent (each site counts its own revisions, so a client that resumes a watch at the other site silently misses
@@ -282,7 +282,7 @@ pub struct SiteClusterRef {
     /// Name of the EtcdCluster.
     #[schemars(length(min = 1, max = 63))]
     pub name: String,
-    /// Namespace of the EtcdCluster. Default: that of the EtcdMirror. An EtcdCluster in another namespace must consent,
+    /// Namespace of the EtcdCluster. Default: the EtcdMirror's namespace. An EtcdCluster in another namespace must consent,
     /// because its data can be read in the EtcdMirror's namespace: its annotation quorate.dev/allow-mirrors-from must
     /// contain that namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -519,7 +519,7 @@ pub struct AgentPodTemplate {
     #[schemars(length(max = 253))]
     pub priority_class_name: Option<String>,
     /// Secrets in this namespace with credentials for the registry of the operator's image, which the agent runs.
-    /// Default: those that are set for the installation.
+    /// Default: the pull secrets that are set for the installation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 16))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
@@ -536,7 +536,7 @@ pub struct EtcdMirrorStatus {
     /// The state of the mirror in one sentence: its most serious problem, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// Healthy, or the reason of that problem, which kubectl quorate explain describes.
+    /// Healthy, or the reason for the most serious problem, which kubectl quorate explain describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// What the mirror is doing: Starting, InitialSync, Streaming, Resyncing, Switching, Waiting (for a site that does
@@ -562,7 +562,7 @@ pub struct EtcdMirrorStatus {
     /// How far the target is behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<LagStatus>,
-    /// Number of mirrored keys, such as "1,204,331 keys", or the progress of a scan, such as "88 %".
+    /// Number of mirrored keys at the last scan or comparison, such as "1,204,331 keys", or the progress of a scan, such as "88 %".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced: Option<String>,
     /// The last scan that wrote differences.
@@ -663,7 +663,7 @@ pub struct RequestsDone {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resync: Option<String>,
     /// Whether the switch has ended for which kubectl quorate mirror switch --writers-stopped of an earlier release
-    /// wrote spec.fence. That fence counts for no other switch.
+    /// wrote spec.fence. This fence applies to no other switchover.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub writers_stopped: bool,
     /// Value of the annotation quorate.dev/git-has, once Git has the site that kubectl quorate mirror switch has chosen.

@@ -154,11 +154,11 @@ pub enum ReplacementVolume {
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[serde(rename_all = "camelCase")]
 pub struct ReplacementStorage {
-    /// Storage class of the new volume. Default: that of the cluster's spec.
+    /// Storage class of the new volume. Default: as in the cluster's spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// Size of the new volume, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. Default: that of the
+    /// Size of the new volume, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. Default: as in the
     /// cluster's spec.
     #[serde(
         default,

@@ -56,8 +56,8 @@ pub struct EtcdRestoreSpec {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 16))]
     pub gives_up: String,
-    /// Revision at which the restored cluster starts; only for the follower of a mirror with revisions: Rising. The cluster starts at
-    /// least 100,000 above its highest known revision. Default: a billion above that.
+    /// Revision at which the restored cluster starts; only for the target of a mirror with revisions: Rising. The cluster starts at
+    /// least 100,000 above its highest known revision. Default: a billion above the highest known revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000_000_000_i64))]
     pub raise_revision_to: Option<i64>,
@@ -88,11 +88,11 @@ pub struct RestoreFrom {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = "^[^/]+$"))]
     pub file: Option<String>,
-    /// Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup.
+    /// Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub revision: Option<i64>,
-    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup.
+    /// Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = has_day_and_zone())]

@@ -50,7 +50,7 @@ pub struct EtcdUserSpec {
     #[schemars(extend("x-kubernetes-list-type" = "atomic", "minItems" = 1, "maxItems" = 32))]
     pub permissions: Vec<Permission>,
     /// Whether the application logs in with a password, as clients of etcd's HTTP gateway must. Its certificate then has no common
-    /// name. Default: false, and the certificate names the user.
+    /// name. Default: false, and the certificate identifies the user.
     #[serde(default)]
     pub password: bool,
 }
@@ -61,7 +61,7 @@ pub struct UserClusterRef {
     /// Name of the EtcdCluster.
     #[schemars(length(max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
-    /// Its namespace. Default: that of the EtcdUser.
+    /// Its namespace. Default: the EtcdUser's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub namespace: Option<String>,

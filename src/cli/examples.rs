@@ -118,8 +118,9 @@ mod tests {
         let mut command = without_environment(add(crate::command(), "quorate", ""));
         command.build();
         let mut page = "# Command line reference\n\n<!-- Generated from --help by `UPDATE_EXPECT=1 cargo test --lib reference`. -->\n\n\
-            `kubectl quorate` and `quorate` are the same program ([installation](install.md#the-command-line)).\n".to_owned();
+            `kubectl quorate` and `quorate` are the same program ([installation](../start/install.md#the-command-line)).\n".to_owned();
         reference(&mut command, &mut page);
-        expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md")].assert_eq(&page);
+        expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md")]
+            .assert_eq(&page);
     }
 }

@@ -213,8 +213,11 @@ It is down.
         };
         let states =
             quoted(include_str!("status/summary.rs"), "Self::").filter(|word| *word == word.to_uppercase());
+        let failures = quoted(include_str!("../etcd/failure.rs"), "            Self::")
+            .filter(|word| *word != "Unknown");
         let words: Vec<&str> =
-            states.chain(quoted(include_str!("../api/condition.rs"), "pub const")).collect();
+            states.chain(failures).chain(quoted(include_str!("../api/condition.rs"), "pub const")).collect();
+        assert!(words.contains(&"DatabaseDamaged"), "{words:?}");
         assert!(words.contains(&"ASLEEP") && words.contains(&"BackupProven"), "{words:?}");
         for word in words.into_iter().map(str::to_owned).chain(super::words()) {
             let text = explain(RUNBOOK, &word).unwrap_or_else(|| panic!("{word} has no entry in reasons.md"));

@@ -1,7 +1,7 @@
 //! Metrics for Prometheus. Their labels are namespaces, names and a few fixed values; never keys or UIDs.
 //!
 //! Every object has one of each [`Sample`] of its kind. A new one replaces the previous one, so no series of former conditions or
-//! deleted objects remain. `docs/metrics.md` is generated from the help texts.
+//! deleted objects remain. `docs/reference/metrics.md` is generated from the help texts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

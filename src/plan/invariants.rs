@@ -1,4 +1,4 @@
-//! Checks every plan against the invariants of docs/architecture.md before it is carried out.
+//! Checks every plan against the invariants of docs/contributing/architecture.md before it is carried out.
 //!
 //! The planner's rules decide independently of each other. This check verifies their common result by code of its own. A
 //! plan that breaks an invariant is a bug of the planner: nothing of it is done, and the status reports it.

@@ -15,7 +15,7 @@
 //! 3. Cluster ID and all members in `status`, once *every* volume of the bootstrap has the same cluster ID. Only then
 //!    do Pods get the label `quorate.dev/role=voter`, so clients are served only by a recorded cluster.
 //!
-//! **Invariants** (numbers as in `docs/architecture.md`):
+//! **Invariants** (numbers as in `docs/contributing/architecture.md`):
 //! - I-3: a volume with a cluster ID is deleted only after its member has left etcd's member list.
 //! - I-4: a Pod on a recorded volume always demands the volume's identity file, its IDs and its high-water mark.
 //! - I-5: `initial-cluster-state=new` is given only while neither the status nor any volume of the cluster has a

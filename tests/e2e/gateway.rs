@@ -1,4 +1,4 @@
-//! `spec.access.gateway` is turned on and off as docs/performance.md says, under clients of gRPC and of the HTTP gateway.
+//! `spec.access.gateway` is turned on and off as docs/guides/performance.md says, under clients of gRPC and of the HTTP gateway.
 
 use std::net::SocketAddr;
 

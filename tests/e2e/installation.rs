@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::manual::first_block;
+use crate::manual::block;
 use crate::support::measured;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -188,13 +188,13 @@ fn gives_a_cluster_and_a_backup(user: &User, repository: &str, install: &str, af
 }
 
 #[test]
-fn the_first_screen_of_the_readme_gives_a_cluster_and_a_plugin() {
+fn the_readme_gives_a_cluster_and_a_plugin() {
     let user = User::new();
     let _kind = Kind::create(&user);
     user.run(r#"mkdir -p ~/.cargo/registry && cp -R "$QUORATE_CRATES/cache" "$QUORATE_CRATES/index" ~/.cargo/registry"#);
     let settings = "net.offline = true\nprofile.release = { opt-level = 0, lto = \"off\" }\n";
     fs::write(user.path(".cargo/config.toml"), settings).unwrap();
-    let printed = user.run(&format!("{} {ON_ONE_NODE}", first_block("README.md")));
+    let printed = user.run(&format!("{} {ON_ONE_NODE}", block("README.md", "deploy/install")));
     assert!(printed.contains("voters healthy") && !has_warning(&printed), "{printed}");
     user.run(ALL_HEALTHY);
 

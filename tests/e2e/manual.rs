@@ -14,7 +14,7 @@ use crate::support::{Story, kubectl, story};
 /// `tests/it/hosts.rs` runs the pages for hosts, `cargo verify` the demo, and `sites` and `namespace` their own. The others quote commands for particular situations.
 const NOT_RUN: [&str; 8] = [
     "demo.md",
-    "namespace-lost.md",
+    "production.md",
     "simulator.md",
     "backups-on-hosts.md",
     "mirrors-on-hosts.md",
@@ -45,8 +45,9 @@ fn blocks(markdown: &str) -> impl Iterator<Item = (&str, &str)> {
     markdown.split("\n```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap())
 }
 
-pub(crate) fn first_block(page: &str) -> String {
-    blocks(&read(page)).next().unwrap().1.to_owned()
+/// The block that begins with these words.
+pub(crate) fn block(page: &str, beginning: &str) -> String {
+    blocks(&read(page)).find(|(_, text)| text.starts_with(beginning)).unwrap().1.to_owned()
 }
 
 /// The command that begins with these words.
@@ -111,7 +112,7 @@ async fn shell(story: &Story, script: &str) {
 /// The commands of the guide for a tie, with the member that the user chooses. `witnesses` brings that state about.
 pub(crate) fn deciding_a_tie(member: &str) -> Vec<Vec<String>> {
     let words = |line: &str| line.replace("main-1", member).split(' ').skip(2).map(str::to_owned).collect();
-    script("docs/consistency.md").lines().map(words).collect()
+    script("docs/guides/consistency.md").lines().map(words).collect()
 }
 
 async fn create(story: &Story) {
@@ -132,15 +133,13 @@ async fn guides(name: &str, pages: &[&str]) {
 
 #[test]
 fn every_page_with_commands_is_run() {
-    let docs = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
-    for name in docs
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .filter(|name| name.ends_with(".md"))
-    {
-        let page = format!("docs/{name}");
+    let contents = read("docs/SUMMARY.md");
+    let paths = contents.lines().filter_map(|line| line.split_once("](")?.1.strip_suffix(')'));
+    for path in paths {
+        let (page, name) = (format!("docs/{path}"), path.rsplit('/').next().unwrap());
         let has_commands = blocks(&read(&page)).any(|(language, _)| !["", "text"].contains(&language));
         let is_run = include_str!("manual.rs").contains(&format!("\"{page}\""));
-        assert!(!has_commands || is_run || NOT_RUN.contains(&name.as_str()), "no story runs {page}");
+        assert!(!has_commands || is_run || NOT_RUN.contains(&name), "no story runs {page}");
     }
 }
 
@@ -152,14 +151,14 @@ async fn readme() {
 #[tokio::test]
 async fn installing() {
     story("installing", async |story| {
-        shell(story, &["docs/install.md", "docs/upgrade.md"].map(script).join("\n")).await;
+        shell(story, &["docs/start/install.md", "docs/guides/upgrade.md"].map(script).join("\n")).await;
     })
     .await;
 }
 
 #[tokio::test]
 async fn tutorial() {
-    story("tutorial", async |story| shell(story, &script("docs/tutorial.md")).await).await;
+    story("tutorial", async |story| shell(story, &script("docs/start/tutorial.md")).await).await;
 }
 
 #[tokio::test]
@@ -167,14 +166,16 @@ async fn using_a_cluster() {
     guides(
         "using",
         &[
-            "docs/applications.md",
-            "docs/monitoring.md",
-            "docs/troubleshooting.md",
-            "docs/diagnosis.md",
-            "docs/gitops.md",
-            "docs/ill-members.md",
-            "docs/performance.md",
-            "docs/tls.md",
+            "docs/guides/applications.md",
+            "docs/guides/monitoring.md",
+            "docs/guides/troubleshooting.md",
+            "docs/guides/diagnosis.md",
+            "docs/guides/gitops.md",
+            "docs/guides/self-healing.md",
+            "docs/guides/ill-members.md",
+            "docs/reference/access-details.md",
+            "docs/guides/performance.md",
+            "docs/guides/tls.md",
         ],
     )
     .await;
@@ -182,28 +183,56 @@ async fn using_a_cluster() {
 
 #[tokio::test]
 async fn users() {
-    guides("users", &["docs/users.md"]).await;
+    guides("users", &["docs/guides/users.md"]).await;
     kubectl(&["delete", "namespace", "shop"]);
 }
 
 #[tokio::test]
 async fn changing_a_cluster() {
-    guides("changing", &["docs/placement.md", "docs/changes.md"]).await;
+    guides(
+        "changing",
+        &[
+            "docs/guides/storage.md",
+            "docs/guides/placement.md",
+            "docs/guides/rolling-updates.md",
+            "docs/guides/maintenance.md",
+        ],
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn scaling_and_deleting() {
-    guides("scaling", &["docs/deletion.md", "docs/scaling.md"]).await;
+    guides("scaling", &["docs/guides/deletion.md", "docs/guides/scaling.md", "docs/guides/replace.md"]).await;
 }
 
 #[tokio::test]
 async fn backups_and_restores() {
-    guides("restores", &["docs/backup.md", "docs/restore.md"]).await;
+    guides(
+        "restores",
+        &[
+            "docs/guides/backup.md",
+            "docs/guides/object-stores.md",
+            "docs/guides/restore-keys.md",
+            "docs/guides/restore.md",
+            "docs/reference/backup-details.md",
+        ],
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn mirrors() {
-    guides("mirrors", &["docs/mirrors.md", "docs/switchover.md"]).await;
+    guides(
+        "mirrors",
+        &[
+            "docs/guides/mirrors.md",
+            "docs/guides/mirror-keys.md",
+            "docs/guides/switchover.md",
+            "docs/guides/failover.md",
+        ],
+    )
+    .await;
 }
 
 /// The steps that the guide of 0.2.0 gave, with the active site stopped.
@@ -227,7 +256,7 @@ kubectl quorate mirror status dc | grep 'north  ok'
 "#;
     story("promoted", async |story| {
         create(story).await;
-        shell(story, &(script("docs/mirrors.md") + RELEASED)).await;
+        shell(story, &(script("docs/guides/mirrors.md") + RELEASED)).await;
     })
     .await;
 }
@@ -236,7 +265,7 @@ kubectl quorate mirror status dc | grep 'north  ok'
 async fn adopting() {
     story("adopting", async |story| {
         crate::handover::old::install(story, "").await;
-        shell(story, &script("docs/adoption.md")).await;
+        shell(story, &script("docs/guides/adoption.md")).await;
         story.healthy().await;
     })
     .await;
@@ -244,7 +273,7 @@ async fn adopting() {
 
 #[tokio::test]
 async fn moving() {
-    guides("moving", &["docs/moving.md"]).await;
+    guides("moving", &["docs/guides/moving.md"]).await;
     kubectl(&["delete", "namespace", "storage"]);
 }
 
@@ -262,7 +291,7 @@ async fn lost_quorum() {
         for member in ["main-1", "main-2"] {
             story.member_health(member, "DataLost").await;
         }
-        shell(story, &script("docs/lost-quorum.md")).await;
+        shell(story, &script("docs/guides/lost-quorum.md")).await;
         let first = story.healthy().await.members.remove(0).name;
         assert_eq!(story.count(&first, "key-").await, 10);
     })

@@ -54,7 +54,7 @@ impl<'a> Git<'a> {
         copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/examples/production/."), git.0.path());
         let live = git.0.path().join("live");
         let guide = Command::new("sh")
-            .args(["-ec", &script("docs/namespace-lost.md")])
+            .args(["-ec", &script("docs/start/production.md")])
             .current_dir(&live)
             .output()
             .unwrap();

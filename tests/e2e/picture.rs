@@ -38,7 +38,7 @@ async fn the_status_shows_a_repair() {
             let screens = [during, after].map(|(text, time)| {
                 format!("$ kubectl quorate status main   \x1b[2m# {:.0} s after the disk of {} was wiped\x1b[0m\n{text}", time.as_secs_f64(), member.name)
             });
-            std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/repair.svg"), svg(&screens.join("\n"))).unwrap();
+            std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/images/repair.svg"), svg(&screens.join("\n"))).unwrap();
         }
     })
     .await;

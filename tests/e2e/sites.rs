@@ -99,7 +99,7 @@ impl Sites {
                 nodes: nodes.split(' ').count(),
             });
         }
-        all.run(&script("docs/two-sites.md"));
+        all.run(&script("docs/guides/two-sites.md"));
         all.settled(0).await;
         all
     }

@@ -146,7 +146,7 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         assert_eq!(lasting_state(story).await, before, "with {tag}");
     };
     let roll_back = "command ".to_owned()
-        + &manual::command("docs/upgrade.md", "helm upgrade")
+        + &manual::command("docs/guides/upgrade.md", "helm upgrade")
             .replace("v0.3.0", "previous")
             .replace("values.yaml", "/dev/null");
     let changes = async {

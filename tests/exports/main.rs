@@ -37,7 +37,7 @@ fn check() -> Result<()> {
     let breaks = released.breaks(&Listing::of(&crates, Some(&released))?);
     if !breaks.is_empty() {
         bail!(
-            "programs that use the released library would no longer compile:\n\n{}\nSee \"Change the library\" in docs/library.md.",
+            "programs that use the released library would no longer compile:\n\n{}\nSee \"Change the library\" in docs/reference/library.md.",
             breaks.concat()
         );
     }

@@ -184,7 +184,8 @@ async fn the_last_member_still_gives_its_data_and_etcds_own_program_restores_the
 #[ignore = "needs etcd"]
 async fn the_commands_of_the_manual_open_a_backup_without_quorate() {
     let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/backups-on-hosts.md")).unwrap();
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/backups-on-hosts.md"))
+            .unwrap();
     let (_, section) = page.split_once("\n## Without Quorate\n").unwrap();
     let lines: Vec<&str> = section.split("```").nth(1).unwrap().lines().skip(1).collect();
     let (server, steps) = lines.split_last().unwrap();

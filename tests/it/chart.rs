@@ -55,7 +55,7 @@ fn objects(arguments: &[&str]) -> BTreeMap<String, Value> {
     documents(&text)
 }
 
-fn documents(text: &str) -> BTreeMap<String, Value> {
+pub(crate) fn documents(text: &str) -> BTreeMap<String, Value> {
     let is_object = |part: &&str| part.lines().any(|line| line.starts_with("kind: "));
     let parts = text.split("---\n").filter(is_object);
     let named = parts.map(|part| {

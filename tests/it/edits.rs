@@ -16,18 +16,18 @@ const AT_ONCE: &str = "at once, without a restart";
 
 /// What the hashes do not show.
 const NOTES: [(&[&str], &str); 12] = [
-    (&["auth.jwt"], "Read [the warning](tls.md#users-and-roles) before you add or remove it"),
+    (&["auth.jwt"], "Read [the warning](access-details.md#signed-tokens) before you add or remove it"),
     (
         &["tls.mode"],
-        "Only `Disabled` can be changed, which takes [several roll-outs](tls.md#plain-text-beside-tls)",
+        "Only `Disabled` can be changed, which takes [several roll-outs](../guides/tls.md#plain-text-beside-tls)",
     ),
     (&["handover.autoTLS"], "Also when it is removed with the whole `handover`"),
-    (&["maintenance.growQuotaTo"], "a roll-out each time [the quota grows](placement.md#volumes-and-memory)"),
+    (&["maintenance.growQuotaTo"], "a roll-out each time [the quota grows](../guides/storage.md)"),
     (
         &["resources"],
         "If nothing else is edited, running members are resized one at a time instead, except for a new or lower memory limit. That needs Kubernetes 1.33 or newer. Kubernetes refuses it for another QoS class, a removed limit, or lower requests where an init container holds the old ones",
     ),
-    (&["replicas"], "members [join or leave](scaling.md)"),
+    (&["replicas"], "members [join or leave](../guides/scaling.md)"),
     (
         &["storage.size"],
         "volumes are expanded, also during hibernation. A member is restarted only if its file system cannot grow otherwise",
@@ -42,10 +42,10 @@ const NOTES: [(&[&str], &str); 12] = [
     ),
     (
         &["startFrom"],
-        "after the bootstrap it counts only with `givesUp`, which [replaces all data](restore.md#by-editing-the-spec) when the cluster is hibernated, even if that is much later",
+        "after the bootstrap it is read only with `givesUp`, which [replaces all data](backup-details.md#by-editing-the-spec) when the cluster is hibernated, even if that is much later",
     ),
     (&["storage.existingVolumes"], "none after the bootstrap"),
-    (&["state"], "all members [stop or start](#hibernate)"),
+    (&["state"], "all members [stop or start](../guides/maintenance.md#hibernate)"),
 ];
 
 fn desired(spec: &Value) -> Desired {
@@ -98,7 +98,7 @@ fn the_table_of_edits_is_current() {
     let rows =
         rows.iter().map(|(effect, fields)| format!("| {fields} | {effect} |\n")).collect::<Vec<_>>().concat();
     let table = format!("\n| field | effect |\n|---|---|\n{rows}| all others | {AT_ONCE} |");
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/changes.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/cluster-details.md");
     let page = std::fs::read_to_string(&file).unwrap();
     let (before, rest) = page.split_once(BEGIN).unwrap();
     let (_, after) = rest.split_once("\n\n").unwrap();

@@ -116,8 +116,8 @@ fn every_example_is_accepted_and_has_no_misspelt_field() {
 }
 
 #[test]
-fn the_first_example_has_five_lines() {
-    assert_eq!(read("cluster.yaml").lines().count(), 5);
+fn the_first_example_has_nine_lines() {
+    assert_eq!(read("cluster.yaml").lines().count(), 9);
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn the_example_with_all_fields_has_them_all_and_they_are_accepted() {
     assert!(read("cluster-own-certificates.yaml").contains("    secrets:"));
     missing.retain(|path| path != "spec.tls.secrets");
     // This excludes the default of `zones`.
-    assert!(read("cluster-production.yaml").contains(" minZones: "));
+    assert!(read("production/live/cluster.yaml").contains(" minZones: "));
     missing.retain(|path| path != "spec.placement.minZones");
     // A bucket and a volume exclude each other, too.
     assert!(read("cluster-from-backup.yaml").contains("      claimName:"));

@@ -9,7 +9,8 @@ use tempfile::TempDir;
 
 /// The first block of a page after these words.
 fn block(page: &str, after: &str) -> String {
-    let page = fs::read_to_string(format!("{}/docs/{page}-on-hosts.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let page =
+        fs::read_to_string(format!("{}/docs/guides/{page}-on-hosts.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
     page.split_once(after).unwrap().1.split("```").nth(1).unwrap().split_once('\n').unwrap().1.to_owned()
 }
 

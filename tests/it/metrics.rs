@@ -225,7 +225,7 @@ fn the_reference_is_current() {
         .collect();
     let page = format!(
         "The operator serves `/metrics` on port 8080. Only the leader exports the metrics of clusters, mirrors and backups; the other replica has\n\
-         `quorate_leader 0`. Labels never contain keys or UIDs, and deleted objects leave no series. [monitoring.md](monitoring.md) covers scraping.\n\n\
+         `quorate_leader 0`. Labels never contain keys or UIDs, and deleted objects leave no series. [monitoring.md](../guides/monitoring.md) covers scraping.\n\n\
          | metric | type | labels | meaning |\n|---|---|---|---|\n{}\n\
          ## Mirror agents\n\n\
          `quorate mirror` and the agent of an EtcdMirror (port 8080) export these. The chart's PodMonitor adds the EtcdMirror's `namespace` and `name`.\n\n\

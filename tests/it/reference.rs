@@ -29,7 +29,8 @@ pub(crate) fn check(file: &str, title: &str, source: &str, body: &str) {
     let page = format!(
         "# {title}\n\n<!-- Generated from {source} by `UPDATE_EXPECT=1 cargo test --test it reference`. -->\n\n{body}"
     );
-    expect_test::expect_file![Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(file)].assert_eq(&page);
+    expect_test::expect_file![Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference").join(file)]
+        .assert_eq(&page);
 }
 
 fn read(path: &str) -> String {
@@ -49,6 +50,8 @@ fn cell(text: &str) -> String {
 #[test]
 fn the_runbook_has_what_explain_prints() {
     let source = read("src/cli/reasons.md");
+    let (source, glossary) = source.split_once("\n## Glossary\n\n").unwrap();
+    check("glossary.md", "Glossary", "src/cli/reasons.md", glossary);
     let marked = source.split('[').skip(1).filter_map(|rest| rest.split_once(']'));
     let words: BTreeSet<&str> =
         marked.filter(|(_, rest)| !rest.starts_with('(')).map(|(word, _)| word).collect();
@@ -58,9 +61,10 @@ fn the_runbook_has_what_explain_prints() {
         assert!(source.contains(&format!("### {word}\n")), "[{word}] in src/cli/reasons.md names no heading");
     }
     let head = "Every reason, alert, state and condition, with what Quorate does and what is left for you. `kubectl quorate explain WORD` prints an entry.\n\
-        The examples use the EtcdCluster `main`; add `-n NAMESPACE`. To start from a symptom, see [troubleshooting.md](troubleshooting.md).";
+        The examples use the EtcdCluster `main`; add `-n NAMESPACE`. To start from a symptom, see [troubleshooting.md](guides/troubleshooting.md).";
+    // Released alerts link to this address.
     check(
-        "operations.md",
+        "../operations.md",
         "Reasons and alerts",
         "src/cli/reasons.md",
         &format!("{head}\n\n{source}\n{}", links.concat()),
@@ -134,6 +138,24 @@ fn the_chart_reference_is_current() {
         "deploy/chart/values.yaml",
         &format!("| value | default | description |\n|---|---|---|\n{}", rows.concat()),
     );
+}
+
+#[test]
+fn the_table_of_permissions_is_current() {
+    let objects = crate::chart::documents(&read("deploy/install.yaml"));
+    let list = |words: &Value| serde_json::from_value::<Vec<String>>(words.clone()).unwrap().join(", ");
+    let mut body = "[The chart's template](../../deploy/chart/templates/rbac.yaml) gives the reasons. With `watchNamespaces`, the rules for namespaced\n\
+        resources apply only in those namespaces, and the operator may also get Pods in its own.\n".to_owned();
+    for (scope, role) in [
+        ("In all namespaces", "ClusterRole quorate-operator"),
+        ("In its own namespace", "Role quorate-system quorate-operator"),
+    ] {
+        body += &format!("\n## {scope}\n\n| resources | verbs |\n|---|---|\n");
+        for rule in objects[role]["rules"].as_array().unwrap() {
+            body += &format!("| {} | {} |\n", list(&rule["resources"]), list(&rule["verbs"]));
+        }
+    }
+    check("permissions.md", "The operator's permissions", "deploy/install.yaml", &body);
 }
 
 /// The annotations that users set or remove.
@@ -218,14 +240,14 @@ fn the_table_of_modes_is_current() {
             "no other mode applies. With `state: Hibernated` it lasts until a running replacement, scaling or roll-out has ended"
         }
         Mode::HandoverCheck => {
-            "the running etcd of `spec.handover` is examined, before [its adoption](adoption.md)"
+            "the running etcd of `spec.handover` is examined, before [its adoption](../guides/adoption.md)"
         }
         Mode::Handover => "etcd's member list has guests",
         Mode::Stopping => {
-            "the members stop for [hibernation](changes.md#hibernate). A replacement that can still start delays that"
+            "the members stop for [hibernation](../guides/maintenance.md#hibernate). A replacement that can still start delays that"
         }
         Mode::Hibernated => "they have stopped",
-        Mode::RestoreStop => "the members stop for [a restore](restore.md)",
+        Mode::RestoreStop => "the members stop for [a restore](../guides/restore.md)",
         Mode::RestoreTest => "they have stopped, and the backup is tested. `Bootstrap` follows",
         Mode::Paused => "`spec.paused` is true",
         Mode::Deleting => "the EtcdCluster is deleted, and does not wait for guests",
@@ -239,7 +261,7 @@ fn the_table_of_modes_is_current() {
         Work::Scaling => Some("scale"),
         Work::Replacement => Some("start an EtcdMemberReplacement"),
         Work::Repair => Some("repair members"),
-        Work::IllMembers => Some("stop or avoid [ill members](ill-members.md)"),
+        Work::IllMembers => Some("stop or avoid [ill members](../guides/ill-members.md)"),
         Work::RollOut => Some("roll out an edit, restart members"),
         Work::Defragmentation => Some("defragment"),
         Work::Alarms => Some("disarm alarms that are over"),

@@ -377,6 +377,41 @@ fn links_between_documents_have_a_target() {
     none(&complaints);
 }
 
+#[test]
+fn links_that_releases_print_have_a_target() {
+    let links = read("tests/fixtures/released-links.txt");
+    assert!(links.lines().count() > 50, "{links}");
+    for link in links.lines() {
+        assert!(leads_somewhere("docs/README.md", "", link), "nothing is at docs/{link}");
+    }
+}
+
+#[test]
+fn the_book_has_every_page() {
+    let listed = links(&read("docs/SUMMARY.md"));
+    for (path, text) in texts() {
+        let Some(page) = path.strip_prefix("docs/").filter(|page| page.ends_with(".md")) else { continue };
+        let is_exempt = page == "SUMMARY.md" || text.starts_with("Moved to ");
+        assert!(is_exempt || listed.iter().any(|link| link == page), "docs/SUMMARY.md lacks {page}");
+    }
+}
+
+#[test]
+fn manifests_in_the_manual_equal_their_examples() {
+    let without_comments = |text: &str| -> Vec<String> {
+        text.lines().filter(|line| !line.trim_start().starts_with('#')).map(str::to_owned).collect()
+    };
+    let mut seen = 0;
+    for (path, text) in texts().into_iter().filter(|(path, _)| path.ends_with(".md")) {
+        for (_, body) in fences(&text).iter().filter(|(_, body)| body.starts_with("# deploy/")) {
+            let example = body.split_whitespace().nth(1).unwrap();
+            assert_eq!(without_comments(body), without_comments(&read(example)), "{path} and {example}");
+            seen += 1;
+        }
+    }
+    assert!(seen > 10, "only {seen} manifests were found");
+}
+
 fn leads_somewhere(path: &str, text: &str, link: &str) -> bool {
     let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
     let folder = root().join(path).parent().unwrap_or(Path::new(".")).to_owned();

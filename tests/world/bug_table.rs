@@ -1,4 +1,4 @@
-//! The table of invariants against planted bugs in docs/simulator.md. Neither an invariant nor a check may lack its row.
+//! The table of invariants against planted bugs in docs/contributing/simulator.md. Neither an invariant nor a check may lack its row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,7 +18,7 @@ const ELSEWHERE: [(&[&str], &str); 6] = [
 ];
 /// The files that define invariants, as in `I-1: …`.
 const DEFINED_IN: [&str; 6] = [
-    "docs/architecture.md",
+    "docs/contributing/architecture.md",
     "src/plan/rules/objects/aliases.rs",
     "src/plan/rules/lifecycle/handover/mod.rs",
     "src/plan/users/mod.rs",
@@ -66,7 +66,7 @@ fn every_numbered_check_has_a_planted_bug() {
 
 #[test]
 fn the_manual_has_the_table() {
-    let file = path("docs/simulator.md");
+    let file = path("docs/contributing/simulator.md");
     let mut page = fs::read_to_string(&file).unwrap().split_inclusive(HEAD).next().unwrap().to_owned();
     let mut rows: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (rule, what) in planted() {

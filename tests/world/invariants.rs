@@ -1,5 +1,5 @@
 //! What must hold whatever happens. It is checked against the real state of the world, not against what the operator
-//! believes. Where docs/architecture.md has the invariant, it has the same number (I-1 and so on).
+//! believes. Where docs/contributing/architecture.md has the invariant, it has the same number (I-1 and so on).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -753,7 +753,7 @@ pub(crate) fn evicted(world: &mut World, name: &str) {
     }
 }
 
-/// The data from before a roll-back that no record can show (docs/architecture.md, "Of the guard"): the older log still has
+/// The data from before a roll-back that no record can show (docs/contributing/architecture.md, "Of the guard"): the older log still has
 /// all that the guard has marked, and all that the member has proven to the operator that created its Pod. If all other
 /// voters have what it has lost, it starts, and etcd catches up or ends. Otherwise acknowledged writes can be lost, so the world takes
 /// such a roll-back back.

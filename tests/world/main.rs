@@ -24,7 +24,7 @@
 //! - [`restores`]: an EtcdRestore, with its own reconcile beside that of the cluster
 //! - [`upgrade`]: a cluster as the first release left it
 //! - [`bugs`]: planners that break an invariant; the search must find each of them. [`scripted_bugs`] come with their
-//!   stories, and [`bug_table`] lists both in docs/simulator.md
+//!   stories, and [`bug_table`] lists both in docs/contributing/simulator.md
 //!
 //! Time is simulated: no test here waits.
 

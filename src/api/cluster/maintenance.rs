@@ -103,7 +103,7 @@ pub struct MaintenanceSpec {
     #[x_kube(validation = rules::is_size("maintenance.growQuotaTo"))]
     pub grow_quota_to: Option<String>,
 
-    /// When work may begin that can wait: defragmentation, moving members that share a node or zone, and with rollOuts the
+    /// When work that is not urgent may begin: defragmentation, moving members that share a node or zone, and with rollOuts the
     /// restarts for an edit. Repairs never wait, nor does a database that nears its quota. Default: at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<MaintenanceWindow>,

@@ -260,7 +260,7 @@ pub struct EtcdClusterSpec {
     /// Access control by etcd's users and roles.
     #[serde(default)]
     pub auth: AuthSpec,
-    /// How clients outside the Kubernetes cluster reach the members. An edit takes effect at once and restarts nothing.
+    /// How clients reach the members, and which namespaces may have users. Only an edit of advertise or gateway restarts the members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessSpec>,
     /// A running etcd that the members join, or to which they leave the data. Default: none. While it is set no member can be

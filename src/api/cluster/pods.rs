@@ -30,7 +30,7 @@ pub struct ImageSpec {
     #[schemars(length(max = 64))]
     pub tag_prefix: Option<String>,
     /// Digest (sha256:…) that is pulled instead of a tag. The image must have the etcd version of spec.version, because
-    /// the operator chooses etcd's flags by that. Default: none.
+    /// the operator chooses etcd's flags by the version. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128))]
     #[x_kube(validation = rules::digest_is_sha256())]
@@ -38,8 +38,8 @@ pub struct ImageSpec {
     /// When the kubelet pulls the image. (`kubectl explain` shows the comment on the type instead.)
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull_policy: Option<PullPolicy>,
-    /// Secrets in this namespace with credentials for the image registry. Default: those that are set for the
-    /// installation.
+    /// Secrets in this namespace with credentials for the image registry. Default: the pull secrets that are set
+    /// for the installation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"], "maxItems" = 16))]
     pub pull_secrets: Vec<LocalObjectReference>,
@@ -71,7 +71,7 @@ pub struct PlacementSpec {
     #[serde(default)]
     pub zones: Zones,
     /// With zones Required: while fewer zones than this have a node, no zone gets a second member. The others stay Pending, so
-    /// that an autoscaler adds nodes. From 2 to 7. Default: only the zones that have nodes count.
+    /// that an autoscaler adds nodes. From 2 to 7. Default: only zones with nodes are considered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 2, max = 7))]
     pub min_zones: Option<i32>,

@@ -98,18 +98,18 @@ pub struct RotationSpec {
 #[serde(rename_all = "camelCase")]
 pub struct TlsSecrets {
     /// Secret with the certificate that members show to clients, for server and client authentication, with the names
-    /// *.<name>-peers.<namespace>.svc, <name>.<namespace>.svc and localhost. Its ca.crt has the CAs of the
+    /// *.<name>-peers.<namespace>.svc, <name>.<namespace>.svc and localhost. Its ca.crt contains the CAs of the
     /// clients' certificates.
     #[schemars(length(min = 1, max = 253))]
     pub server: String,
     /// Secret with the certificate for connections between members, for server and client authentication, with the
     /// names *.<name>-peers.<namespace>.svc and *.<name>-peers.<namespace>.svc.cluster.local (or your cluster's
-    /// domain), because members look up the DNS name of a caller. Its ca.crt has the CAs of the members'
+    /// domain), because members look up the DNS name of a caller. Its ca.crt contains the CAs of the members'
     /// certificates. Every client with a certificate of these CAs can become a member, so use them for nothing
     /// else.
     #[schemars(length(min = 1, max = 253))]
     pub peer: String,
-    /// Secret with the operator's client certificate. Its ca.crt has the CAs of the members' server
+    /// Secret with the operator's client certificate. Its ca.crt contains the CAs of the members' server
     /// certificates. With auth.enabled the common name must be root.
     #[schemars(length(min = 1, max = 253))]
     pub operator: String,

@@ -24,7 +24,7 @@ pub struct EtcdClusterStatus {
     /// The state of the cluster in one sentence: its most serious problem, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// Healthy, or the reason of that problem, which kubectl quorate explain describes.
+    /// Healthy, or the reason for the most serious problem, which kubectl quorate explain describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Number of members that exist.
@@ -319,8 +319,8 @@ pub struct MemberStatus {
     /// When the member's last defragmentation ended, with or without success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_defragmentation: Option<String>,
-    /// Last known raft term of the member. Together with raftIndex it is a lower limit: a volume with older data counts
-    /// as rolled back.
+    /// Last known raft term of the member. Together with raftIndex it is a lower limit: a volume with older data is
+    /// treated as rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_term: Option<i64>,
     /// Last known raft index that the member had applied.

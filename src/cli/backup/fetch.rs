@@ -41,7 +41,7 @@ pub(super) struct Fetch {
     when: When,
     #[command(flatten)]
     for_cluster: ForCluster,
-    /// Test the kept changes, too: those before the backup must lead to it from the one before.
+    /// Test the kept changes, too: applied to the previous backup, they must produce this backup.
     #[arg(long)]
     from_changes: bool,
     /// Refuse a snapshot that this version of etcd cannot open, such as 3.6.

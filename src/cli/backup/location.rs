@@ -19,7 +19,7 @@ const KNOWN: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "AGE_"];
 #[derive(clap::Args, Debug)]
 pub(crate) struct StoreOptions {
     /// Directory with the credentials of a bucket, in files named like the environment variables that are used without it, such as
-    /// AWS_ACCESS_KEY_ID. A file ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…), what is
+    /// AWS_ACCESS_KEY_ID. The file ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…), what is
     /// written gets encrypted for these keys; with AGE_IDENTITY (AGE-SECRET-KEY-1…) it can be read.
     #[arg(long, value_name = "DIRECTORY")]
     credentials: Option<PathBuf>,

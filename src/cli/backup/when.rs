@@ -16,17 +16,17 @@ enum At {
 /// A state in a store. Without these flags it is that of the newest backup.
 #[derive(clap::Args, Debug)]
 pub(crate) struct When {
-    /// The state at the end of this revision of etcd: that of a backup, or any where every change is kept.
+    /// The state at the end of this revision of etcd: a backup's revision, or any revision with continuous backups.
     #[arg(long, value_name = "REVISION", value_parser = revision, conflicts_with = "at")]
     pub(crate) revision: Option<i64>,
-    /// "latest" for the last state that is kept. Or a time, where every change is kept: 14:03 or "yesterday 14:03" in the time zone
+    /// "latest" for the last state that is kept. With continuous backups, also a time: 14:03 or "yesterday 14:03" in the time zone
     /// of this machine, "2026-12-24 14:03:00 UTC", or "10 minutes ago".
     #[arg(long, value_name = "TIME", value_parser = at, allow_hyphen_values = true)]
     at: Option<At>,
     /// File name of a backup, as `backups` shows it. With --at or --revision, the backup to which the changes are applied.
     #[arg(long, value_name = "FILE", value_parser = file_name)]
     pub(crate) file: Option<String>,
-    /// Name of the cluster whose backups are used, if the store has those of several.
+    /// Name of the cluster whose backups are used, if the store holds several clusters.
     #[arg(long = "cluster", value_name = "NAME")]
     pub(crate) of_cluster: Option<String>,
     /// Cluster ID whose backups are used, if several match.

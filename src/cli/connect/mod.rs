@@ -24,7 +24,7 @@ pub(crate) const PLACE: [&str; 4] = ["-n", "--namespace", "--context", "--kubeco
 /// Options for the Kubernetes cluster and the namespace.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Options {
-    /// Namespace; default: that of the kubeconfig's context, else `default`.
+    /// Namespace; default: the namespace of the kubeconfig's context, else `default`.
     #[arg(short, long, value_name = "NAMESPACE")]
     namespace: Option<String>,
     /// Context of the kubeconfig.

@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// Show the growth since the last backup that is this old, such as 6h or 1d. It is in --from, or else in the schedule's store.
     #[arg(long, value_name = "DURATION", value_parser = connect::positive)]
     since: Option<Duration>,
-    /// Name of the cluster whose backups are read, if the store has those of several.
+    /// Name of the cluster whose backups are read, if the store holds several clusters.
     #[arg(long, value_name = "NAME", requires = "from")]
     cluster: Option<String>,
     #[command(flatten)]

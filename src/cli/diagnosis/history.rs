@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
     /// Show how each value differs from the one before. Without --from, only what etcd itself keeps is read then.
     #[arg(long)]
     values: bool,
-    /// Also search the time before the key was last created. For that a follower sends a snapshot, as for a key that does not exist.
+    /// Also search the time before the key was last created. For this search a follower sends a snapshot, as for a key that does not exist.
     #[arg(long)]
     all: bool,
     /// Show at most this many changes.
@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
     /// Read only what etcd itself keeps.
     #[arg(long, conflicts_with = "schedule")]
     no_backup: bool,
-    /// Name of the cluster whose backups are read, if the store has those of several.
+    /// Name of the cluster whose backups are read, if the store holds several clusters.
     #[arg(long, value_name = "NAME", requires = "from")]
     cluster: Option<String>,
     #[command(flatten)]

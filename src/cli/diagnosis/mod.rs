@@ -25,7 +25,7 @@ struct Prefixes {
     /// Only keys with this prefix, such as /registry/pods/. Any byte can be written as \xNN.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<Key>,
-    /// Levels of prefixes below that.
+    /// Number of prefix levels to show.
     #[arg(long, value_name = "LEVELS", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=16))]
     depth: u8,
     /// The byte with which a level ends.

@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// Time over which each screen counts; from 1s to 1h.
+    /// Time that each screen covers; from 1s to 1h.
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = interval)]
     interval: Duration,
     /// End after this many intervals; default: at Ctrl-C.

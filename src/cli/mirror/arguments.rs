@@ -65,7 +65,7 @@ pub(crate) struct Arguments {
 pub(super) enum Action {
     /// Make the target the active site and stop copying into it. This works without the source.
     Promote(OfTarget),
-    /// Show the checkpoint in the target: up to where it has the source's changes.
+    /// Show the checkpoint in the target: the source's revision up to which all changes are copied.
     Checkpoint(OfTarget),
     /// List the changes that only the old site has, if it came back after this target was promoted.
     Lost(OfTarget),
@@ -191,7 +191,7 @@ pub(super) struct Follow {
     /// Neither copy nor delete keys whose whole name matches this regular expression; may be repeated.
     #[arg(long, value_name = "REGEX")]
     ignore: Vec<String>,
-    /// Side whose names of keys the patterns of --ignore are matched with.
+    /// Side whose key names the --ignore patterns apply to.
     #[arg(long, value_name = "SIDE", default_value = "source")]
     ignore_at: IgnoreAt,
     /// Name of the mirror inside etcd. Several mirrors into one target need different names.
@@ -229,7 +229,7 @@ pub(super) struct Follow {
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     bytes_per_second: Option<u64>,
     /// End after the mirror has stood still for this long because of something that only a user can solve. Default: it
-    /// looks again and again whether that is solved. With --once and --dry-run: end when nothing has come through for
+    /// keeps checking whether the problem is solved. With --once and --dry-run: end when nothing has come through for
     /// this long, by default for ten minutes.
     #[arg(long, value_name = "DURATION", value_parser = positive)]
     pub(super) give_up_after: Option<Duration>,

@@ -37,7 +37,7 @@ pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
     #[arg(value_name = "NAME")]
     name: String,
-    /// The members that the plan counts as lost; confirms that they are gone permanently.
+    /// The members that the plan lists as lost; confirms that they are gone permanently.
     #[arg(long, value_name = "MEMBERS", value_delimiter = ',', requires = "gives_up")]
     lost: Vec<String>,
     /// Current cluster ID; confirms that writes which only the lost members had will be discarded. Without this, the command only shows
@@ -47,7 +47,7 @@ pub(crate) struct Arguments {
     /// The member whose data are taken. Default: the one with the newest log.
     #[arg(long, value_name = "MEMBER")]
     survivor: Option<String>,
-    /// Quorate's image, for the Pods that read the volumes. Default: that in the newest Pod of a member.
+    /// Quorate's image, for the Pods that read the volumes. Default: the image in the newest member's Pod.
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
     /// How long to wait until a volume is read. Default: 1m, and up to 10m while none is read, since a node may be coming.

@@ -12,7 +12,7 @@
 //! | `NewVolume` | remove its labels; move the leadership; delete its Pod, without waiting for its end; remove the member | one voter is missing, so a new member joins with a new volume (`membership`); the old volume is retired |
 //! | `AddFirst` | a new member joins; when it votes, the old one leaves as in a reduction of `spec.replicas` | nothing is left to do |
 //!
-//! # Invariants (numbers as in `docs/architecture.md`)
+//! # Invariants (numbers as in `docs/contributing/architecture.md`)
 //!
 //! - I-1: a member is replaced only if the other healthy voters have quorum in the list that still includes it.
 //! - I-2: only one member is replaced at a time.

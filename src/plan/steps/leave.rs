@@ -59,7 +59,7 @@ pub(crate) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: 
 
 /// Whether the Pod of a member must end before the member is removed, because its volume is wiped for a new member. The
 /// Pod is deleted while the member can still come back. It must be gone; or, if all other voters are healthy, it is
-/// enough that its etcd has ended (docs/decisions/0026). Then the volume gets its next incarnation (`replacement`). The
+/// enough that its etcd has ended (docs/contributing/decisions/0026). Then the volume gets its next incarnation (`replacement`). The
 /// planned change is recorded on the volume before that.
 ///
 /// In a change from two voters to one the member runs until it is removed, because the other one alone has no quorum

@@ -19,10 +19,10 @@ const BESIDES: Duration = Duration::from_mins(15);
 /// Options of `cargo faults`.
 #[derive(clap::Args)]
 pub(crate) struct Matrix {
-    /// Only cells whose "COLUMN: FAULT", as in docs/fault-matrix.md, contains this.
+    /// Only cells whose "COLUMN: FAULT", as in tests/e2e/faults/results.tsv, contains this.
     #[arg(long, default_value = "")]
     only: String,
-    /// Also run the cells that docs/fault-matrix.md contains already.
+    /// Also run the cells that tests/e2e/faults/results.tsv contains already.
     #[arg(long)]
     again: bool,
     /// Measure the baselines instead. The directory has install.yaml and image.tar of the release that is compared.

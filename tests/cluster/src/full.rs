@@ -1,7 +1,7 @@
 //! `cargo verify --full`: runs the [`PARTS`], which take hours.
 //!
 //! A part that has passed is recorded in the cache with a hash of the checkout's content and does not run again for the
-//! same content, so an interrupted run continues where it stopped. The result of each part is written to `docs/full.md`
+//! same content, so an interrupted run continues where it stopped. The result of each part is written to `docs/contributing/long-tests.md`
 //! at once.
 
 use std::fs;
@@ -20,9 +20,9 @@ use crate::programs::{cache, checkout, hex, short};
 use crate::tally::Tally;
 use crate::{preflight, setup};
 
-const DOCUMENT: &str = "docs/full.md";
+const DOCUMENT: &str = "docs/contributing/long-tests.md";
 /// The page that `cargo faults` writes.
-pub(crate) const MATRIX: &str = "docs/fault-matrix.md";
+pub(crate) const MATRIX: [&str; 2] = ["docs/contributing/fault-matrix.md", "tests/e2e/faults/results.tsv"];
 
 #[derive(Serialize, Deserialize)]
 struct Outcome {
@@ -116,7 +116,7 @@ fn content() -> Result<String> {
     let mut list = command(&["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
     let list = finish(list.current_dir(&checkout)).context("the long form needs a git checkout")?;
     let mut files: Vec<&str> =
-        list.split('\0').filter(|file| !["", DOCUMENT, MATRIX].contains(file)).collect();
+        list.split('\0').filter(|file| !["", DOCUMENT].contains(file) && !MATRIX.contains(file)).collect();
     files.sort_unstable();
     files.dedup();
     let mut hash = Sha256::new();

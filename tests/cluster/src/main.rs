@@ -206,7 +206,7 @@ enum Command {
     KindImage,
     /// Build that image, and run the demo and the main stories on a kind cluster with it.
     KindStories,
-    /// Run every fault on every kind of cluster, and write the results to docs/fault-matrix.md.
+    /// Run every fault on every kind of cluster, and write the results to docs/contributing/fault-matrix.md.
     Faults(faulty::Matrix),
     /// Cause random faults in clusters under load.
     Chaos(faulty::Chaos),

@@ -229,8 +229,8 @@ impl Plan {
             commands.push((*step, command));
         }
         let outcome = tally.steps_at_once(self.deadline, stop, &mut commands);
-        // The only file in the checkout that a story writes.
-        outcome.and(self.owner.give(&checkout()?.join(MATRIX)))
+        // The only files in the checkout that a story writes.
+        outcome.and(MATRIX.iter().try_for_each(|file| self.owner.give(&checkout()?.join(file))))
     }
 }
 

@@ -285,7 +285,7 @@ impl Tally {
         Ok(())
     }
 
-    /// The table in the form of `docs/benchmarks.md`.
+    /// The table, in Markdown.
     fn table(&self) -> String {
         let minutes = |time: Duration| time.as_secs_f64() / 60.0;
         let mut steps: Vec<&Step> = self.steps.iter().collect();

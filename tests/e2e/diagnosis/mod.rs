@@ -126,7 +126,7 @@ async fn a_bundle_has_no_secret_key_or_value() {
     .await;
 }
 
-/// The pictures of docs/diagnosis.md. `UPDATE_EXPECT=1` writes them.
+/// The pictures of docs/guides/diagnosis.md. `UPDATE_EXPECT=1` writes them.
 #[tokio::test]
 async fn the_commands_find_what_fills_a_cluster() {
     story("shop", async |story| {
@@ -187,7 +187,7 @@ async fn the_commands_find_what_fills_a_cluster() {
         );
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             for (name, text) in [("du", du), ("top", top), ("history", history), ("doctor", doctor)] {
-                std::fs::write(format!("{}/docs/{name}.svg", env!("CARGO_MANIFEST_DIR")), svg(&text))
+                std::fs::write(format!("{}/docs/images/{name}.svg", env!("CARGO_MANIFEST_DIR")), svg(&text))
                     .unwrap();
             }
         }

@@ -14,11 +14,16 @@ spec:
         name: main-store
   storage:
     size: 20Gi
+    # Choose fast disks: every write waits for a sync.
+    # storageClassName: fast
     # If only the EtcdCluster is lost, its volumes have newer data than the store.
     existingVolumes: Adopt
   quotaBackend: 4Gi
   placement:
     spread: Required
+    # In a region with three zones: one member in each, also if an autoscaler must add a node first.
+    # zones: Required
+    # minZones: 3
   resources:
     requests:
       cpu: 500m

@@ -1,4 +1,4 @@
-# The same files create the cluster on its first day, and recover it when the namespace is lost. See docs/namespace-lost.md.
+# The same files create the cluster on its first day, and recover it when the namespace is lost. See docs/start/production.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: etcd

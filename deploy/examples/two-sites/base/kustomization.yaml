@@ -1,2 +1,2 @@
-# What both Kubernetes clusters get. See docs/two-sites.md.
+# What both Kubernetes clusters get. See docs/guides/two-sites.md.
 resources: [cluster.yaml, mirror.yaml, user.yaml]

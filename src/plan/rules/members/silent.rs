@@ -1,5 +1,5 @@
 //! Ends the connections of a member that runs and does not serve. Its clients would wait for as long as the fault lasts, because it
-//! still answers their pings (docs/decisions/0039). The guard stops etcd, by an order in an annotation of the Pod.
+//! still answers their pings (docs/contributing/decisions/0039). The guard stops etcd, by an order in an annotation of the Pod.
 //!
 //! **Invariant (I-16):** a member is stopped only
 //! - if it does not vote: the leader does not hear it, or it is slow and its Pod is not ready;

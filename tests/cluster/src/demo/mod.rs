@@ -43,7 +43,7 @@ const NAME: &str = "demo";
 pub(crate) const KIND_NAME: &str = "quorate-demo";
 /// One more than there are members, so that a member can move.
 const NODES: u8 = 4;
-/// The parts of a first build that all processors share, and that only one can work on (docs/benchmarks.md).
+/// The parts of a first build that all processors share, and that only one can work on (docs/contributing/benchmarks.md).
 const PARALLEL_BUILD: Duration = Duration::from_mins(13);
 const SERIAL_BUILD: Duration = Duration::from_mins(2);
 
@@ -224,7 +224,7 @@ impl OnKind {
 }
 
 fn print_next_steps(place: &Place) -> Result<()> {
-    println!("\nLook around, or continue with docs/tutorial.md:");
+    println!("\nLook around, or continue with docs/start/tutorial.md:");
     let way_in = if place.nodes == Nodes::Kind { kind::way_in()? } else { None };
     if let Some(way_in) = &way_in {
         println!("  {way_in}      # only from there is this cluster reached");
@@ -246,7 +246,7 @@ fn print_next_steps(place: &Place) -> Result<()> {
         Nodes::BuiltIn => println!("  cargo cluster down --name {NAME}"),
         // The operator and `main` may have been there before the demo.
         Nodes::Foreign => println!(
-            "  kubectl delete namespace {}      # to remove main and the operator, see docs/install.md",
+            "  kubectl delete namespace {}      # to remove main and the operator, see docs/start/install.md",
             place::NAMESPACE
         ),
     }

@@ -106,7 +106,7 @@ fn install_operator(place: &Place) -> Result<()> {
         // A new operator would begin to manage the user's clusters.
         ensure!(
             place.get(&["crd", CLUSTERS])?.is_null(),
-            "this Kubernetes has Quorate's CRDs, but no operator: install one first, as in docs/install.md"
+            "this Kubernetes has Quorate's CRDs, but no operator: install one first, as in docs/start/install.md"
         );
     }
     let file = checkout()?.join("deploy/install.yaml").display().to_string();

@@ -22,7 +22,7 @@
 //! second member's Pod waits, with a node and a bound volume, while the first one is promoted. With a large database, the second
 //! learner's Pod is created when the first learner has caught up.
 //!
-//! # Invariants (numbers as in `docs/architecture.md`)
+//! # Invariants (numbers as in `docs/contributing/architecture.md`)
 //!
 //! - I-1: a healthy voter is removed only while all voters are healthy. A voter that is down is removed only after its
 //!   Pod was deleted, and only while the healthy ones have quorum in the list that still includes it. Learners are
