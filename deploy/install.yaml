@@ -7922,7 +7922,7 @@ spec:
       reason: Forbidden
       message: >-
         This manifest is from an older release, whose CRDs can erase newer fields from your objects. To roll Quorate back, apply the newer
-        chart or install.yaml with the older image: see "Roll back" in docs/upgrade.md.
+        chart or install.yaml with the older image: see "Roll back" in docs/guides/upgrade.md.
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
