@@ -8,7 +8,7 @@ use crate::terminal;
 const RUNBOOK: &str = include_str!("reasons.md");
 const MANUAL: &str = "https://github.com/quorate/quorate/blob/main/docs/";
 
-/// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes; and the illnesses of members.
+/// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes; the illnesses of members; and the defects of etcd.
 const OTHER_NAMES: &[(&str, &str)] = &[
     ("RangeClaimed", "ClaimOverlaps"),
     ("Fenced", "AnotherAgent"),
@@ -27,6 +27,10 @@ const OTHER_NAMES: &[(&str, &str)] = &[
     ("Network", "MemberIll"),
     ("Unresponsive", "MemberIll"),
     ("Memory", "MemoryLow"),
+    ("OldRelease", "EtcdKnownDefect"),
+    ("RangeBypassesAuth", "EtcdKnownDefect"),
+    ("AlarmBypassesAuth", "EtcdKnownDefect"),
+    ("DefragmentationNotDurable", "EtcdKnownDefect"),
 ];
 
 #[derive(clap::Args, Debug)]

@@ -100,7 +100,8 @@ async fn older_crds_are_refused_by_every_way_and_no_field_is_lost() {
         assert_eq!(story.cluster().await.spec, before, "{way}");
         assert_eq!(operator(), installed, "{way}");
     }
-    install(story, "deploy", "replicaCount=0").await;
+    // kubectl now owns the fields that it has changed in the other objects.
+    install(story, "deploy", "replicaCount=0 --force-conflicts").await;
     assert_eq!(story.cluster().await.spec, before);
 
     // The CRDs of a later release are accepted, and then today's are not.

@@ -42,8 +42,17 @@ spec:
         : item.metadata.?labels[?'quorate.dev/release'].orValue(''))
         .map(text, string(text).findAll('[0-9]+'))
         .map(numbers, numbers.size() < 2 ? 0 : int(numbers[0]) * 1000 + int(numbers[1]))
+    {{- /* A client-side apply keeps a label that another tool has set, so the manifest that kubectl has recorded counts, too. */}}
+    - name: applied
+      expression: >-
+        [dyn(oldObject), dyn(object)]
+        .map(item, string(item.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')))
+    - name: isAppliedWithoutRelease
+      expression: >-
+        request.kind.kind != 'CustomResourceDefinition' && !(variables.applied[1] in ['', variables.applied[0]])
+        && !variables.applied[1].contains('quorate.dev/release')
   validations:
-    - expression: variables.releases[1] >= variables.releases[0]
+    - expression: "(variables.isAppliedWithoutRelease ? 0 : variables.releases[1]) >= variables.releases[0]"
       reason: Forbidden
       message: >-
         This manifest is from an older release, whose CRDs can erase newer fields from your objects. To roll Quorate back, apply the newer
