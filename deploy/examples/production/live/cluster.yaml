@@ -16,7 +16,7 @@ spec:
     size: 20Gi
     # Choose fast disks: every write waits for a sync.
     # storageClassName: fast
-    # If only the EtcdCluster is lost, its volumes have newer data than the store.
+    # Reuse the volumes of a deleted EtcdCluster: they are newer than the backups.
     existingVolumes: Adopt
   quotaBackend: 4Gi
   placement:
