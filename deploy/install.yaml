@@ -82,19 +82,19 @@ spec:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
             properties:
               access:
                 description: >-
-                  How clients outside the Kubernetes cluster reach the members. An edit takes
-                  effect at once and restarts nothing.
+                  How clients reach the members, and which namespaces may have users. Only an
+                  edit of advertise or gateway restarts the members.
                 nullable: true
                 properties:
                   advertise:
-                    description: "A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside Kubernetes that read the member list. The certificates must have its host. An edit restarts the members one at a time. Default: none."
+                    description: "A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside Kubernetes that read the member list. The certificates must cover its host. An edit restarts the members one at a time. Default: none."
                     maxLength: 280
                     nullable: true
                     type: string
@@ -109,7 +109,7 @@ spec:
                       description: Another Service that leads to the members.
                       properties:
                         hostnames:
-                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its own, while no guest has it. Default: none."
+                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its own, while no guest uses the name. Default: none."
                           items:
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -155,12 +155,12 @@ spec:
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
                   namespaceSelectors:
-                    description: "Grants access by label selector to namespaces that are not listed in namespaces. The first selector that matches counts. Anyone with permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
+                    description: "Grants access by label selector to namespaces that are not listed in namespaces. The first matching selector applies. Anyone with permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
                     items:
                       description: The keys that the EtcdUsers of each namespace with certain labels may use.
                       properties:
                         budget:
-                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          description: "Maximum size of the keys and values below prefixes, such as 500Mi. While the namespace stores more, its users may only read. Older revisions are not counted. Default: no limit."
                           maxLength: 8
                           nullable: true
                           pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
@@ -180,7 +180,7 @@ spec:
                               key.matches('^([-.a-z0-9]+/)?[a-zA-Z0-9]([-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?$') &&
                               self[key].matches('^([a-zA-Z0-9]([-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?)?$'))
                         maxUsers:
-                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          description: "Maximum number of EtcdUsers in the namespace. Further users are refused, the newest first. Default: only the cluster's limit of 1000."
                           format: int32
                           maximum: 1000.0
                           minimum: 1.0
@@ -221,18 +221,18 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   namespaces:
-                    description: "The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked. Default: none."
+                    description: "The namespaces whose EtcdUsers get access, and to which keys. The cluster's own namespace must be listed, too. What is removed here is revoked. Default: none."
                     items:
                       description: The keys that the EtcdUsers of one namespace may use.
                       properties:
                         budget:
-                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          description: "Maximum size of the keys and values below prefixes, such as 500Mi. While the namespace stores more, its users may only read. Older revisions are not counted. Default: no limit."
                           maxLength: 8
                           nullable: true
                           pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
                           type: string
                         maxUsers:
-                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          description: "Maximum number of EtcdUsers in the namespace. Further users are refused, the newest first. Default: only the cluster's limit of 1000."
                           format: int32
                           maximum: 1000.0
                           minimum: 1.0
@@ -285,7 +285,7 @@ spec:
                             your own.
                           rule: self.all(key, !key.startsWith('quorate.dev/'))
                       class:
-                        description: "Class of the load balancer, as spec.loadBalancerClass of a Service. Default: that of the Kubernetes cluster."
+                        description: "Class of the load balancer, as spec.loadBalancerClass of a Service. Default: the Kubernetes cluster's default class."
                         maxLength: 253
                         nullable: true
                         type: string
@@ -575,7 +575,7 @@ spec:
                 nullable: true
                 properties:
                   digest:
-                    description: "Digest (sha256:…) that is pulled instead of a tag. The image must have the etcd version of spec.version, because the operator chooses etcd's flags by that. Default: none."
+                    description: "Digest (sha256:…) that is pulled instead of a tag. The image must have the etcd version of spec.version, because the operator chooses etcd's flags by the version. Default: none."
                     maxLength: 128
                     nullable: true
                     type: string
@@ -591,7 +591,7 @@ spec:
                     nullable: true
                     type: string
                   pullSecrets:
-                    description: "Secrets in this namespace with credentials for the image registry. Default: those that are set for the installation."
+                    description: "Secrets in this namespace with credentials for the image registry. Default: the pull secrets that are set for the installation."
                     items:
                       description: >-
                         LocalObjectReference contains enough information to let you locate the
@@ -659,7 +659,7 @@ spec:
                     - messageExpression: "'maintenance.growQuotaTo ' + (string(self) == self ? self : '(in bytes)') + ' is not a size. Use a whole number with Ki, Mi, Gi or Ti, such as 8Gi.'"
                       rule: "(string(self) == self ? self.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self > 0)"
                   window:
-                    description: "When work may begin that can wait: defragmentation, moving members that share a node or zone, and with rollOuts the restarts for an edit. Repairs never wait, nor does a database that nears its quota. Default: at any time."
+                    description: "When work that is not urgent may begin: defragmentation, moving members that share a node or zone, and with rollOuts the restarts for an edit. Repairs never wait, nor does a database that nears its quota. Default: at any time."
                     nullable: true
                     properties:
                       days:
@@ -1119,7 +1119,7 @@ spec:
                         type: object
                     type: object
                   minZones:
-                    description: "With zones Required: while fewer zones than this have a node, no zone gets a second member. The others stay Pending, so that an autoscaler adds nodes. From 2 to 7. Default: only the zones that have nodes count."
+                    description: "With zones Required: while fewer zones than this have a node, no zone gets a second member. The others stay Pending, so that an autoscaler adds nodes. From 2 to 7. Default: only zones with nodes are considered."
                     format: int32
                     maximum: 7.0
                     minimum: 2.0
@@ -3094,7 +3094,7 @@ spec:
                     description: "Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -3143,7 +3143,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                            description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -3158,7 +3158,7 @@ spec:
                             nullable: true
                             type: string
                           tolerations:
-                            description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                            description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                             items:
                               description: >-
                                 The pod this Toleration is attached to tolerates any taint that matches the
@@ -3202,7 +3202,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -3240,7 +3240,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -3438,8 +3438,8 @@ spec:
                         type: string
                       operator:
                         description: >-
-                          Secret with the operator's client certificate. Its ca.crt has the CAs of the
-                          members' server certificates. With auth.enabled the common name must be root.
+                          Secret with the operator's client certificate. Its ca.crt contains the CAs of
+                          the members' server certificates. With auth.enabled the common name must be root.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3448,9 +3448,9 @@ spec:
                           Secret with the certificate for connections between members, for server and
                           client authentication, with the names *.<name>-peers.<namespace>.svc and
                           *.<name>-peers.<namespace>.svc.cluster.local (or your cluster's domain), because members
-                          look up the DNS name of a caller. Its ca.crt has the CAs of the members'
-                          certificates. Every client with a certificate of these CAs can become a member, so use them
-                          for nothing else.
+                          look up the DNS name of a caller. Its ca.crt contains the CAs of the members'
+                          certificates. Every client with a certificate of these CAs can become a member, so use
+                          them for nothing else.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3458,7 +3458,7 @@ spec:
                         description: >-
                           Secret with the certificate that members show to clients, for server and client
                           authentication, with the names *.<name>-peers.<namespace>.svc,
-                          <name>.<namespace>.svc and localhost. Its ca.crt has the CAs of the clients' certificates.
+                          <name>.<namespace>.svc and localhost. Its ca.crt contains the CAs of the clients' certificates.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3836,8 +3836,8 @@ spec:
                     type: string
                   replay:
                     description: >-
-                      The learner that has made other data of the guests' log. It is replaced when
-                      they have discarded that log.
+                      The learner whose data differed after it replayed the guests' log. It is
+                      replaced when they have discarded that log.
                     nullable: true
                     properties:
                       memberID:
@@ -3915,7 +3915,7 @@ spec:
                       nullable: true
                       type: integer
                     raftTerm:
-                      description: "Last known raft term of the member. Together with raftIndex it is a lower limit: a volume with older data counts as rolled back."
+                      description: "Last known raft term of the member. Together with raftIndex it is a lower limit: a volume with older data is treated as rolled back."
                       format: int64
                       nullable: true
                       type: integer
@@ -3987,7 +3987,9 @@ spec:
                 format: int32
                 type: integer
               reason:
-                description: Healthy, or the reason of that problem, which kubectl quorate explain describes.
+                description: >-
+                  Healthy, or the reason for the most serious problem, which kubectl quorate
+                  explain describes.
                 nullable: true
                 type: string
               removalCheck:
@@ -4139,7 +4141,7 @@ spec:
                     - revision
                     type: object
                   time:
-                    description: When etcd had that state, if the store knows that.
+                    description: Time of the restored state, if the store records it.
                     nullable: true
                     type: string
                 required:
@@ -4402,7 +4404,7 @@ spec:
           such objects for its own repairs, too.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "Settings of the replacement. They cannot be changed: create another EtcdMemberReplacement, or delete this one. If it is deleted before the old member has left, the replacement is undone; after that the new member still joins."
@@ -4461,7 +4463,7 @@ spec:
                 nullable: true
                 properties:
                   size:
-                    description: "Size of the new volume, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. Default: that of the cluster's spec."
+                    description: "Size of the new volume, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. Default: as in the cluster's spec."
                     maxLength: 16
                     nullable: true
                     x-kubernetes-int-or-string: true
@@ -4469,7 +4471,7 @@ spec:
                     - messageExpression: "'storage.size ' + (string(self) == self ? self : '(in bytes)') + ' is not a size. Use a whole number with Ki, Mi, Gi or Ti, such as 8Gi.'"
                       rule: "(string(self) == self ? self.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self > 0)"
                   storageClassName:
-                    description: "Storage class of the new volume. Default: that of the cluster's spec."
+                    description: "Storage class of the new volume. Default: as in the cluster's spec."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -4763,7 +4765,7 @@ spec:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "Settings of the mirror. Only the two sites and the active one are required: by default the whole keyspace of the active site is copied to the other one."
@@ -4789,7 +4791,7 @@ spec:
                     nullable: true
                     properties:
                       imagePullSecrets:
-                        description: "Secrets in this namespace with credentials for the registry of the operator's image, which the agent runs. Default: those that are set for the installation."
+                        description: "Secrets in this namespace with credentials for the registry of the operator's image, which the agent runs. Default: the pull secrets that are set for the installation."
                         items:
                           description: >-
                             LocalObjectReference contains enough information to let you locate the
@@ -5025,7 +5027,7 @@ spec:
                 - Repair
                 type: string
               givesUp:
-                description: "Your decision that a site is lost: the site in active goes on without it, and without the writes that were not copied. status.failover has the value to write. It counts once, and is refused if that site answers. Default: none."
+                description: "Your decision that a site is lost: the site in active goes on without it, and without the writes that were not copied. status.failover has the value to write. It applies to one failover, and is refused if the lost site answers. Default: none."
                 nullable: true
                 properties:
                   attempt:
@@ -5191,7 +5193,7 @@ spec:
                           minLength: 1
                           type: string
                         namespace:
-                          description: "Namespace of the EtcdCluster. Default: that of the EtcdMirror. An EtcdCluster in another namespace must consent, because its data can be read in the EtcdMirror's namespace: its annotation quorate.dev/allow-mirrors-from must contain that namespace."
+                          description: "Namespace of the EtcdCluster. Default: the EtcdMirror's namespace. An EtcdCluster in another namespace must consent, because its data can be read in the EtcdMirror's namespace: its annotation quorate.dev/allow-mirrors-from must contain that namespace."
                           maxLength: 63
                           minLength: 1
                           nullable: true
@@ -5584,7 +5586,9 @@ spec:
                 - overwrites
                 type: object
               reason:
-                description: Healthy, or the reason of that problem, which kubectl quorate explain describes.
+                description: >-
+                  Healthy, or the reason for the most serious problem, which kubectl quorate
+                  explain describes.
                 nullable: true
                 type: string
               requestsDone:
@@ -5608,8 +5612,8 @@ spec:
                   writersStopped:
                     description: >-
                       Whether the switch has ended for which kubectl quorate mirror switch
-                      --writers-stopped of an earlier release wrote spec.fence. That fence counts for no other
-                      switch.
+                      --writers-stopped of an earlier release wrote spec.fence. This fence applies to no other
+                      switchover.
                     type: boolean
                 type: object
               revisionGap:
@@ -5705,8 +5709,8 @@ spec:
                 type: object
               synced:
                 description: >-
-                  Number of mirrored keys, such as "1,204,331 keys", or the progress of a scan,
-                  such as "88 %".
+                  Number of mirrored keys at the last scan or comparison, such as "1,204,331
+                  keys", or the progress of a scan, such as "88 %".
                 nullable: true
                 type: string
               target:
@@ -5822,7 +5826,7 @@ spec:
         description: A backup of an etcd cluster, made once. Deleting the object keeps the file.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "What to back up, and where to. It cannot be changed: create another EtcdBackup."
@@ -5928,7 +5932,7 @@ spec:
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                        description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                         maxProperties: 32
                         type: object
                       priorityClassName:
@@ -5943,7 +5947,7 @@ spec:
                         nullable: true
                         type: string
                       tolerations:
-                        description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                        description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                         items:
                           description: >-
                             The pod this Toleration is attached to tolerates any taint that matches the
@@ -5987,7 +5991,7 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   secretRef:
-                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
                     properties:
                       name:
@@ -6260,7 +6264,7 @@ spec:
           object keeps the files.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: What to back up, when, and where to. An edit takes effect at the next backup.
@@ -6327,7 +6331,7 @@ spec:
                 type: integer
               paused:
                 default: false
-                description: "Whether no backups are made. Default: false."
+                description: "Whether backups are suspended. Default: false."
                 type: boolean
               resources:
                 description: "CPU and memory of the containers that make backups, as in a Pod. Default: requests of 50m CPU and 128Mi memory, limits of 1 CPU and 1Gi memory."
@@ -6427,7 +6431,7 @@ spec:
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                        description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                         maxProperties: 32
                         type: object
                       priorityClassName:
@@ -6442,7 +6446,7 @@ spec:
                         nullable: true
                         type: string
                       tolerations:
-                        description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                        description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                         items:
                           description: >-
                             The pod this Toleration is attached to tolerates any taint that matches the
@@ -6486,7 +6490,7 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   secretRef:
-                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
                     properties:
                       name:
@@ -6768,7 +6772,7 @@ spec:
           surviving member, once. All members stop for it; a backup is checked first.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore."
@@ -6826,7 +6830,7 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -6888,7 +6892,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                            description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -6903,7 +6907,7 @@ spec:
                             nullable: true
                             type: string
                           tolerations:
-                            description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                            description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                             items:
                               description: >-
                                 The pod this Toleration is attached to tolerates any taint that matches the
@@ -6947,7 +6951,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -6985,7 +6989,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -7013,7 +7017,7 @@ spec:
                 minLength: 1
                 type: string
               raiseRevisionTo:
-                description: "Revision at which the restored cluster starts; only for the follower of a mirror with revisions: Rising. The cluster starts at least 100,000 above its highest known revision. Default: a billion above that."
+                description: "Revision at which the restored cluster starts; only for the target of a mirror with revisions: Rising. The cluster starts at least 100,000 above its highest known revision. Default: a billion above the highest known revision."
                 format: int64
                 maximum: 1000000000000000.0
                 minimum: 1.0
@@ -7097,7 +7101,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                            description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -7112,7 +7116,7 @@ spec:
                             nullable: true
                             type: string
                           tolerations:
-                            description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                            description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                             items:
                               description: >-
                                 The pod this Toleration is attached to tolerates any taint that matches the
@@ -7156,7 +7160,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -7342,7 +7346,7 @@ spec:
           with which an application connects as that user.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: The cluster, and what the application may do there.
@@ -7358,7 +7362,7 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   namespace:
-                    description: "Its namespace. Default: that of the EtcdUser."
+                    description: "Its namespace. Default: the EtcdUser's namespace."
                     maxLength: 63
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -7368,7 +7372,7 @@ spec:
                 type: object
               password:
                 default: false
-                description: "Whether the application logs in with a password, as clients of etcd's HTTP gateway must. Its certificate then has no common name. Default: false, and the certificate names the user."
+                description: "Whether the application logs in with a password, as clients of etcd's HTTP gateway must. Its certificate then has no common name. Default: false, and the certificate identifies the user."
                 type: boolean
               permissions:
                 description: >-
@@ -7917,8 +7921,16 @@ spec:
         : item.metadata.?labels[?'quorate.dev/release'].orValue(''))
         .map(text, string(text).findAll('[0-9]+'))
         .map(numbers, numbers.size() < 2 ? 0 : int(numbers[0]) * 1000 + int(numbers[1]))
+    - name: applied
+      expression: >-
+        [dyn(oldObject), dyn(object)]
+        .map(item, string(item.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')))
+    - name: isAppliedWithoutRelease
+      expression: >-
+        request.kind.kind != 'CustomResourceDefinition' && !(variables.applied[1] in ['', variables.applied[0]])
+        && !variables.applied[1].contains('quorate.dev/release')
   validations:
-    - expression: variables.releases[1] >= variables.releases[0]
+    - expression: "(variables.isAppliedWithoutRelease ? 0 : variables.releases[1]) >= variables.releases[0]"
       reason: Forbidden
       message: >-
         This manifest is from an older release, whose CRDs can erase newer fields from your objects. To roll Quorate back, apply the newer

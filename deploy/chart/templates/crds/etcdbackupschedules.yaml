@@ -59,7 +59,7 @@ spec:
           object keeps the files.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: What to back up, when, and where to. An edit takes effect at the next backup.
@@ -126,7 +126,7 @@ spec:
                 type: integer
               paused:
                 default: false
-                description: "Whether no backups are made. Default: false."
+                description: "Whether backups are suspended. Default: false."
                 type: boolean
               resources:
                 description: "CPU and memory of the containers that make backups, as in a Pod. Default: requests of 50m CPU and 128Mi memory, limits of 1 CPU and 1Gi memory."
@@ -226,7 +226,7 @@ spec:
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                        description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                         maxProperties: 32
                         type: object
                       priorityClassName:
@@ -241,7 +241,7 @@ spec:
                         nullable: true
                         type: string
                       tolerations:
-                        description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                        description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                         items:
                           description: >-
                             The pod this Toleration is attached to tolerates any taint that matches the
@@ -285,7 +285,7 @@ spec:
                         x-kubernetes-list-type: atomic
                     type: object
                   secretRef:
-                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                    description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                     nullable: true
                     properties:
                       name:

@@ -86,19 +86,19 @@ spec:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "Settings of the etcd cluster. Every field has a default: an empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
             properties:
               access:
                 description: >-
-                  How clients outside the Kubernetes cluster reach the members. An edit takes
-                  effect at once and restarts nothing.
+                  How clients reach the members, and which namespaces may have users. Only an
+                  edit of advertise or gateway restarts the members.
                 nullable: true
                 properties:
                   advertise:
-                    description: "A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside Kubernetes that read the member list. The certificates must have its host. An edit restarts the members one at a time. Default: none."
+                    description: "A URL that every member advertises to clients beside its own, such as https://etcd.example.org:2379, for clients outside Kubernetes that read the member list. The certificates must cover its host. An edit restarts the members one at a time. Default: none."
                     maxLength: 280
                     nullable: true
                     type: string
@@ -113,7 +113,7 @@ spec:
                       description: Another Service that leads to the members.
                       properties:
                         hostnames:
-                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its own, while no guest has it. Default: none."
+                          description: "For a headless Service: names of former Pods, such as etcd-0. Each leads to the members, by a Service of its own, while no guest uses the name. Default: none."
                           items:
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -159,12 +159,12 @@ spec:
                         name.matches('^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?([.][a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?)*$') ||
                         name.matches('^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$'))
                   namespaceSelectors:
-                    description: "Grants access by label selector to namespaces that are not listed in namespaces. The first selector that matches counts. Anyone with permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
+                    description: "Grants access by label selector to namespaces that are not listed in namespaces. The first matching selector applies. Anyone with permission to label a namespace can give it this access. A change of labels takes effect within a minute. Default: none."
                     items:
                       description: The keys that the EtcdUsers of each namespace with certain labels may use.
                       properties:
                         budget:
-                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          description: "Maximum size of the keys and values below prefixes, such as 500Mi. While the namespace stores more, its users may only read. Older revisions are not counted. Default: no limit."
                           maxLength: 8
                           nullable: true
                           pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
@@ -184,7 +184,7 @@ spec:
                               key.matches('^([-.a-z0-9]+/)?[a-zA-Z0-9]([-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?$') &&
                               self[key].matches('^([a-zA-Z0-9]([-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?)?$'))
                         maxUsers:
-                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          description: "Maximum number of EtcdUsers in the namespace. Further users are refused, the newest first. Default: only the cluster's limit of 1000."
                           format: int32
                           maximum: 1000.0
                           minimum: 1.0
@@ -225,18 +225,18 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   namespaces:
-                    description: "The namespaces whose EtcdUsers get access, and to which keys. This namespace must be named, too. What is removed here is revoked. Default: none."
+                    description: "The namespaces whose EtcdUsers get access, and to which keys. The cluster's own namespace must be listed, too. What is removed here is revoked. Default: none."
                     items:
                       description: The keys that the EtcdUsers of one namespace may use.
                       properties:
                         budget:
-                          description: "Most bytes in the keys and values below prefixes, such as 500Mi. While the namespace has more, its users may only read. Older revisions are not counted. Default: no limit."
+                          description: "Maximum size of the keys and values below prefixes, such as 500Mi. While the namespace stores more, its users may only read. Older revisions are not counted. Default: no limit."
                           maxLength: 8
                           nullable: true
                           pattern: ^[1-9][0-9]{0,5}(Ki|Mi|Gi)$
                           type: string
                         maxUsers:
-                          description: "Most EtcdUsers of the namespace. Beyond that the newest ones are refused. Default: only the cluster's limit of 1000."
+                          description: "Maximum number of EtcdUsers in the namespace. Further users are refused, the newest first. Default: only the cluster's limit of 1000."
                           format: int32
                           maximum: 1000.0
                           minimum: 1.0
@@ -289,7 +289,7 @@ spec:
                             your own.
                           rule: self.all(key, !key.startsWith('quorate.dev/'))
                       class:
-                        description: "Class of the load balancer, as spec.loadBalancerClass of a Service. Default: that of the Kubernetes cluster."
+                        description: "Class of the load balancer, as spec.loadBalancerClass of a Service. Default: the Kubernetes cluster's default class."
                         maxLength: 253
                         nullable: true
                         type: string
@@ -579,7 +579,7 @@ spec:
                 nullable: true
                 properties:
                   digest:
-                    description: "Digest (sha256:…) that is pulled instead of a tag. The image must have the etcd version of spec.version, because the operator chooses etcd's flags by that. Default: none."
+                    description: "Digest (sha256:…) that is pulled instead of a tag. The image must have the etcd version of spec.version, because the operator chooses etcd's flags by the version. Default: none."
                     maxLength: 128
                     nullable: true
                     type: string
@@ -595,7 +595,7 @@ spec:
                     nullable: true
                     type: string
                   pullSecrets:
-                    description: "Secrets in this namespace with credentials for the image registry. Default: those that are set for the installation."
+                    description: "Secrets in this namespace with credentials for the image registry. Default: the pull secrets that are set for the installation."
                     items:
                       description: >-
                         LocalObjectReference contains enough information to let you locate the
@@ -663,7 +663,7 @@ spec:
                     - messageExpression: "'maintenance.growQuotaTo ' + (string(self) == self ? self : '(in bytes)') + ' is not a size. Use a whole number with Ki, Mi, Gi or Ti, such as 8Gi.'"
                       rule: "(string(self) == self ? self.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self > 0)"
                   window:
-                    description: "When work may begin that can wait: defragmentation, moving members that share a node or zone, and with rollOuts the restarts for an edit. Repairs never wait, nor does a database that nears its quota. Default: at any time."
+                    description: "When work that is not urgent may begin: defragmentation, moving members that share a node or zone, and with rollOuts the restarts for an edit. Repairs never wait, nor does a database that nears its quota. Default: at any time."
                     nullable: true
                     properties:
                       days:
@@ -1123,7 +1123,7 @@ spec:
                         type: object
                     type: object
                   minZones:
-                    description: "With zones Required: while fewer zones than this have a node, no zone gets a second member. The others stay Pending, so that an autoscaler adds nodes. From 2 to 7. Default: only the zones that have nodes count."
+                    description: "With zones Required: while fewer zones than this have a node, no zone gets a second member. The others stay Pending, so that an autoscaler adds nodes. From 2 to 7. Default: only zones with nodes are considered."
                     format: int32
                     maximum: 7.0
                     minimum: 2.0
@@ -3098,7 +3098,7 @@ spec:
                     description: "Whether the cluster starts empty if the store has no backup of it. Otherwise it gets the last state that is kept. A store that cannot be read is still an error. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -3147,7 +3147,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                            description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -3162,7 +3162,7 @@ spec:
                             nullable: true
                             type: string
                           tolerations:
-                            description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                            description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                             items:
                               description: >-
                                 The pod this Toleration is attached to tolerates any taint that matches the
@@ -3206,7 +3206,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -3244,7 +3244,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -3442,8 +3442,8 @@ spec:
                         type: string
                       operator:
                         description: >-
-                          Secret with the operator's client certificate. Its ca.crt has the CAs of the
-                          members' server certificates. With auth.enabled the common name must be root.
+                          Secret with the operator's client certificate. Its ca.crt contains the CAs of
+                          the members' server certificates. With auth.enabled the common name must be root.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3452,9 +3452,9 @@ spec:
                           Secret with the certificate for connections between members, for server and
                           client authentication, with the names *.<name>-peers.<namespace>.svc and
                           *.<name>-peers.<namespace>.svc.cluster.local (or your cluster's domain), because members
-                          look up the DNS name of a caller. Its ca.crt has the CAs of the members'
-                          certificates. Every client with a certificate of these CAs can become a member, so use them
-                          for nothing else.
+                          look up the DNS name of a caller. Its ca.crt contains the CAs of the members'
+                          certificates. Every client with a certificate of these CAs can become a member, so use
+                          them for nothing else.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3462,7 +3462,7 @@ spec:
                         description: >-
                           Secret with the certificate that members show to clients, for server and client
                           authentication, with the names *.<name>-peers.<namespace>.svc,
-                          <name>.<namespace>.svc and localhost. Its ca.crt has the CAs of the clients' certificates.
+                          <name>.<namespace>.svc and localhost. Its ca.crt contains the CAs of the clients' certificates.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3840,8 +3840,8 @@ spec:
                     type: string
                   replay:
                     description: >-
-                      The learner that has made other data of the guests' log. It is replaced when
-                      they have discarded that log.
+                      The learner whose data differed after it replayed the guests' log. It is
+                      replaced when they have discarded that log.
                     nullable: true
                     properties:
                       memberID:
@@ -3919,7 +3919,7 @@ spec:
                       nullable: true
                       type: integer
                     raftTerm:
-                      description: "Last known raft term of the member. Together with raftIndex it is a lower limit: a volume with older data counts as rolled back."
+                      description: "Last known raft term of the member. Together with raftIndex it is a lower limit: a volume with older data is treated as rolled back."
                       format: int64
                       nullable: true
                       type: integer
@@ -3991,7 +3991,9 @@ spec:
                 format: int32
                 type: integer
               reason:
-                description: Healthy, or the reason of that problem, which kubectl quorate explain describes.
+                description: >-
+                  Healthy, or the reason for the most serious problem, which kubectl quorate
+                  explain describes.
                 nullable: true
                 type: string
               removalCheck:
@@ -4143,7 +4145,7 @@ spec:
                     - revision
                     type: object
                   time:
-                    description: When etcd had that state, if the store knows that.
+                    description: Time of the restored state, if the store records it.
                     nullable: true
                     type: string
                 required:

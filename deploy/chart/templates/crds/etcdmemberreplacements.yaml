@@ -59,7 +59,7 @@ spec:
           such objects for its own repairs, too.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "Settings of the replacement. They cannot be changed: create another EtcdMemberReplacement, or delete this one. If it is deleted before the old member has left, the replacement is undone; after that the new member still joins."
@@ -118,7 +118,7 @@ spec:
                 nullable: true
                 properties:
                   size:
-                    description: "Size of the new volume, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. Default: that of the cluster's spec."
+                    description: "Size of the new volume, as a whole number with Ki, Mi, Gi or Ti, or as a number of bytes. Default: as in the cluster's spec."
                     maxLength: 16
                     nullable: true
                     x-kubernetes-int-or-string: true
@@ -126,7 +126,7 @@ spec:
                     - messageExpression: "'storage.size ' + (string(self) == self ? self : '(in bytes)') + ' is not a size. Use a whole number with Ki, Mi, Gi or Ti, such as 8Gi.'"
                       rule: "(string(self) == self ? self.matches('^([1-9][0-9]{0,14}|[1-9][0-9]{0,9}(Ki|Mi)|[1-9][0-9]{0,5}(Gi|Ti))$') : self > 0)"
                   storageClassName:
-                    description: "Storage class of the new volume. Default: that of the cluster's spec."
+                    description: "Storage class of the new volume. Default: as in the cluster's spec."
                     maxLength: 253
                     minLength: 1
                     nullable: true

@@ -92,7 +92,7 @@ spec:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "Settings of the mirror. Only the two sites and the active one are required: by default the whole keyspace of the active site is copied to the other one."
@@ -118,7 +118,7 @@ spec:
                     nullable: true
                     properties:
                       imagePullSecrets:
-                        description: "Secrets in this namespace with credentials for the registry of the operator's image, which the agent runs. Default: those that are set for the installation."
+                        description: "Secrets in this namespace with credentials for the registry of the operator's image, which the agent runs. Default: the pull secrets that are set for the installation."
                         items:
                           description: >-
                             LocalObjectReference contains enough information to let you locate the
@@ -354,7 +354,7 @@ spec:
                 - Repair
                 type: string
               givesUp:
-                description: "Your decision that a site is lost: the site in active goes on without it, and without the writes that were not copied. status.failover has the value to write. It counts once, and is refused if that site answers. Default: none."
+                description: "Your decision that a site is lost: the site in active goes on without it, and without the writes that were not copied. status.failover has the value to write. It applies to one failover, and is refused if the lost site answers. Default: none."
                 nullable: true
                 properties:
                   attempt:
@@ -520,7 +520,7 @@ spec:
                           minLength: 1
                           type: string
                         namespace:
-                          description: "Namespace of the EtcdCluster. Default: that of the EtcdMirror. An EtcdCluster in another namespace must consent, because its data can be read in the EtcdMirror's namespace: its annotation quorate.dev/allow-mirrors-from must contain that namespace."
+                          description: "Namespace of the EtcdCluster. Default: the EtcdMirror's namespace. An EtcdCluster in another namespace must consent, because its data can be read in the EtcdMirror's namespace: its annotation quorate.dev/allow-mirrors-from must contain that namespace."
                           maxLength: 63
                           minLength: 1
                           nullable: true
@@ -913,7 +913,9 @@ spec:
                 - overwrites
                 type: object
               reason:
-                description: Healthy, or the reason of that problem, which kubectl quorate explain describes.
+                description: >-
+                  Healthy, or the reason for the most serious problem, which kubectl quorate
+                  explain describes.
                 nullable: true
                 type: string
               requestsDone:
@@ -937,8 +939,8 @@ spec:
                   writersStopped:
                     description: >-
                       Whether the switch has ended for which kubectl quorate mirror switch
-                      --writers-stopped of an earlier release wrote spec.fence. That fence counts for no other
-                      switch.
+                      --writers-stopped of an earlier release wrote spec.fence. This fence applies to no other
+                      switchover.
                     type: boolean
                 type: object
               revisionGap:
@@ -1034,8 +1036,8 @@ spec:
                 type: object
               synced:
                 description: >-
-                  Number of mirrored keys, such as "1,204,331 keys", or the progress of a scan,
-                  such as "88 %".
+                  Number of mirrored keys at the last scan or comparison, such as "1,204,331
+                  keys", or the progress of a scan, such as "88 %".
                 nullable: true
                 type: string
               target:

@@ -55,7 +55,7 @@ spec:
           surviving member, once. All members stop for it; a backup is checked first.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: "The backup to restore and the cluster to overwrite. It cannot be changed: create another EtcdRestore."
@@ -113,7 +113,7 @@ spec:
                     description: "Whether a database without a checksum is taken, too, such as a copy of member/snap/db. Default: false."
                     type: boolean
                   revision:
-                    description: "Revision of etcd whose state is restored, where every change was kept (continuous: true). Default: that of the backup."
+                    description: "Revision of etcd whose state is restored, which needs continuous backups. Default: the state in the snapshot."
                     format: int64
                     minimum: 1.0
                     nullable: true
@@ -175,7 +175,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                            description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -190,7 +190,7 @@ spec:
                             nullable: true
                             type: string
                           tolerations:
-                            description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                            description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                             items:
                               description: >-
                                 The pod this Toleration is attached to tolerates any taint that matches the
@@ -234,7 +234,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:
@@ -272,7 +272,7 @@ spec:
                     pattern: ^[a-z0-9][-a-z0-9]*-[0-9]+$
                     type: string
                   time:
-                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: that of the backup."
+                    description: "Point in time to restore, such as 2026-12-24T14:03:00Z, or latest for the last state that is kept. Default: the state in the snapshot."
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -300,7 +300,7 @@ spec:
                 minLength: 1
                 type: string
               raiseRevisionTo:
-                description: "Revision at which the restored cluster starts; only for the follower of a mirror with revisions: Rising. The cluster starts at least 100,000 above its highest known revision. Default: a billion above that."
+                description: "Revision at which the restored cluster starts; only for the target of a mirror with revisions: Rising. The cluster starts at least 100,000 above its highest known revision. Default: a billion above the highest known revision."
                 format: int64
                 maximum: 1000000000000000.0
                 minimum: 1.0
@@ -384,7 +384,7 @@ spec:
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: "Labels that a node must have. Default: those of the cluster's members, unless tolerations is set."
+                            description: "Labels that a node must have. Default: the same as for the cluster's members, unless tolerations is set."
                             maxProperties: 32
                             type: object
                           priorityClassName:
@@ -399,7 +399,7 @@ spec:
                             nullable: true
                             type: string
                           tolerations:
-                            description: "Taints of nodes that are tolerated, as in a Pod. Default: those of the cluster's members."
+                            description: "Taints of nodes that are tolerated, as in a Pod. Default: the same as for the cluster's members."
                             items:
                               description: >-
                                 The pod this Toleration is attached to tolerates any taint that matches the
@@ -443,7 +443,7 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                       secretRef:
-                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; a key ca.crt has the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
+                        description: "Secret in this namespace with the credentials for the bucket. Its keys are the environment variables of the cloud's own tools, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL; the key ca.crt contains the CAs of the bucket's own certificate. With AGE_RECIPIENTS (age1…) backups are encrypted, also on a volume; to restore them takes AGE_IDENTITY. Default: none."
                         nullable: true
                         properties:
                           name:

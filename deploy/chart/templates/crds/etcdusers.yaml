@@ -55,7 +55,7 @@ spec:
           with which an application connects as that user.
         externalDocs:
           description: Quorate 0.3
-          url: https://github.com/quorate/quorate/blob/main/docs/api.md
+          url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
             description: The cluster, and what the application may do there.
@@ -71,7 +71,7 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   namespace:
-                    description: "Its namespace. Default: that of the EtcdUser."
+                    description: "Its namespace. Default: the EtcdUser's namespace."
                     maxLength: 63
                     nullable: true
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -81,7 +81,7 @@ spec:
                 type: object
               password:
                 default: false
-                description: "Whether the application logs in with a password, as clients of etcd's HTTP gateway must. Its certificate then has no common name. Default: false, and the certificate names the user."
+                description: "Whether the application logs in with a password, as clients of etcd's HTTP gateway must. Its certificate then has no common name. Default: false, and the certificate identifies the user."
                 type: boolean
               permissions:
                 description: >-
