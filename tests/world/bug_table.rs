@@ -81,7 +81,7 @@ fn the_manual_has_the_table() {
     }
     page += "\n| not checked by the simulator | tested in |\n|---|---|\n";
     for (numbers, place) in ELSEWHERE {
-        page += &format!("| {} | [{place}](../{place}) |\n", numbers.join(", "));
+        page += &format!("| {} | [{place}](../../{place}) |\n", numbers.join(", "));
     }
     expect_test::expect_file![file].assert_eq(&page);
 }
