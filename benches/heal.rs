@@ -1,6 +1,8 @@
 //! `cargo bench --bench heal [-- runs]`: from harm to a member until all voters are healthy again, against what
 //! Kubernetes and etcd need in any case. All runs use the same two clusters: an empty one and one with 100 MiB.
 //!
+//! `-- replacement` measures only the replacement of a healthy member with 100 MiB, and writes no table.
+//!
 //! Measures on the cluster that KUBECONFIG names, with Quorate installed in it, or starts one of its own. Its nodes must
 //! be this machine, since volumes are harmed and processes killed by hand. Writes the table to benches/results.md.
 
@@ -114,11 +116,30 @@ async fn main() {
     let runs = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(RUNS);
     let load = shared::load();
     let (bench, own) = Bench::start().await;
+    if std::env::args().any(|argument| argument == "replacement") {
+        return measure_replacement(&bench, runs).await;
+    }
     let samples = measure(&bench, runs).await;
     drop(own);
     let table = table(&samples, runs, &load);
     println!("{table}");
     shared::write_section("heal", &table);
+}
+
+async fn measure_replacement(bench: &Bench, runs: usize) {
+    let patient = Patient::create(bench, 100).await;
+    let replacements = async {
+        for _ in 0..runs {
+            let (caught_up, votes) = patient.moved().await;
+            println!("the new member has caught up after {caught_up:.2} s, and votes after {votes:.2} s");
+            patient.well().await;
+        }
+    };
+    tokio::select! {
+     () = replacements => {}
+     () = patient.used() => unreachable!("a client goes on for ever"),
+    }
+    bench.kubectl(&["delete", "namespace", &patient.namespace]);
 }
 
 async fn measure(bench: &Bench, runs: usize) -> Vec<Sample> {

@@ -30,6 +30,7 @@ mod gateway;
 mod gitops;
 mod guard;
 mod handover;
+mod harmless;
 mod heal;
 mod install;
 mod installation;

@@ -24,6 +24,8 @@ use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
 use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::flags::METRICS_PORT;
+use quorate_etcd::metrics::Metrics;
 use quorate_history::check::{Verdict, check};
 use quorate_history::record;
 pub(crate) use quorate_support::size::full;
@@ -485,6 +487,16 @@ impl Story {
         let fewest = if is_alone { FEWEST_WRITES_OF_ONE } else { FEWEST_WRITES };
         assert!(verdict.acknowledged >= fewest, "{verdict}");
         (outcome, verdict)
+    }
+
+    pub(crate) async fn metrics(&self, member: &str) -> Metrics {
+        let read = async || {
+            let address = self.pod(member).await?.status?.pod_ip?.parse().ok()?;
+            quorate_client::http::read(&SocketAddr::new(address, METRICS_PORT).to_string(), "/metrics")
+                .await
+                .ok()
+        };
+        Metrics::parse(&String::from_utf8_lossy(&eventually(&format!("{member} has metrics"), read).await))
     }
 
     /// A client of one member, as soon as its Pod has an address.
