@@ -2944,7 +2944,7 @@ spec:
                 description: "Automatic replacement of members that are down or have bad data. Each repair is an EtcdMemberReplacement with the label quorate.dev/created-by: repair. It starts only if the other healthy voters have quorum and no other replacement runs. An edit takes effect at once."
                 properties:
                   compareInterval:
-                    description: "How often all data of all members are compared, as a duration of at least 10s. Above 32Mi each member sends its data to the operator for that. Default: 1h for each started Gi of data."
+                    description: "How often all data of all members are compared, as a duration of at least 10s. Above 32Mi each member sends its data to the operator for that, unless the hashes of etcd's recent compactions are equal. Default: 1h for each started Gi of data."
                     maxLength: 16
                     nullable: true
                     type: string

@@ -33,6 +33,9 @@ jobs:
           - every-revision
           - roll-outs
           - large-adoption
+          - robustness
+          - harmless
+          - key-layouts
           - witnesses
           - lost-quorum
           - buckets

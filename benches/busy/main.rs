@@ -1,6 +1,7 @@
 //! `cargo bench --bench busy`: what clients see of everything that the operator does by plan, on three members with 2 GiB of data
 //! and 1 GiB of memory each. `-- small` takes a tenth of the data; further words choose operations by the beginning of their names.
-//! `-- advised` gives the members the memory that the manual advises, and measures only restarts.
+//! `-- advised` gives the members the memory that the manual advises, and measures only restarts. `-- routine` measures the routine
+//! comparison with that memory; it changes a member's file, and needs root.
 //!
 //! Measures on the cluster that KUBECONFIG names, or starts one of its own. A whole run takes over an hour, so each row goes to
 //! benches/results.md as soon as it is measured at full size.
@@ -14,9 +15,9 @@
 #[path = "../shared/apiserver.rs"]
 mod apiserver;
 mod clients;
+mod routine;
 #[path = "../shared/rows.rs"]
 mod rows;
-#[expect(dead_code, unused_imports, reason = "it takes no medians")]
 #[path = "../shared/mod.rs"]
 mod shared;
 
@@ -99,7 +100,8 @@ impl Operation {
 async fn main() {
     let words: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let (small, chosen): (Vec<&String>, Vec<&String>) = words.iter().partition(|word| *word == "small");
-    let is_advised = chosen.iter().any(|word| *word == "advised");
+    let is_routine = chosen.iter().any(|word| *word == "routine");
+    let is_advised = is_routine || chosen.iter().any(|word| *word == "advised");
     let (load, (bench, own)) = (shared::load(), Bench::start().await);
     let (address, identity) = bench.create(is_advised).await;
     let etcd = connect(&address, Some(&identity)).await.unwrap();
@@ -115,6 +117,14 @@ async fn main() {
         until("the compaction has ended", async || has_compacted(&pod).await).await;
     }
     bench.settled(|_| true).await;
+    if is_routine {
+        let table = routine::measure(&bench, &etcd).await;
+        println!("{table}");
+        if small.is_empty() {
+            shared::write_section("routine", &format!("{table}\n{}", shared::measured(&load)));
+        }
+        return bench.kubectl(&["delete", "namespace", NAMESPACE]);
+    }
     let mut apiserver =
         Apiserver::start(&bench.kubectl.with_file_name("kube-apiserver"), &[address.dial], &identity, &[]);
     until("the apiserver takes writes", async || apiserver.is_ready().await).await;

@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use kube::ResourceExt as _;
+use quorate_api::cluster::{EtcdCluster, RepairMode};
+use quorate_client::compare::compaction_hashes;
 use quorate_client::survey::{hashes, survey};
 use quorate_diagnosis::doctor::agreement::{Data, name_of, split};
-use quorate_etcd::hash::{Compared, Depth, Participant, Participants, Subject};
+use quorate_etcd::hash::{CompactionHashes, Compared, Depth, Participant, Participants, Subject};
+use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{Answer, Survey};
 use quorate_etcd::version::Minor;
+use quorate_plan::names::COMPARE;
 
 use crate::reach::Members;
 
@@ -26,10 +31,7 @@ pub(crate) fn participants(members: &Members, survey: &Survey) -> Participants {
         let answer =
             survey.get(name)?.as_ref().ok().filter(|answer| answer.quorum.is_some() || answer.learner)?;
         let address = members.addresses.get(name)?.clone();
-        Some((
-            answer.member_id,
-            Participant { address, learner: answer.learner, is_large: answer.is_large() },
-        ))
+        Some((answer.member_id, Participant::new(address, answer, members.read_limits)))
     };
     survey.keys().filter_map(participant).collect()
 }
@@ -41,13 +43,28 @@ pub(crate) async fn compare(members: &Members, survey: &Survey, depth: Depth) ->
     if voters.len() < 2 || split(survey).is_some() {
         return Data::NotAsked;
     }
-    match quorate_client::compare::compare(&voters, &members.dialer, depth).await {
+    match quorate_client::compare::compare(&voters, &members.dialer, depth, &Progress::default()).await {
         Ok(compared) if compared.differs() => Data::Compared(compared),
         Ok(equal) => {
             Data::Compared(history(members, survey, &voters).await.filter(Compared::differs).unwrap_or(equal))
         }
         Err(error) => Data::Failed(error.message(|id| Some(name_of(survey, id)))),
     }
+}
+
+/// The hashes that the voters have stored of a compaction. `seen` is the revision of a compaction, which need not be the last.
+pub(crate) async fn stored_hashes(
+    members: &Members,
+    survey: &Survey,
+    seen: Option<i64>,
+) -> Option<CompactionHashes> {
+    let mut voters = participants(members, survey);
+    voters.retain(|_, member| !member.learner);
+    if let Some(found) = compaction_hashes(&voters, &members.dialer, seen).await.ok()? {
+        return Some(found);
+    }
+    // A kube-apiserver records the compaction before the last one.
+    compaction_hashes(&voters, &members.dialer, None).await.ok()?
 }
 
 /// Only etcd's own hash covers old values. It keeps the clients of a large member waiting, and may differ between minor versions.
@@ -61,4 +78,17 @@ async fn history(members: &Members, survey: &Survey, voters: &Participants) -> O
     let found = hashes(addresses, &members.dialer, answers().map(|answer| answer.revision).min()?).await;
     let hashes = found.into_iter().filter_map(|(id, hash)| Some((id.parse().ok()?, hash.ok()?))).collect();
     Some(Compared { subject: Subject::History, hashes })
+}
+
+/// Advice that ends with the command which makes the operator compare now. `flags` select the cluster for kubectl.
+pub(crate) fn how_to_request(cluster: &EtcdCluster, flags: &str) -> String {
+    let warning = if cluster.spec.repair.mode == RepairMode::Auto {
+        "After a comparison it rebuilds a member that differs from the majority; if the majority may be wrong, set spec.repair.mode to Manual first. "
+    } else {
+        ""
+    };
+    let (name, now) = (cluster.name_any(), jiff::Timestamp::now());
+    format!(
+        "{warning}To have it compare now:\n  kubectl annotate --overwrite ec {name} {flags} {COMPARE}={now:.0}"
+    )
 }

@@ -13,13 +13,13 @@ use quorate_report::grouped;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::comparison::{participants, settled};
+use crate::comparison::{how_to_request, participants, settled};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::restore_keys::Sides;
 use crate::style::{Cell, Ink, Style, printable, table};
-use crate::terminal;
+use crate::{clusters, connect, terminal};
 
 /// So many characters of a value are in the text.
 const SHOWN: usize = 200;
@@ -163,6 +163,11 @@ impl BetweenMembers {
             output.json(&json!(report))?;
         } else {
             terminal::print(&report.text())?;
+            if report.exit() == Exit::Degraded
+                && let Some(name) = &sides.name
+            {
+                terminal::print(&next_step(name, &sides.target.connection).await?)?;
+            }
         }
         Ok(report.exit())
     }
@@ -176,6 +181,19 @@ impl BetweenMembers {
         flags.extend(["--members".to_owned(), format!("--limit={}", self.limit)]);
         schedule.run_with_each_member(&["diff", "--from"], flags).await
     }
+}
+
+async fn next_step(name: &str, connection: &connect::Options) -> anyhow::Result<String> {
+    let host = connection.open().await?;
+    let cluster = clusters::read(&host, name).await?;
+    if cluster.status.as_ref().is_some_and(|status| status.dispute.is_some()) {
+        let status = format!("kubectl quorate status {name} {}", connection.arguments(&host));
+        return Ok(format!(
+            "The operator knows that the data differ. Its status names the next step:\n  {status}\n"
+        ));
+    }
+    let request = how_to_request(&cluster, &connection.for_kubectl(&host));
+    Ok(format!("The operator has not found this yet. {request}\n"))
 }
 
 /// The members of the member list that take no part.

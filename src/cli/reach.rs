@@ -8,7 +8,9 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
+use kube::api::ListParams;
 use quorate_api::cluster::ClusterState;
 use quorate_api::consistency::Dispute;
 use quorate_client::connect::{ConnectError, Dialer};
@@ -17,8 +19,10 @@ use quorate_client::reached::Reached;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::credential_files::{InvalidCredentialFile, certificates, key, text};
 use quorate_etcd::flags::METRICS_PORT;
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_plan::backup::manifests::discarded;
 use quorate_plan::names;
+use quorate_plan::observed::read_limits::read_limits;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -108,6 +112,7 @@ pub(crate) struct Members {
     reached: Reached,
     /// The URLs of the metrics that are not at a member's client URL.
     pub(crate) metrics: BTreeMap<String, String>,
+    pub(crate) read_limits: ReadLimits,
     forwards: Vec<Forward>,
 }
 
@@ -158,6 +163,11 @@ pub(crate) async fn forward(host: &Host, name: &str) -> anyhow::Result<Members> 
             Err(error) => refused = Some(error),
         }
     }
+    let pods = host.objects::<Pod>();
+    let own = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
+    // Without the permission to list Pods the limits stay unknown.
+    let pods = pods.send("list", None, pods.api.list(&ListParams::default().labels(&own))).await;
+    let read_limits = pods.map(|pods| read_limits(&pods)).unwrap_or_default();
     let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
     match refused {
         Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {
@@ -172,6 +182,7 @@ pub(crate) async fn forward(host: &Host, name: &str) -> anyhow::Result<Members> 
                 ..Reached::at(addresses, Dialer::new(identity.as_ref())).await
             },
             metrics: BTreeMap::new(),
+            read_limits,
             forwards,
         }),
     }
@@ -205,6 +216,7 @@ impl Endpoints {
         Ok(Members {
             reached: Reached::at(addresses, dialer).await,
             metrics: BTreeMap::new(),
+            read_limits: ReadLimits::default(),
             forwards: Vec::new(),
         })
     }

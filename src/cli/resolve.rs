@@ -10,6 +10,7 @@ use quorate_api::condition::{ALL_MEMBERS_HEALTHY, is_true};
 use quorate_plan::names;
 use serde_json::json;
 
+use crate::comparison::how_to_request;
 use crate::connect::Host;
 use crate::exit::Exit;
 use crate::problem::Problem;
@@ -17,6 +18,8 @@ use crate::{clusters, connect, status, terminal};
 
 /// Time between two reads of the status.
 const PAUSE: Duration = Duration::from_secs(1);
+const NO_DISPUTE: &str =
+    "there is nothing to resolve: the operator has recorded no difference between the members' data";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -45,6 +48,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { cluster: name, keep, dry_run, wait, connection } = &arguments;
     let host = connection.open().await?;
     let cluster = clusters::read(&host, name).await?;
+    if cluster.status.as_ref().is_none_or(|status| status.dispute.is_none()) {
+        // It does not request the comparison itself, which could rebuild the very member that the user wants to keep.
+        let request = how_to_request(&cluster, &connection.for_kubectl(&host));
+        return Err(Problem::Other(format!("{NO_DISPUTE}. {request}")).into());
+    }
     let Choice { annotation, consequences } =
         choose(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
     let (objects, parameters) =
@@ -76,9 +84,7 @@ fn choose(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String> {
     let names = |members: &[&MemberStatus]| {
         members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
     };
-    let dispute = status.dispute.as_ref().ok_or(
-        "there is nothing to resolve: the operator has recorded no difference between the members' data",
-    )?;
+    let dispute = status.dispute.as_ref().ok_or(NO_DISPUTE)?;
     let all: Vec<&MemberStatus> = status.members.iter().collect();
     let member = *all
         .iter()

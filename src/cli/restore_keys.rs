@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
 pub(crate) struct Sides {
     /// Name of the EtcdCluster; left out with --endpoints.
     #[arg(value_name = "NAME")]
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a directory or bucket, for the newest one in it.
     /// Default: the store of the cluster's EtcdBackupSchedule.
     #[arg(long, value_name = "FILE", conflicts_with = "schedule")]
@@ -60,7 +60,7 @@ pub(crate) struct Sides {
     #[command(flatten)]
     access: StoreOptions,
     #[command(flatten)]
-    target: Target,
+    pub(crate) target: Target,
 }
 
 /// A comparison under way. Forwarded ports are closed when this is dropped.

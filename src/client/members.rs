@@ -8,18 +8,23 @@ use std::time::Duration;
 use etcd_client::{AlarmAction, AlarmType, Client, DowngradeOptions, Error, GetOptions, MemberAddOptions};
 use futures::{StreamExt, TryStreamExt};
 use quorate_etcd::address::{Address, ClientIdentity, Login};
-use quorate_etcd::hash::{Compared, Copies, Depth, KeyHash, Participants};
+use quorate_etcd::hash::{
+    CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participant, Participants, WithCredentials,
+};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
-use quorate_etcd::metrics::STARTED;
+use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
 use quorate_etcd::{ClusterId, MemberId};
 
-use crate::compare::compare;
+use crate::compare::{Connected, compaction_hashes, compare, compare_keys};
 use crate::connect::{Dialer, Sessions};
 use crate::error::{chain, error_message};
 use crate::guest;
-use crate::key_hash::{LONG_DEADLINE, hash_keys, turn};
-use crate::survey::{HASH_DEADLINE, hash, heard, is_cut_off, is_ready, listed, metrics, peers, survey};
+use crate::key_hash::hash_keys;
+use crate::pace::{LONG_DEADLINE, turn};
+use crate::survey::{
+    HASH_DEADLINE, comparable_hash, heard, is_cut_off, is_ready, listed, metrics, peers, survey,
+};
 
 /// Deadline of one change. etcd itself gives up after 5 s plus two election timeouts (`ReqTimeout`), so a change
 /// without an answer by then has an unknown outcome.
@@ -87,7 +92,9 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>> {
-        Box::pin(async move { hash(&member, &self.dialer(identity), revision, None, HASH_DEADLINE).await })
+        Box::pin(
+            async move { comparable_hash(&member, &self.dialer(identity), revision, HASH_DEADLINE).await },
+        )
     }
 
     fn hash_keys(
@@ -108,14 +115,51 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
         depth: Depth,
     ) -> Asked<'_, Result<Compared, Silence>> {
+        self.resume_comparison(members, identity, depth, Progress::default())
+    }
+
+    fn resume_comparison(
+        &self,
+        members: Participants,
+        identity: Option<ClientIdentity>,
+        depth: Depth,
+        progress: Progress,
+    ) -> Asked<'_, Result<Compared, Silence>> {
         Box::pin(async move {
-            // A member's DNS name begins with its own.
-            let name = |id| {
-                let host = &members.get(&id)?.address.name;
-                let is_name = !host.is_empty() && host.parse::<std::net::IpAddr>().is_err();
-                host.split('.').next().filter(|_| is_name).map(str::to_owned)
-            };
-            compare(&members, &self.dialer(identity), depth).await.map_err(|error| error.message(name))
+            let compared = compare(&members, &self.dialer(identity), depth, &progress).await;
+            compared.map_err(|error| error.message(|id| name_of(members.get(&id)?)))
+        })
+    }
+
+    fn compare_keys(
+        &self,
+        members: BTreeMap<MemberId, WithCredentials>,
+        revision: i64,
+        progress: Progress,
+    ) -> Asked<'_, Result<Option<Hashes>, Silence>> {
+        let with_dialer = |(id, WithCredentials { participant, identity, login })| {
+            (id, (participant, self.logged_in(login.or(self.login.clone())).dialer(identity)))
+        };
+        let dialers = members.clone().into_iter().map(with_dialer).collect();
+        Box::pin(async move {
+            let compared =
+                async { compare_keys(&Connected::with_dialers(dialers).await?, revision, &progress).await };
+            compared
+                .await
+                .map(Some)
+                .map_err(|error| error.message(|id| name_of(&members.get(&id)?.participant)))
+        })
+    }
+
+    fn compaction_hashes(
+        &self,
+        voters: Participants,
+        identity: Option<ClientIdentity>,
+        seen: Option<i64>,
+    ) -> Asked<'_, Result<Option<CompactionHashes>, Silence>> {
+        Box::pin(async move {
+            let hashes = compaction_hashes(&voters, &self.dialer(identity), seen).await;
+            hashes.map_err(|error| error.message(|id| name_of(voters.get(&id)?)))
         })
     }
 
@@ -134,11 +178,7 @@ impl Members for Dialled {
     }
 
     fn copies(&self, member: Address) -> Asked<'_, Option<Copies>> {
-        Box::pin(async move {
-            let metrics = metrics(&member).await.ok()?;
-            let count = metrics.sum("etcd_network_snapshot_receive_success", "");
-            Some(Copies { started: metrics.get(STARTED)?, count })
-        })
+        Box::pin(async move { metrics(&member).await.ok()?.copies() })
     }
 
     fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>> {
@@ -189,6 +229,13 @@ impl Members for Dialled {
             ask_for(&mut client, call).await.map_err(|error| change_error(&error))
         }))
     }
+}
+
+/// A member's DNS name begins with its own.
+fn name_of(member: &Participant) -> Option<String> {
+    let host = &member.address.name;
+    let is_name = !host.is_empty() && host.parse::<IpAddr>().is_err();
+    host.split('.').next().filter(|_| is_name).map(str::to_owned)
 }
 
 async fn within<T>(request: impl Future<Output = Result<T, ChangeError>>) -> Result<T, ChangeError> {

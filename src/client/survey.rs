@@ -34,14 +34,13 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Asks all members at the same time.
 pub async fn survey(members: BTreeMap<String, Address>, dialer: &Dialer) -> Survey {
-    let questions = members.into_iter().map(async |(name, address)| {
-        let answer = match tokio::time::timeout(DEADLINE, ask(&address, dialer)).await {
-            Err(_) => Err(no_answer()),
-            Ok(answer) => answer,
-        };
-        (name, answer)
-    });
+    let questions =
+        members.into_iter().map(async |(name, address)| (name, survey_one(&address, dialer).await));
     join_all(questions).await.into_iter().collect()
+}
+
+pub(crate) async fn survey_one(address: &Address, dialer: &Dialer) -> Result<Answer, Silence> {
+    tokio::time::timeout(DEADLINE, ask(address, dialer)).await.unwrap_or_else(|_| Err(no_answer()))
 }
 
 /// The error of a member that has let the deadline pass.
@@ -98,12 +97,35 @@ pub async fn hashes(
         let answer = if late {
             Err("not asked, because another member is still computing its hash".to_owned())
         } else {
-            hash(&address, dialer, revision, None, PATIENCE).await
+            comparable_hash(&address, dialer, revision, PATIENCE).await
         };
         late |= begun.elapsed() >= PATIENCE;
         found.insert(name, answer);
     }
     found
+}
+
+/// One member's hash, for a comparison with those of others. If no key is alive, etcd also hashes the revisions that a running compaction
+/// has yet to delete (`WriteKeyValue` in server/storage/mvcc/hash.go), so equal members would differ. All such members get the hash 0.
+pub(crate) async fn comparable_hash(
+    address: &Address,
+    dialer: &Dialer,
+    revision: i64,
+    deadline: Duration,
+) -> Result<KeyHash, Silence> {
+    let found = hash(address, dialer, revision, None, deadline).await?;
+    if found.compact_revision <= 0 {
+        return Ok(found);
+    }
+    let count = async {
+        let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
+        let all =
+            GetOptions::new().with_all_keys().with_count_only().with_serializable().with_revision(revision);
+        client.get("", Some(all)).await.map(|answer| answer.count()).map_err(|error| error_message(&error))
+    };
+    let count =
+        tokio::time::timeout(PATIENCE, count).await.map_err(|_| "its keys were not counted in time")??;
+    Ok(if count == 0 { KeyHash { hash: 0, ..found } } else { found })
 }
 
 /// Asks one member for its hash at a revision. An address may be a Service, which leads to any of them: with `member` only this
@@ -165,7 +187,8 @@ pub(crate) async fn heard(address: &Address, within: Duration) -> Result<BTreeSe
     Ok(after.into_iter().filter(|(id, bytes)| before.get(id) != Some(bytes)).map(|(id, _)| id).collect())
 }
 
-pub(crate) async fn metrics(address: &Address) -> Result<Metrics, Silence> {
+/// Reads the metrics of a member that Quorate runs.
+pub async fn metrics(address: &Address) -> Result<Metrics, Silence> {
     Ok(Metrics::parse(&String::from_utf8_lossy(&read(&metrics_address(address), "/metrics").await?)))
 }
 

@@ -10,20 +10,23 @@ use etcd_client::{
 use futures::future::try_join_all;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::flags::SMALL_DATABASE;
+use quorate_etcd::hash::Participant;
 use quorate_etcd::key::escaped;
 use quorate_etcd::metrics::Metrics;
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::Silence;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Grant, PermissionKind, Range};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
 use crate::auth::is_on;
-use crate::connect::connect;
+use crate::compare::{Connected, Lockstep, NotCompared};
+use crate::connect::{Dialer, connect};
 use crate::error::{EtcdError, chain, classify, error_message};
 use crate::http::read_from;
-use crate::key_hash::{LONG_DEADLINE, Pace, turn};
-use crate::key_pages::KeyPages;
+use crate::key_ranges::KeyRanges;
+use crate::pace::{LONG_DEADLINE, turn};
+use crate::survey::survey_one;
 
 /// Longer than etcd's own timeout.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -102,23 +105,26 @@ impl Admin {
         ))
     }
 
-    /// Reads the keys with these prefixes at a revision, at the pace of a comparison. `visit` gets each, the size of its value, and its lease.
+    /// Reads the keys with these prefixes, as a comparison does. `visit` gets each, the size of its value, and its lease.
     pub async fn scan(
         &self,
         prefixes: &[Vec<u8>],
-        (revision, bytes): (i64, u64),
+        limits: ReadLimits,
         mut visit: impl FnMut(&[u8], usize, i64),
     ) -> Result<(), Silence> {
-        let (mut client, _turn) = (self.client.clone(), turn(1, bytes > SMALL_DATABASE).await);
+        let dialer = Dialer::new(Some(&self.identity));
+        let answer = survey_one(&self.address, &dialer).await?;
+        let member = [(answer.member_id, (Participant::new(self.address.clone(), &answer, limits), dialer))];
+        let _turn = turn(1, answer.is_large()).await;
+        let failed = |error: NotCompared| error.message(|_| Some(self.address.name.clone()));
         let all = async {
-            let mut pace = Pace::new();
+            let member = Connected::with_dialers(member.into()).await.map_err(failed)?;
             for prefix in prefixes {
-                let mut pages = KeyPages::of_member(revision).under(prefix);
-                while let Some(keys) = ask(pages.next(&mut client)).await? {
-                    for key in &keys {
+                let mut pages = Lockstep::new(&member, KeyRanges::of(prefix), Some(answer.revision));
+                while let Some(page) = pages.next_page().await.map_err(failed)? {
+                    for key in page.values().flatten() {
                         visit(key.key(), key.value().len(), key.lease());
                     }
-                    pace.rest().await;
                 }
             }
             Ok(())

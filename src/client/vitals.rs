@@ -76,8 +76,3 @@ fn is_occupied(metrics: &Metrics) -> bool {
     IN_FLIGHT.iter().any(|name| metrics.sum(name, "") > 0.0)
         || ["Snapshot", "HashKV", "Hash"].into_iter().any(runs)
 }
-
-/// The memory that a member's Go runtime holds. The resident size would include the database's pages, which the kernel can free.
-pub async fn heap_bytes(address: &Address) -> Option<u64> {
-    metrics(address).await.ok()?.heap_bytes()
-}

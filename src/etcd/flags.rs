@@ -39,11 +39,11 @@ const FEWEST_ENTRIES: u64 = 100;
 const FEWEST_IN_MEMORY: u64 = 20;
 /// From 3.6 on, etcd shortens the log in its memory after this many entries (`memorySnapshotCount` in server/etcdserver/server.go).
 const TRIMMED_ENTRIES: u64 = 100;
-const CATCH_UP: &str = "snapshot-catchup-entries";
+pub const CATCH_UP: &str = "snapshot-catchup-entries";
 /// etcd's default for it. A member that lacks more entries gets the leader's database.
 pub const CATCH_UP_ENTRIES: u64 = 5000;
 /// etcd's default for `--max-request-bytes`.
-const LARGEST_ENTRY: u64 = 3 << 19;
+pub(crate) const LARGEST_ENTRY: u64 = 3 << 19;
 /// What an entry is assumed to take however small requests are, with the structures around it.
 const SMALLEST_ENTRY: u64 = 4 << 10;
 /// A member replays this many entries in seconds. With more, a copy of the database is usually faster.
@@ -256,6 +256,11 @@ fn unless_set(minor: Minor, extra: &BTreeMap<String, String>, name: &str, value:
 /// How many entries these arguments make etcd keep for a member that lags.
 pub fn kept_entries(arguments: &[String]) -> Option<u64> {
     arguments.iter().rev().find_map(|argument| argument.split_once(&format!("{CATCH_UP}="))?.1.parse().ok())
+}
+
+/// The `--max-request-bytes` in these arguments.
+pub fn largest_request(arguments: &[String]) -> Option<u64> {
+    arguments.iter().rev().find_map(|argument| argument.strip_prefix("--max-request-bytes=")?.parse().ok())
 }
 
 /// Free space in a database file that is worth a defragmentation: a twentieth of the quota, from 1 to 100 MiB.

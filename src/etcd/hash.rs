@@ -8,7 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::MemberId;
-use crate::address::Address;
+use crate::address::{Address, ClientIdentity, Login};
+use crate::read_limits::ReadLimits;
+use crate::survey::Answer;
 
 /// Hash of one member's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +51,49 @@ pub struct Participant {
     pub learner: bool,
     /// Whether reading its keys takes long.
     pub is_large: bool,
+    pub is_leader: bool,
+    /// The most keys that one request may ask of it.
+    pub page_keys: u64,
+}
+
+impl Participant {
+    pub fn new(address: Address, answer: &Answer, limits: ReadLimits) -> Self {
+        Self {
+            address,
+            learner: answer.learner,
+            is_large: answer.is_large(),
+            is_leader: answer.leader == Some(answer.member_id),
+            page_keys: limits.page_keys(answer.db_used_bytes.unsigned_abs()),
+        }
+    }
 }
 
 pub type Participants = BTreeMap<MemberId, Participant>;
+
+/// A participant in a handover, whose two sides accept different credentials.
+#[derive(Clone)]
+pub struct WithCredentials {
+    pub participant: Participant,
+    pub identity: Option<ClientIdentity>,
+    pub login: Option<Login>,
+}
+
+/// The hashes that the voters have stored for a compaction before their last one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CompactionHashes {
+    /// The revision of the last compaction.
+    pub last: i64,
+    /// The revision of the hashed compaction; 0 if none before the last is known.
+    pub revision: i64,
+    /// Healthy members can lack a hash.
+    pub hashes: Hashes,
+}
+
+impl CompactionHashes {
+    pub fn differ(&self) -> bool {
+        matches!(compare(&self.hashes), Comparison::Differ(_) | Comparison::NoMajority)
+    }
+}
 
 /// How much a comparison covers. Each includes those before it, and none keeps clients waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,7 +12,10 @@ use std::time::Duration;
 
 use crate::address::{Address, ClientIdentity, Login};
 use crate::error::{EtcdError, is_from_server};
-use crate::hash::{Compared, Copies, Depth, KeyHash, Participants};
+use crate::hash::{
+    CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials,
+};
+use crate::progress::Progress;
 use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
 use crate::version::Minor;
 use crate::{ClusterId, MemberId};
@@ -115,6 +118,38 @@ pub trait Members: Send + Sync {
     ) -> Asked<'_, Result<Compared, Silence>> {
         // Implementations that were written against a released version lack this method.
         Box::pin(std::future::ready(Err("this client cannot compare members".to_owned())))
+    }
+
+    /// The same, but keys that an earlier attempt with this `progress` has compared are not read again.
+    fn resume_comparison(
+        &self,
+        members: Participants,
+        identity: Option<ClientIdentity>,
+        depth: Depth,
+        _progress: Progress,
+    ) -> Asked<'_, Result<Compared, Silence>> {
+        self.compare(members, identity, depth)
+    }
+
+    /// Compares only the keys, at `revision` or later ones. The hashes only tell who equals whom.
+    /// Implementations that were written against a released version return `None`.
+    fn compare_keys(
+        &self,
+        _members: BTreeMap<MemberId, WithCredentials>,
+        _revision: i64,
+        _progress: Progress,
+    ) -> Asked<'_, Result<Option<Hashes>, Silence>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// The hashes that the voters have stored, if they have compacted beyond the revision `seen`. No member reads its database for that.
+    fn compaction_hashes(
+        &self,
+        _voters: Participants,
+        _identity: Option<ClientIdentity>,
+        _seen: Option<i64>,
+    ) -> Asked<'_, Result<Option<CompactionHashes>, Silence>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// How often a member has got the leader's database; `None` if that is not known.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::hash::Copies;
 use crate::identity::MemberId;
 
 pub const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
@@ -14,6 +15,7 @@ pub const SENT: &str = "etcd_network_client_grpc_sent_bytes_total";
 pub const IS_LEADER: &str = "etcd_server_is_leader";
 pub const HAS_LEADER: &str = "etcd_server_has_leader";
 pub const QUOTA: &str = "etcd_server_quota_backend_bytes";
+pub const COMPACTED: &str = "etcd_debugging_mvcc_compact_revision";
 pub const STARTED: &str = "process_start_time_seconds";
 
 /// Values by name and labels.
@@ -55,7 +57,14 @@ impl Metrics {
         of_name.filter(|(labels, _)| is_meant(labels)).map(|(_, value)| value).sum()
     }
 
-    /// The memory that Go's runtime holds, which `GOMEMLIMIT` limits.
+    pub fn copies(&self) -> Option<Copies> {
+        Some(Copies {
+            started: self.get(STARTED)?,
+            count: self.sum("etcd_network_snapshot_receive_success", ""),
+        })
+    }
+
+    /// The memory that Go's runtime holds, which `GOMEMLIMIT` limits. The resident size would include the database's pages, which the kernel can free.
     pub fn heap_bytes(&self) -> Option<u64> {
         Some(
             self.whole("go_memstats_sys_bytes")?

@@ -71,6 +71,8 @@ pub struct Examination {
     pub fast: BTreeSet<String>,
     /// The members that are close to their memory limit.
     pub short_of_memory: BTreeSet<String>,
+    /// The members that have copied the leader's database several times of late, without a restart.
+    pub keeps_copying: BTreeSet<String>,
 }
 
 impl Examination {

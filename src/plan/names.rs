@@ -83,6 +83,8 @@ pub const ADOPT: &str = "quorate.dev/adopt";
 pub const NONE: &str = "none";
 /// Annotation on an EtcdCluster: a time in RFC 3339. For a day after it, members that were not defragmented since are due.
 pub const DEFRAGMENT: &str = "quorate.dev/defragment";
+/// Annotation on an EtcdCluster: a new value, such as the time, requests a comparison of all data of the members.
+pub const COMPARE: &str = "quorate.dev/compare";
 /// Annotation on an EtcdCluster: a new value requests new CAs.
 pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
 /// Annotation on an EtcdUser: a new value revokes its certificates, and gives it a new one and a new password. Its Secret has a hash of the last value.

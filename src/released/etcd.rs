@@ -60,8 +60,9 @@ mod login {
     use quorate_client::{members, survey};
     use quorate_etcd::MemberId;
     use quorate_etcd::address::{Address, ClientIdentity, Login};
-    use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants};
+    use quorate_etcd::hash::{CompactionHashes, Compared, Depth, Hashes, KeyHash, Participants, WithCredentials};
     use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
+    use quorate_etcd::progress::Progress;
     use quorate_etcd::survey::{GuestMetrics, Inspection, Peers, Silence, Survey};
 
     type Addresses = BTreeMap<String, Address>;
@@ -107,7 +108,10 @@ mod login {
             hash(member: Address, identity: Identity, revision: i64) -> Result<KeyHash, Silence>;
             hash_keys(member: Address, identity: Identity, revision: i64) -> Result<KeyHash, Silence>;
             compare(members: Participants, identity: Identity, depth: Depth) -> Result<Compared, Silence>;
-                        copies(member: Address) -> Option<quorate_etcd::hash::Copies>;
+            resume_comparison(members: Participants, identity: Identity, depth: Depth, progress: Progress) -> Result<Compared, Silence>;
+            compare_keys(members: BTreeMap<MemberId, WithCredentials>, revision: i64, progress: Progress) -> Result<Option<Hashes>, Silence>;
+            compaction_hashes(voters: Participants, identity: Identity, seen: Option<i64>) -> Result<Option<CompactionHashes>, Silence>;
+            copies(member: Address) -> Option<quorate_etcd::hash::Copies>;
             defragment(member: Address, identity: Identity) -> Result<(), Silence>;
             heard(leader: Address, within: Duration) -> Result<BTreeSet<MemberId>, Silence>;
             peers(members: Addresses) -> Peers;

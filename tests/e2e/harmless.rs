@@ -70,7 +70,7 @@ async fn stays_unharmed(story: &Story, mut step: impl AsyncFnMut(u64)) {
 async fn fill(etcd: &Etcd, key: impl Fn(u32) -> String) {
     let write = async |batch: u32| {
         let puts = (0..100).map(|number| TxnOp::put(key(batch * 100 + number), [b'x'; 1024], None));
-        etcd.kv_client().txn(Txn::new().and_then(Vec::from_iter(puts))).await.unwrap();
+        etcd.kv_client().txn(Txn::new().and_then(puts.collect::<Vec<_>>())).await.unwrap();
     };
     futures::stream::iter(0..370).for_each_concurrent(4, write).await;
 }
@@ -113,7 +113,7 @@ async fn locks_only() {
             for batch in 0..10 {
                 let options = Some(PutOptions::new().with_lease(lease));
                 let locks = (0..100).map(|lock| TxnOp::put(format!("/{batch}/{lock}"), "", options.clone()));
-                etcd.txn(Txn::new().and_then(Vec::from_iter(locks))).await.unwrap();
+                etcd.txn(Txn::new().and_then(locks.collect::<Vec<_>>())).await.unwrap();
             }
             let revision = etcd.lease_revoke(lease).await.unwrap().header().unwrap().revision();
             etcd.compact(revision, Some(etcd_client::CompactionOptions::new().with_physical()))

@@ -22,6 +22,7 @@ mod bootstrap;
 mod buckets;
 mod certificates;
 mod cloud;
+mod comparisons;
 mod diagnosis;
 mod edits;
 mod existing_volumes;
@@ -49,6 +50,7 @@ mod quiet;
 
 mod recovery;
 mod replace;
+mod robustness;
 mod rollout;
 mod scaling;
 mod sites;

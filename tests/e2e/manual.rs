@@ -112,7 +112,20 @@ async fn shell(story: &Story, script: &str) {
 /// The commands of the guide for a tie, with the member that the user chooses. `witnesses` brings that state about.
 pub(crate) fn deciding_a_tie(member: &str) -> Vec<Vec<String>> {
     let words = |line: &str| line.replace("main-1", member).split(' ').skip(2).map(str::to_owned).collect();
-    script("docs/guides/consistency.md").lines().map(words).collect()
+    script("docs/guides/consistency.md")
+        .lines()
+        .filter(|line| line.starts_with("kubectl quorate"))
+        .map(words)
+        .collect()
+}
+
+/// The commands that request a comparison, and show its result.
+pub(crate) fn comparing_now() -> Vec<String> {
+    script("docs/guides/consistency.md")
+        .lines()
+        .filter(|line| !line.starts_with("kubectl quorate"))
+        .map(str::to_owned)
+        .collect()
 }
 
 async fn create(story: &Story) {

@@ -27,7 +27,7 @@ enum Change {
 }
 
 /// More writes than etcd keeps in its log, so that a new member gets the leader's file.
-async fn create(story: &Story, mebibytes: usize) {
+pub(crate) async fn create(story: &Story, mebibytes: usize) {
     let (storage, repair) = (json!({"onDelete": "Delete"}), json!({"keepOldData": "10s"}));
     story.create(json!({"disruption": {"surge": true}, "storage": storage, "repair": repair})).await;
     let etcd = story.etcd(&story.healthy().await.leader.unwrap()).await;

@@ -9,6 +9,10 @@
 //! | `churn now` | clients write so much that every member that is away, or joins later, gets the leader's database |
 //! | `copy MEMBER` | it gets the leader's database between two observations |
 //! | `comparisons fail`, `comparisons work` | whether members answer requests for a comparison |
+//! | `comparisons slow` | from now on, reading the keys takes some seconds |
+//! | `compact now` | the members compact, and keep the hash |
+//! | `misreport COUNT` | main-1 answers so many requests for etcd's hash with a wrong one |
+//! | `minutes COUNT` | that time passes |
 //! | `keep MEMBER` | a user chooses its data |
 //! | `verify now` | the interval of the comparison passes, and then every voter must have the right data |
 
@@ -27,6 +31,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use super::apiserver::{Request, text, uid_of};
+use super::compactions::{Compactions, compact};
 use super::delay::{Excuse, Read, excuses};
 use super::etcd::{Data, Millis};
 use super::invariants::{Truth, is_beyond_repair};
@@ -42,6 +47,10 @@ const CHURN: u64 = 6000;
 #[derive(Clone, Default)]
 pub(crate) struct Contents {
     pub(crate) comparisons_fail: bool,
+    /// How long it takes to read all keys.
+    pub(crate) reading_takes: Millis,
+    pub(crate) wrong_hashes: u32,
+    pub(crate) compactions: Compactions,
     /// How often each process was made to copy the leader.
     pub(crate) copies: BTreeMap<String, u32>,
 
@@ -69,6 +78,10 @@ pub(crate) async fn perform(shared: &Shared, operators: &mut [Operator; 2], verb
             // That many writes take longer than the time between two observations.
             operators[0].passes(None).await;
         }
+        "compact" => compact(&mut lock(shared)),
+        "minutes" => lock(shared).now += word.parse::<Millis>().unwrap() * 60_000,
+        "misreport" => lock(shared).contents.wrong_hashes = word.parse().unwrap(),
+        "comparisons" if word == "slow" => lock(shared).contents.reading_takes = 8000,
         "comparisons" => lock(shared).contents.comparisons_fail = word == "fail",
         "verify" => verify(shared, operators).await,
         _ => {
@@ -360,6 +373,14 @@ pub(crate) fn story(seed: u64) -> Vec<Act> {
     }
     let (replicas, version) = (any(&["3", "3", "5"], random), any(&["3.5", "3.6", "3.6"], random));
     let size = any(&["0", "0", "40"], random);
+    for line in ["put; contents compact now; work 35"; 3]
+        .into_iter()
+        .chain(["contents comparisons slow", "unanswered 3000ms"])
+    {
+        if random.random_bool(0.4) {
+            lines.insert(random.random_range(0..=lines.len()), line.to_owned());
+        }
+    }
     let lines = lines.join("; ");
     acts(&format!(
         "create {replicas} {version}; settle; data {size} 0; put; contents churn now; {lines}; settle; contents verify now"
@@ -395,4 +416,11 @@ fn a_roll_out_does_not_restart_a_member_whose_replacement_begins() {
     {
         super::guests::run(&format!("{edited}; {replacement}; work 9; settle; contents verify now"));
     }
+}
+
+#[test]
+fn a_handover_reports_comparisons_that_keep_failing() {
+    super::guests::run(
+        "contents comparisons fail; guests begin 3; work 20; expect Stalled HandoverRefused; expect summary could not be compared; contents comparisons work; work 90; expect summary Trying",
+    );
 }

@@ -38,7 +38,8 @@
 pub(crate) mod apiserver;
 mod bug_table;
 mod bugs;
-pub(crate) mod conformance;
+pub(crate) mod compactions;
+mod conformance;
 mod contents;
 mod contents_bugs;
 mod delay;

@@ -15,7 +15,7 @@ use quorate_api::EtcdCluster;
 use quorate_client::survey::HASH_DEADLINE;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::hash::{Compared, Copies, Depth, KeyHash, Participants};
+use quorate_etcd::hash::{CompactionHashes, Compared, Copies, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{
     Answer, GuestMetrics, Inspection, ListedMember, Peers, QuorumAnswer, Silence, Survey,
@@ -537,7 +537,11 @@ fn ask(world: &mut World, address: &Address) -> Result<Answer, Silence> {
         return Err(quorate_client::survey::no_answer());
     }
     let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
-    let quorum = if status.learner { None } else { ask_quorum(world, &process).ok() };
+    let quorum = match (!status.learner).then(|| ask_quorum(world, &process)) {
+        // etcd's own timeout is longer than the survey's, which then loses the status, too.
+        Some(Err(Error::Timeout)) => return Err(quorate_client::survey::no_answer()),
+        answer => answer.and_then(Result::ok),
+    };
     let (size, used) = world.sizes.of(status.member);
     // etcd 3.5 does not tell these.
     let tells = status.minor > Minor::V3_5;
@@ -634,7 +638,13 @@ impl Members for Way {
                 tokio::time::sleep(HASH_DEADLINE).await;
                 return Err("no hash in time".to_owned());
             }
-            hash(&lock(&self.0.world), &member, revision)
+            let mut world = lock(&self.0.world);
+            let mut found = hash(&world, &member, revision)?;
+            if member.name.starts_with("main-1.") && world.contents.wrong_hashes > 0 {
+                world.contents.wrong_hashes -= 1;
+                found.hash = !found.hash;
+            }
+            Ok(found)
         })
     }
 
@@ -645,7 +655,9 @@ impl Members for Way {
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>> {
         Box::pin(async move {
-            if self.0.enter(false, || "keys".to_owned()).await.code.is_some() {
+            if self.0.enter(false, || "keys".to_owned()).await.code.is_some()
+                || lock(&self.0.world).contents.comparisons_fail
+            {
                 return Err("no hash".to_owned());
             }
             hash(&lock(&self.0.world), &member, revision).map(|hash| KeyHash::of_keys(hash.hash))
@@ -662,8 +674,31 @@ impl Members for Way {
             if self.0.enter(false, || "compare".to_owned()).await.code.is_some() {
                 return Err("no answer".to_owned());
             }
-            super::contents::compare(&mut lock(&self.0.world), &members, depth)
+            let compare = || super::contents::compare(&mut lock(&self.0.world), &members, depth);
+            // Damage during a reading may be in keys that were read already. A member that fails meanwhile ends it.
+            let at_start = compare()?;
+            if depth == Depth::Keys {
+                let end = {
+                    let mut world = lock(&self.0.world);
+                    world.note("etcd: all keys are read");
+                    world.now + world.contents.reading_takes
+                };
+                while lock(&self.0.world).now < end {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                }
+                compare()?;
+            }
+            Ok(at_start)
         })
+    }
+
+    fn compaction_hashes(
+        &self,
+        voters: Participants,
+        _: Option<ClientIdentity>,
+        seen: Option<i64>,
+    ) -> Asked<'_, Result<Option<CompactionHashes>, Silence>> {
+        Box::pin(std::future::ready(super::compactions::hashes(&lock(&self.0.world), &voters, seen)))
     }
 
     /// It runs beside the reconciles, so it meets none of their faults.

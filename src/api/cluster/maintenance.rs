@@ -65,7 +65,7 @@ pub struct RepairSpec {
     #[x_kube(validation = rules::is_duration("repair.keepOldData"))]
     pub keep_old_data: String,
     /// How often all data of all members are compared, as a duration of at least 10s. Above 32Mi each member sends its data to
-    /// the operator for that. Default: 1h for each started Gi of data.
+    /// the operator for that, unless the hashes of etcd's recent compactions are equal. Default: 1h for each started Gi of data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = rules::is_duration("repair.compareInterval"))]

@@ -13,7 +13,6 @@ mod steps;
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
-use futures::future::join_all;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt as _;
 use kube::api::PostParams;
@@ -26,6 +25,8 @@ use quorate_etcd::credential_files::text;
 use quorate_etcd::error::EtcdError;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::membership::Members as _;
+use quorate_etcd::progress::Progress;
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_operator::cluster::observe::guests::ask;
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::refusal::before_first_member;
@@ -207,7 +208,7 @@ async fn visit(
         routes.insert(member.id, route);
     }
     let is_small = !entry.is_large();
-    let keys = if is_small { keys(&etcd, routes, entry.revision).await } else { None };
+    let keys = if is_small { keys(&etcd, routes, &asked, entry.revision).await } else { None };
     Ok(Guests {
         asked,
         entry: Some(Ok(entry)),
@@ -218,9 +219,16 @@ async fn visit(
     })
 }
 
-async fn keys(etcd: &Dialled, routes: BTreeMap<MemberId, Route>, revision: i64) -> Option<KeyHashes> {
-    let read = async |(id, Route { address, identity, login })| {
-        Some((id, Some(etcd.logged_in(login).hash_keys(address, identity, revision).await.ok()?.hash)))
+async fn keys(
+    etcd: &Dialled,
+    routes: BTreeMap<MemberId, Route>,
+    asked: &BTreeMap<MemberId, AskedGuest>,
+    revision: i64,
+) -> Option<KeyHashes> {
+    let guest = |(id, route): (MemberId, Route)| {
+        Some((id, route.for_comparison(asked.get(&id)?.answer.as_ref().ok()?, ReadLimits::default())))
     };
-    join_all(routes.into_iter().map(read)).await.into_iter().collect()
+    let guests = routes.into_iter().map(guest).collect::<Option<_>>()?;
+    let hashes = etcd.compare_keys(guests, revision, Progress::default()).await.ok()??;
+    Some(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))).collect())
 }

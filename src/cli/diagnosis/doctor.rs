@@ -1,5 +1,6 @@
 //! `doctor`: what is wrong with an etcd, with the evidence and the remedy.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,21 +8,22 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use quorate_api::quantity::parse_billionths;
 use quorate_api::reason::Reason;
 use quorate_client::survey::survey;
-use quorate_diagnosis::doctor::agreement::Data;
+use quorate_diagnosis::doctor::agreement::{Data, name_of};
 use quorate_diagnosis::doctor::{Check, Facts, Finding, Member, Report};
-use quorate_etcd::hash::Depth;
+use quorate_etcd::hash::{CompactionHashes, Depth, groups};
+use quorate_etcd::metrics::COMPACTED;
 use quorate_etcd::survey::Answer;
 use quorate_plan::names;
+use quorate_plan::observed::read_limits::memory_limit;
 use serde_json::{Value, json};
 
 use super::bundle;
 use super::bundle::Bundle;
 use super::screen::paragraph;
 use super::source::{leases, metrics, parsed, quota_in_status, require_status};
-use crate::comparison::{compare, settled};
+use crate::comparison::{compare, settled, stored_hashes};
 use crate::exit::Exit;
 use crate::fences::read_orphans;
 use crate::output::Output;
@@ -78,7 +80,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         });
         (facts.cluster, kubernetes) = (Some(cluster), Some((host, name)));
     }
-    let (mut unreached, mut fences) = (None, Vec::new());
+    let (mut unreached, mut fences, mut advice) = (None, Vec::new(), None);
     match arguments.metrics.open(target, name.as_deref()).await {
         Ok(members) => {
             facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?;
@@ -88,17 +90,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                 facts.certificates = super::certificates::read(&members, &survey).await;
                 facts.shares_port = shares_port(&members).await;
             }
-            let depth = match (survey.values().flatten().any(Answer::is_large), name) {
-                // The operator reads the keys without a forwarded port, and its condition has the result.
-                (true, Some(_)) => Depth::Lists,
-                (true, None) => {
-                    terminal::print_error("Comparing the members' keys.");
-                    Depth::Keys
-                }
-                (false, _) => Depth::Keys,
-            };
             // Only now, so that its requests are not in the metrics.
-            facts.data = compare(&members, &survey, depth).await;
+            (facts.data, advice) = compare_data(&members, &facts).await;
             if let Some((host, name)) = &kubernetes {
                 match read_orphans(host, name, &members).await {
                     Ok(found) => fences = found,
@@ -116,6 +109,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     facts.now = Timestamp::now();
     let mut report = Report::of(&facts);
     report.unchecked.extend(unchecked);
+    report.advice.extend(advice);
     for id in fences {
         let evidence =
             format!("the mirror {id:?} has removed permissions to write, and no EtcdMirror of it is found");
@@ -146,6 +140,30 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         () if report.findings.is_empty() => unreached.unwrap_or(Exit::Done),
         () => Exit::Degraded,
     })
+}
+
+/// Compares the members' data. Also returns advice if they differed at a recent compaction, and no longer do.
+async fn compare_data(members: &Members, facts: &Facts) -> (Data, Option<String>) {
+    let survey = &facts.survey();
+    let seen =
+        facts.members.iter().filter_map(|member| member.metrics.as_ref().ok()?.0.whole(COMPACTED)).max();
+    let suspect =
+        stored_hashes(members, survey, seen.map(u64::cast_signed)).await.filter(CompactionHashes::differ);
+    let is_large = survey.values().flatten().any(Answer::is_large);
+    // The operator reads the keys without a forwarded port, and its condition has the result.
+    let depth =
+        if is_large && facts.cluster.is_some() && suspect.is_none() { Depth::Lists } else { Depth::Keys };
+    if is_large && depth == Depth::Keys {
+        terminal::print_error("Comparing the members' keys.");
+    }
+    let data = compare(members, survey, depth).await;
+    let are_equal = matches!(&data, Data::Compared(compared) if !compared.differs());
+    let advice = suspect.filter(|_| are_equal).map(|CompactionHashes { revision, hashes, .. }| {
+let names = |group: &BTreeSet<_>| group.iter().map(|id| name_of(survey, *id)).collect::<Vec<_>>().join(", ");
+let sides = groups(&hashes).iter().map(names).collect::<Vec<_>>().join(" against ");
+format!("The members' keys are equal now, but they had different hashes at the compaction to revision {revision}: {sides}. Check their disks.")
+});
+    (data, advice)
 }
 
 async fn observe(
@@ -181,7 +199,7 @@ async fn observe(
             name: name.clone(),
             answer: answer.clone(),
             metrics,
-            memory: pod.and_then(memory),
+            memory: pod.and_then(memory_limit),
             killed: pod.and_then(killed),
             quota,
         });
@@ -203,13 +221,6 @@ async fn observe(
 async fn shares_port(members: &Members) -> bool {
     let (Some(identity), Ok((_, address))) = (&members.dialer.identity, members.best()) else { return false };
     quorate_client::http::read_from(address, Some(identity), "/version").await.is_ok()
-}
-
-fn memory(pod: &Pod) -> Option<u64> {
-    let etcd = pod.spec.as_ref()?.containers.iter().find(|container| container.name == "etcd")?;
-    (parse_billionths(&etcd.resources.as_ref()?.limits.as_ref()?.get("memory")?.0)? / 1_000_000_000)
-        .try_into()
-        .ok()
 }
 
 fn killed(pod: &Pod) -> Option<Timestamp> {

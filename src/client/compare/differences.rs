@@ -6,11 +6,12 @@ use etcd_client::GetOptions;
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::Participants;
 
-use super::keys::{Lockstep, fresh_revision};
 use super::lists::{self, Account, Partial};
+use super::lockstep::{Lockstep, fresh_revision};
 use super::member::{Connected, Member, NotCompared, Record, each};
 use super::revisions::{self, catch_up, common, is_off};
 use crate::connect::Dialer;
+use crate::key_ranges::KeyRanges;
 
 /// How often a key is read again while clients change it.
 const ATTEMPTS: usize = 10;
@@ -54,8 +55,8 @@ pub async fn differences<T>(
         accounts: lists::accounts(&members.voters).await,
     };
     let revision = if diverged { None } else { Some(fresh_revision(members).await?) };
-    let mut pages = Lockstep::new(members, prefix, revision);
-    while let Some(keys) = pages.next().await? {
+    let mut pages = Lockstep::new(members, KeyRanges::of(prefix), revision);
+    while let Some(keys) = pages.next_differences().await? {
         for (key, records) in keys {
             match if diverged { settle(members, &key, records).await? } else { Key::Differs(records) } {
                 Key::Equal => {}

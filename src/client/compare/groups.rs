@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Compared, KeyHash, Subject};
+use quorate_etcd::progress::GroupNumbers;
 
 use super::member::Member;
 
 /// The number of each member's group. They are counted in the order of the IDs, so the same groups have the same numbers.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Groups(BTreeMap<MemberId, u32>);
+pub(super) struct Groups(pub(super) GroupNumbers);
 
 impl Groups {
     pub(super) fn of(members: &[Member]) -> Self {

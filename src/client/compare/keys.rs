@@ -1,26 +1,18 @@
-//! Reads the keys of all members in lockstep. Only the answers for one page must be of the same revision, so a compaction costs a page,
-//! and not the whole reading.
+//! Compares all keys of the members. After a failure, the next attempt continues at the same key.
 
-use std::collections::BTreeMap;
+use std::time::Instant;
 
-use etcd_client::KeyValue;
-use quorate_etcd::MemberId;
+use quorate_etcd::progress::Progress;
 
 use super::groups::Groups;
-use super::member::{Connected, Member, NotCompared, Record, each};
-use super::revisions::{catch_up, common, is_off};
-use crate::error::EtcdError;
-use crate::key_hash::{LONG_DEADLINE, Pace, turn};
-use crate::key_pages::KeyPages;
-
-/// How often one page is tried.
-const ATTEMPTS: usize = 50;
-
-/// Keys that differ, with the record of each member that has them.
-pub(super) type Unequal = BTreeMap<Vec<u8>, BTreeMap<MemberId, Record>>;
+use super::lockstep::{Lockstep, fresh_revision};
+use super::member::{Connected, NotCompared};
+use super::revisions::is_off;
+use crate::key_ranges::KeyRanges;
+use crate::pace::{LONG_DEADLINE, turn};
 
 /// The voters must have equal revisions.
-pub(super) async fn compare(members: &Connected) -> Result<Groups, NotCompared> {
+pub(super) async fn compare(members: &Connected, progress: &Progress) -> Result<Groups, NotCompared> {
     let mut groups = Groups::of(&members.all());
     let mut aligned = Connected { voters: members.voters.clone(), learners: Vec::new(), ..*members };
     for learner in &members.learners {
@@ -30,18 +22,33 @@ pub(super) async fn compare(members: &Connected) -> Result<Groups, NotCompared> 
             aligned.learners.push(learner.clone());
         }
     }
-    let readers = aligned.voters.len() + aligned.learners.len();
-    if readers < 2 {
-        return Ok(groups);
-    }
-    let _turn = turn(readers, members.is_large).await;
+    let Groups(by_keys) = read(&aligned, None, progress).await?;
+    groups.split(|id| by_keys.get(&id));
+    Ok(groups)
+}
+
+/// Begins at `revision`, or else at a current one.
+pub(super) async fn read(
+    members: &Connected,
+    revision: Option<i64>,
+    progress: &Progress,
+) -> Result<Groups, NotCompared> {
+    let all = members.all();
+    let (ranges, mut groups) = match progress.position(all.iter().map(|member| member.id), Instant::now()) {
+        Some((key, groups)) => (KeyRanges::starting_at(key), Groups(groups)),
+        None => (KeyRanges::of(&[]), Groups::of(&all)),
+    };
+    let _turn = turn(all.len(), members.is_large).await;
     let read = async {
+        let revision = if revision.is_some() { revision } else { Some(fresh_revision(members).await?) };
+        let mut pages = Lockstep::new(members, ranges, revision);
         // It reads to the end: members that agree against a third one may still differ from each other.
-        let mut pages = Lockstep::new(&aligned, &[], Some(fresh_revision(&aligned).await?));
-        while let Some(keys) = pages.next().await? {
+        // Of a single member it reads one page, which shows that it may read all keys.
+        while let Some(keys) = pages.next_differences().await?.filter(|_| all.len() > 1) {
             for records in keys.values() {
                 groups.split(|id| records.get(&id));
             }
+            progress.note(pages.next_key(), &groups.0, Instant::now());
         }
         Ok(groups)
     };
@@ -51,82 +58,4 @@ pub(super) async fn compare(members: &Connected) -> Result<Groups, NotCompared> 
             LONG_DEADLINE.as_secs() / 60
         )))
     })
-}
-
-/// A current revision that all members have.
-pub(super) async fn fresh_revision(members: &Connected) -> Result<i64, NotCompared> {
-    let revision = common(&members.voters).await?;
-    each(&members.learners, |learner| catch_up(learner, &members.voters, revision)).await?;
-    Ok(revision)
-}
-
-pub(super) struct Lockstep<'a> {
-    members: &'a Connected,
-    all: Vec<Member>,
-    pages: KeyPages,
-    /// With `None` each member answers at its own latest revision, so that a write can look like a difference.
-    revision: Option<i64>,
-    pace: Pace,
-}
-
-impl<'a> Lockstep<'a> {
-    pub(super) fn new(members: &'a Connected, prefix: &[u8], revision: Option<i64>) -> Self {
-        Self {
-            members,
-            all: members.all(),
-            pages: KeyPages::of_member(0).under(prefix),
-            revision,
-            pace: Pace::new(),
-        }
-    }
-
-    /// What differs in the next page; `None` at the end.
-    pub(super) async fn next(&mut self) -> Result<Option<Unequal>, NotCompared> {
-        if self.members.is_large {
-            self.pace.rest().await;
-        }
-        let (mut seen, mut failure) =
-            (Unequal::new(), NotCompared::because("the same request for keys gets different answers"));
-        for _ in 0..ATTEMPTS {
-            let Some((from, options, largest)) = self.pages.request() else { return Ok(None) };
-            let options = options.with_revision(self.revision.unwrap_or_default());
-            match each(&self.all, |member| member.range(&from, options.clone(), largest)).await {
-                Ok(answers) => {
-                    let (ids, answers): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
-                    let mut further = self.pages.clone();
-                    let found = unequal(&ids, further.accept(answers));
-                    if found == seen || self.revision.is_none() {
-                        self.pages = further;
-                        return Ok(Some(found));
-                    }
-                    seen = found;
-                }
-                Err(error) if error.kind == Some(EtcdError::ResponseTooLarge) && self.pages.shrink() => {}
-                // A member that has restarted may lack the revision for a moment.
-                Err(error)
-                    if matches!(error.kind, Some(EtcdError::Compacted | EtcdError::FutureRevision)) =>
-                {
-                    (self.revision, failure) = (Some(fresh_revision(self.members).await?), error);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Err(failure)
-    }
-}
-
-fn unequal(ids: &[MemberId], pages: Vec<Vec<KeyValue>>) -> Unequal {
-    let pages: Vec<Vec<_>> =
-        pages.into_iter().map(|page| page.into_iter().map(Record::of).collect()).collect();
-    let mut keys = Unequal::new();
-    if pages.iter().skip(1).all(|page| Some(page) == pages.first()) {
-        return keys;
-    }
-    for (id, page) in ids.iter().zip(pages) {
-        for (key, record) in page {
-            keys.entry(key).or_default().insert(*id, record);
-        }
-    }
-    keys.retain(|_, records| records.len() < ids.len() || records.values().min() != records.values().max());
-    keys
 }

@@ -9,7 +9,7 @@ use quorate_etcd::MemberId;
 
 use super::member::{Member, NotCompared, each};
 use crate::error::EtcdError;
-use crate::key_hash::turn;
+use crate::pace::turn;
 
 /// Three rounds rule out an entry that is created and deleted once. One that clients create again and again is present at one member and
 /// absent at another in at most a quarter of the rounds, on average.

@@ -7,7 +7,7 @@ use etcd_client::{Client, Error, GetOptions, GetResponse, KeyValue, ResponseHead
 use futures::future::join_all;
 use quorate_etcd::MemberId;
 use quorate_etcd::error::is_from_server;
-use quorate_etcd::hash::Participants;
+use quorate_etcd::hash::{Participant, Participants};
 
 use crate::connect::{ConnectError, Dialer};
 use crate::error::{EtcdError, classify, error_message};
@@ -77,27 +77,43 @@ impl Record {
     }
 }
 
-pub(super) struct Connected {
+pub(crate) struct Connected {
     /// At least one.
     pub(super) voters: Vec<Member>,
     pub(super) learners: Vec<Member>,
     pub(super) is_large: bool,
+    pub(super) page_keys: u64,
 }
 
 impl Connected {
     pub(super) async fn to(members: &Participants, dialer: &Dialer) -> Result<Self, NotCompared> {
+        Self::with_dialers(
+            members.iter().map(|(id, member)| (*id, (member.clone(), dialer.clone()))).collect(),
+        )
+        .await
+    }
+
+    pub(crate) async fn with_dialers(
+        members: BTreeMap<MemberId, (Participant, Dialer)>,
+    ) -> Result<Self, NotCompared> {
         let (mut voters, mut learners) = (Vec::new(), Vec::new());
-        for (id, member) in members {
+        for (id, (member, dialer)) in &members {
             let client = dialer.connect(&member.address).await.map_err(|error| match error {
                 ConnectError::Deadline(_) => NotCompared::at(*id, "cannot be reached"),
                 ConnectError::Refused { source, .. } => NotCompared::of(*id, &source),
             })?;
-            if member.learner { &mut learners } else { &mut voters }.push(Member { id: *id, client });
+            if member.learner { &mut learners } else { &mut voters }.push(Member {
+                id: *id,
+                is_leader: member.is_leader,
+                client,
+            });
         }
         if voters.is_empty() {
             return Err(NotCompared::because("no voter serves"));
         }
-        Ok(Self { voters, learners, is_large: members.values().any(|member| member.is_large) })
+        let is_large = members.values().any(|(member, _)| member.is_large);
+        let page_keys = members.values().map(|(member, _)| member.page_keys).min().unwrap_or(1);
+        Ok(Self { voters, learners, is_large, page_keys })
     }
 
     pub(super) fn all(&self) -> Vec<Member> {
@@ -117,6 +133,7 @@ pub(super) async fn each<'a, T, F: Future<Output = Result<T, NotCompared>>>(
 #[derive(Clone)]
 pub(super) struct Member {
     pub(super) id: MemberId,
+    pub(super) is_leader: bool,
     client: Client,
 }
 

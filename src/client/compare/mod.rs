@@ -3,26 +3,36 @@
 //! **Invariant:** members that have applied the same log in the same way are never found to differ, whatever clients do meanwhile.
 //! A member that differs is wiped, so every difference is seen twice, and a doubt is an error.
 
+mod compactions;
 mod differences;
 mod groups;
 mod keys;
 mod lists;
+mod lockstep;
 mod member;
 mod revisions;
 
-use quorate_etcd::hash::{Compared, Depth, Participants, Subject};
+use quorate_etcd::hash::{Compared, Depth, Hashes, Participants, Subject};
+use quorate_etcd::progress::Progress;
 
+pub use self::compactions::compaction_hashes;
 pub use self::differences::{Differences, differences};
 use self::groups::Groups;
 pub use self::lists::{Account, Partial};
-use self::member::Connected;
+pub(crate) use self::lockstep::Lockstep;
+pub(crate) use self::member::Connected;
 pub use self::member::{NotCompared, Record};
 use crate::connect::Dialer;
 use crate::error::EtcdError;
 
 /// Compares the members up to `depth`. The hashes only tell who equals whom in this comparison. They include learners if the subject is
 /// the keys.
-pub async fn compare(members: &Participants, dialer: &Dialer, depth: Depth) -> Result<Compared, NotCompared> {
+pub async fn compare(
+    members: &Participants,
+    dialer: &Dialer,
+    depth: Depth,
+    progress: &Progress,
+) -> Result<Compared, NotCompared> {
     let mut members = members.clone();
     members.retain(|_, member| !member.learner || depth == Depth::Keys);
     let members = Connected::to(&members, dialer).await?;
@@ -35,8 +45,17 @@ pub async fn compare(members: &Participants, dialer: &Dialer, depth: Depth) -> R
         return lists;
     }
     // Lists that are forbidden to this user must not hide keys that differ.
-    let keys = keys::compare(&members).await?.about(Subject::Keys);
+    let keys = keys::compare(&members, progress).await?.about(Subject::Keys);
     if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
+}
+
+/// Compares only the keys, which needs no permission but to read them. All members must have `revision`.
+pub(crate) async fn compare_keys(
+    members: &Connected,
+    revision: i64,
+    progress: &Progress,
+) -> Result<Hashes, NotCompared> {
+    Ok(keys::read(members, Some(revision), progress).await?.about(Subject::Keys).hashes)
 }
 
 async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {

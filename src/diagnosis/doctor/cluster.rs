@@ -125,7 +125,7 @@ fn auth(cluster: &EtcdCluster, report: &mut Report) {
         .access
         .as_ref()
         .is_some_and(|access| access.namespaces.len() + access.namespace_selectors.len() > 0);
-    report.advice.extend((has_users && spec.auth.jwt.is_some()).then_some(SIGNED_TOKENS));
+    report.advice.extend((has_users && spec.auth.jwt.is_some()).then(|| SIGNED_TOKENS.to_owned()));
 }
 
 fn problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {

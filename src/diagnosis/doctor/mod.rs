@@ -21,7 +21,7 @@ impl Report {
         }
         certificates::check(facts, &mut report);
         cluster::check(facts, &mut report);
-        report.advice.extend(gateway::advice(facts));
+        report.advice.extend(gateway::advice(facts).map(str::to_owned));
         report.findings.sort_by_key(|finding| !finding.check.is_critical());
         report
     }

@@ -46,7 +46,7 @@ pub struct Report {
     /// What could not be checked, and why.
     pub unchecked: Vec<String>,
     /// What is no problem, and could be better.
-    pub advice: Vec<&'static str>,
+    pub advice: Vec<String>,
 }
 
 impl Report {
@@ -121,7 +121,7 @@ impl Check {
             Self::NoBackup => "Create an EtcdBackupSchedule, or see `kubectl get ebs -o wide` for why it makes none.".to_owned(),
             Self::SplitCluster => "Check --endpoints. If they are meant to be one cluster, take the stray member away from the clients, save a snapshot of it, and add it again without its data.".to_owned(),
             Self::Status(Reason::DataDiffer) if cluster.is_some() => {
-                format!("{} shows what differs, and {} names the next step. If that does not report it yet, set spec.repair.compareInterval to 10s until it does.", command("diff --members"), command("status"))
+                format!("{} shows what differs, and names the next step.", command("diff --members"))
             }
             Self::Status(Reason::DataDiffer) => format!(
                 "{} shows what differs. A new member copies the leader, so even a majority can be wrong. Remove all members with wrong data before you add any.",

@@ -6,8 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_client::vitals::{heap_bytes, sample};
+use quorate_client::survey::metrics;
+use quorate_client::vitals::sample;
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::hash::Copies;
 use quorate_etcd::vitals::{Examination, Limits, NOTICEABLE, SAMPLES, slow};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,6 +22,8 @@ const WHILE_SLOW: Duration = Duration::from_secs(3);
 const IN_VAIN: Duration = Duration::from_secs(20);
 /// Interval at which the memory is read while clients write, and while they do not.
 const WEIGHING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
+/// So many copies of the leader's database within this time are reported. One after a start or a fault is normal.
+const REPEATED_COPIES: (usize, Duration) = (3, Duration::from_hours(1));
 
 /// What the reconcile of a cluster and its examiner share.
 #[derive(Debug, Default)]
@@ -44,6 +48,7 @@ impl Examiner<'_> {
         *lock(&self.findings.examination) = Examination::default();
         let (mut samples, mut weighed) = (Vec::new(), Instant::now());
         let (mut in_vain, mut is_retry) = (None::<(Instant, Duration)>, false);
+        let mut copies = BTreeMap::new();
         while reads.changed().await.is_ok() {
             let read = *reads.borrow_and_update();
             let before = lock(&self.findings.examination).clone();
@@ -74,12 +79,17 @@ impl Examiner<'_> {
                 }
             }
             if weighed.elapsed() >= if read.is_some() { WEIGHING.0 } else { WEIGHING.1 } {
-                Box::pin(self.weigh(&mut after)).await;
+                Box::pin(self.weigh(&mut after, &mut copies)).await;
                 weighed = Instant::now();
             }
             let verdict = |one: &Examination| {
                 let slow = one.slow.as_ref().map(|slow| slow.member.clone());
-                (slow, awaits_recovery.then(|| one.fast.clone()), one.short_of_memory.clone())
+                (
+                    slow,
+                    awaits_recovery.then(|| one.fast.clone()),
+                    one.short_of_memory.clone(),
+                    one.keeps_copying.clone(),
+                )
             };
             let (is_new, is_slow) = (verdict(&before) != verdict(&after), after.slow.is_some());
             if is_new {
@@ -96,11 +106,57 @@ impl Examiner<'_> {
         std::future::pending::<()>().await;
     }
 
-    async fn weigh(&self, examination: &mut Examination) {
+    async fn weigh(&self, examination: &mut Examination, copies: &mut BTreeMap<String, RecentCopies>) {
         let Some(limit) = self.limits.memory_bytes else { return };
-        let sizes = join_all(self.addresses.values().map(heap_bytes)).await;
-        for (name, bytes) in self.addresses.keys().zip(sizes) {
+        let read = async |address| {
+            metrics(address).await.map(|all| (all.heap_bytes(), all.copies())).unwrap_or_default()
+        };
+        let found = join_all(self.addresses.values().map(read)).await;
+        examination.keeps_copying.clear();
+        for (name, (bytes, counter)) in self.addresses.keys().zip(found) {
             examination.weigh(name, bytes.unwrap_or_default(), limit);
+            if copies.entry(name.clone()).or_default().note(counter, Instant::now()) >= REPEATED_COPIES.0 {
+                examination.keeps_copying.insert(name.clone());
+            }
         }
+    }
+}
+
+/// When one process was found to have copied the leader's database.
+#[derive(Default)]
+struct RecentCopies {
+    counter: Option<Copies>,
+    times: Vec<Instant>,
+}
+
+impl RecentCopies {
+    /// Returns how many recent readings have found a higher count than the one before.
+    fn note(&mut self, counter: Option<Copies>, now: Instant) -> usize {
+        if let Some((before, after)) = self.counter.zip(counter) {
+            let has_restarted = after.count < before.count || after.started > before.started + 1.0;
+            if has_restarted {
+                self.times.clear();
+            } else if after.count > before.count {
+                self.times.push(now);
+            }
+        }
+        self.counter = counter.or(self.counter);
+        self.times.retain(|at| now.duration_since(*at) < REPEATED_COPIES.1);
+        self.times.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_recent_copies_of_the_running_process_count() {
+        let (mut recent, begun) = (RecentCopies::default(), Instant::now());
+        let counts = [(0, 7), (1, 8), (2, 8), (3, 9), (62, 9), (62, 1)].map(|(minute, count)| {
+            recent
+                .note(Some(Copies { started: 0.0, count: count.into() }), begun + Duration::from_mins(minute))
+        });
+        assert_eq!(counts, [0, 1, 1, 2, 1, 0]);
     }
 }

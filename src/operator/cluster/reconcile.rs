@@ -31,7 +31,7 @@ use super::apply::apply;
 use super::apply::objects::write_replacement_status;
 use super::finalizer;
 use super::metrics::{ClusterSample, InternalClusterSample};
-use super::observe::{observe, replacements};
+use super::observe::{observe_with_request, replacements};
 use super::restore_order::{has_orphan, put_order};
 use super::slots;
 use super::timeouts::ShortTimeout;
@@ -173,7 +173,9 @@ async fn pass(context: &Context, object: &EtcdCluster) -> Result<Pass, Reconcile
     };
     let has_cached_pods =
         context.view.reads == Reads::Cached && context.cache().is_some_and(|cache| cache.has_any("Pod"));
-    let mut observed = observe(context, &desired, object.status.as_ref()).await?;
+    let comparison_request = object.annotations().get(names::COMPARE).cloned();
+    let mut observed =
+        observe_with_request(context, &desired, object.status.as_ref(), comparison_request).await?;
     // A member that does not answer may have a new Pod, of which the watch has not told yet.
     if has_cached_pods && health_has_changed(object, &observed) {
         context.cache().inspect(|cache| cache.forget("Pod"));

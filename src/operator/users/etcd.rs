@@ -6,6 +6,7 @@ use futures::future::join_all;
 use quorate_client::users::Admin;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::Silence;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, PermissionKind, Range};
 use quorate_mirror::keyspace::OWN_KEYS;
@@ -23,6 +24,7 @@ pub(super) struct Members {
     pub(super) identity: ClientIdentity,
     /// Whether any member is in the Service.
     pub(super) has_clients: bool,
+    pub(super) read_limits: ReadLimits,
 }
 
 /// The state of etcd after the last sync.

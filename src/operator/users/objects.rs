@@ -13,10 +13,12 @@ use quorate_api::{EtcdCluster, EtcdUser};
 use quorate_client::error::chain;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::flags::CLIENT_PORT;
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::names::is_name;
 use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::read_limits::read_limits;
 use quorate_plan::tls::credentials::{ClientCa, SecretState};
 use quorate_plan::tls::{credentials, pem};
 use quorate_plan::users::consent;
@@ -190,10 +192,15 @@ pub(super) async fn consents(
 }
 
 /// The members that run, those in the Service first. A new cluster has none there before its users are right.
-pub(super) async fn addresses(context: &Context, desired: &Desired) -> Result<Vec<Address>, ObserveError> {
+/// Also returns the limits for reading their keys.
+pub(super) async fn addresses(
+    context: &Context,
+    desired: &Desired,
+) -> Result<(Vec<Address>, ReadLimits), ObserveError> {
     let voters = format!("{}={},{}", names::CLUSTER_UID, desired.uid, names::IN_BUDGET);
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let pods = list("Pods", &api, &ListParams::default().labels(&voters)).await?;
+    let limits = read_limits(&pods);
     let mut pods: Vec<_> = pods
         .iter()
         .map(|pod| (pod.name_any(), MemberPod::of(pod, context.now())))
@@ -204,7 +211,7 @@ pub(super) async fn addresses(context: &Context, desired: &Desired) -> Result<Ve
         let dial = std::net::SocketAddr::new(pod.ip?.parse().ok()?, CLIENT_PORT).to_string();
         Some(Address { dial, name: desired.address(&name) })
     };
-    Ok(pods.into_iter().filter_map(address).collect())
+    Ok((pods.into_iter().filter_map(address).collect(), limits))
 }
 
 /// The Pods of members that should stop, even those that are being deleted.

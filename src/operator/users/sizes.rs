@@ -91,8 +91,9 @@ impl Sizes {
             && has_ended(usage.pause(position.1.saturating_sub(before.1), is_wanted))
         {
             let (prefixes, mut meter) = (self.wanted.prefixes(), Meter::new(self.wanted.clone()));
+            let limits = members.read_limits;
             self.running.spawn(async move {
-                admin.scan(&prefixes, position, |key, bytes, lease| meter.add(key, bytes, lease)).await?;
+                admin.scan(&prefixes, limits, |key, bytes, lease| meter.add(key, bytes, lease)).await?;
                 Ok(Measured { usage: meter.finish(), position })
             });
         }

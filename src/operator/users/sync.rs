@@ -466,12 +466,8 @@ async fn change_etcd(
         return Ok(Err("the operator's certificate is missing or damaged".to_owned()));
     };
     let has_clients = !cluster.object.status.as_ref().is_some_and(EtcdClusterStatus::awaits_auth);
-    let members = Members {
-        cluster_id,
-        identity,
-        has_clients,
-        addresses: objects::addresses(context, &cluster.desired).await?,
-    };
+    let (addresses, read_limits) = objects::addresses(context, &cluster.desired).await?;
+    let members = Members { cluster_id, addresses, identity, has_clients, read_limits };
     let wanted: BTreeMap<String, Wanted> = users
         .iter()
         .filter(|user| !user.verdict.grants.is_empty())

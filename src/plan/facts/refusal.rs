@@ -136,10 +136,12 @@ pub(crate) fn first_silence(inputs: Inputs<'_>) -> Option<&str> {
 
 pub(crate) fn differing(keys: &KeyHashes) -> Option<Refusal> {
     let hashes: BTreeSet<_> = keys.values().collect();
-    let shown = keys.iter().map(|(id, hash)| {
-        hash.map_or_else(|| format!("{id} lacks revisions"), |hash| format!("{id} has {hash:08x}"))
-    });
-    (hashes.len() > 1).then(|| Refusal::KeysDiffer(shown.collect::<Vec<_>>().join(", ")))
+    let side = |hash: &&Option<u32>| {
+        let ids: Vec<_> = keys.iter().filter(|(_, own)| own == hash).map(|(id, _)| id.to_string()).collect();
+        ids.join(", ") + if hash.is_none() { " (without the latest revisions)" } else { "" }
+    };
+    (hashes.len() > 1)
+        .then(|| Refusal::KeysDiffer(hashes.iter().map(side).collect::<Vec<_>>().join(" against ")))
 }
 
 fn wrong_id(desired: &Desired, found: ClusterId) -> Option<Refusal> {

@@ -77,6 +77,10 @@ pub struct Comparisons {
     late: bool,
     /// The interval that the spec asks for.
     interval: Option<SignedDuration>,
+    /// The hashes of compactions show that the data were equal at this time.
+    equal_at: Option<Timestamp>,
+    /// Whether the next round begins without a pause.
+    is_requested: bool,
 }
 
 /// A member that was asked and has not answered yet.
@@ -102,10 +106,36 @@ impl Comparisons {
         self.interval = interval;
     }
 
+    /// The time between two routine rounds.
+    pub fn interval(&self, voters: &Voters) -> SignedDuration {
+        let gibibytes = i32::try_from(voters.bytes.div_ceil(1 << 30).max(1)).unwrap_or(i32::MAX);
+        self.interval.unwrap_or(PAUSE.saturating_mul(gibibytes))
+    }
+
+    /// Postpones the next routine round until one interval after this time. No other round is postponed.
+    pub fn postpone(&mut self, equal_at: Timestamp) {
+        self.equal_at = Some(equal_at);
+    }
+
+    /// Makes a new round due. A running one ends first, so that repeated requests cannot prevent every result.
+    pub fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// Whether a requested round has yet to begin.
+    pub fn is_requested(&self) -> bool {
+        self.is_requested
+    }
+
     /// Drops the last result and the running round, so that a new one begins. A member that computes its hash is still waited for.
     pub fn begin_again(&mut self, reads_keys: bool) {
         (self.last, self.round, self.rounds) = (None, None, 0);
         self.asked.take_if(|_| reads_keys);
+    }
+
+    /// Gives the running round a newer revision. No member must have been asked for its hash yet.
+    pub fn renew_revision(&mut self, revision: i64) {
+        self.round = self.round.take().map(|_| (revision, Hashes::new()));
     }
 
     /// The hashes of the running round.
@@ -153,6 +183,9 @@ impl Comparisons {
         let place = voters.at.filter(|_| self.asked.is_none())?;
         if self.round.is_none() && !self.is_due(voters, now) {
             return None;
+        }
+        if self.round.is_none() {
+            (self.is_requested, self.equal_at) = (false, None);
         }
         let (revision, found) = self.round.get_or_insert_with(|| (place.revision, Hashes::new()));
         let missing = voters.starts.iter().filter(|(id, _)| !found.contains_key(id));
@@ -209,6 +242,10 @@ impl Comparisons {
 
     /// Whether a new round may start. A pause also ends if the clock was set back by more than its length.
     fn is_due(&self, voters: &Voters, now: Timestamp) -> bool {
+        // Under the alarm CORRUPT a round asks for etcd's hash, which a late member may still be computing.
+        if self.is_requested && !(self.late && voters.urgent) {
+            return true;
+        }
         if voters.changes_minor && !self.asked_for_minor && !self.late {
             return true;
         }
@@ -222,9 +259,11 @@ impl Comparisons {
         let back_off = |rounds: u32| {
             SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MOST_ROUNDS)).min(PAUSE)
         };
-        let gibibytes = i32::try_from(voters.bytes.div_ceil(1 << 30).max(1)).unwrap_or(i32::MAX);
-        let interval = self.interval.unwrap_or(PAUSE.saturating_mul(gibibytes));
+        let interval = self.interval(voters);
         let is_routine = of_today.is_some() && !restarted && !voters.urgent;
+        if is_routine && self.equal_at.is_some_and(|at| !is_over(&at, interval)) {
+            return false;
+        }
         let pause = match self.rounds {
             _ if is_routine && self.failures > 0 && !self.late && !voters.changes_minor => {
                 back_off(self.failures)
@@ -297,6 +336,23 @@ mod tests {
             watch(&mut comparisons, &voters, 3695..3696, |_| EQUAL),
             [(3695, 2), (3695, 3), (3695, 1)]
         );
+    }
+
+    #[test]
+    fn only_the_routine_round_is_postponed() {
+        let first_round = |event: fn(&mut Comparisons, &mut Voters)| {
+            let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+            watch(&mut comparisons, &voters, 0..1, |_| EQUAL);
+            comparisons.postpone(at(1000));
+            event(&mut comparisons, &mut voters);
+            watch(&mut comparisons, &voters, 2000..5000, |_| EQUAL)[0].0
+        };
+        assert_eq!(first_round(|_, _| ()), 4600);
+        assert_eq!(first_round(|comparisons, _| comparisons.request()), 2000);
+        assert_eq!(first_round(|comparisons, _| comparisons.begin_again(true)), 2000);
+        assert_eq!(first_round(|_, voters| voters.changes_minor = true), 2000);
+        assert_eq!(first_round(|_, voters| voters.urgent = true), 2000);
+        assert_eq!(first_round(|_, voters| voters.starts.extend([(MemberId(2), Some(at(1995)))])), 2005);
     }
 
     #[test]

@@ -6,6 +6,8 @@ use std::fmt;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login, own_client_url};
 use quorate_etcd::flags::CLIENT_PORT;
+use quorate_etcd::hash::{Participant, WithCredentials};
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::{Answer, GuestMetrics, Inspection, ListedMember, Silence};
 
 #[derive(Clone, Debug, Default)]
@@ -29,7 +31,7 @@ pub struct Guests {
     pub access: Access,
 }
 
-/// The hash of each member's keys at one revision; `None` for one that has applied the log and lacks that revision.
+/// Members with the same keys have the same number; `None` for one that has applied the log and lacks a revision.
 pub type KeyHashes = BTreeMap<MemberId, Option<u32>>;
 
 #[derive(Clone, Debug)]
@@ -87,6 +89,13 @@ pub struct Route {
     pub address: Address,
     pub identity: Option<ClientIdentity>,
     pub login: Option<Login>,
+}
+
+impl Route {
+    pub fn for_comparison(self, answer: &Answer, limits: ReadLimits) -> WithCredentials {
+        let Self { address, identity, login } = self;
+        WithCredentials { participant: Participant::new(address, answer, limits), identity, login }
+    }
 }
 
 impl Guests {

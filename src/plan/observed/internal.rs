@@ -2,6 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::vitals::Examination;
 
 /// The part of an observation that the library does not export.
@@ -9,6 +10,20 @@ use quorate_etcd::vitals::Examination;
 pub struct InternalObservations {
     /// Which members are slow or short of memory, as far as they were measured.
     pub vitals: Examination,
+    pub read_limits: ReadLimits,
+    /// The value of the annotation [`crate::names::COMPARE`].
+    pub comparison_request: Option<String>,
+    /// Why the data are being compared ahead of the interval, if they are.
+    pub early_comparison: Option<EarlyComparison>,
+    /// Why the last comparison of the guests' keys has failed, if several in a row have.
+    pub guest_keys_error: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EarlyComparison {
+    Requested,
+    /// The hashes of the compaction to this revision differ.
+    Suspicion(i64),
 }
 
 /// Programs that use the released library read the fields of `vitals` directly.

@@ -12,6 +12,7 @@ pub mod member_pod;
 pub mod member_volume;
 pub mod nat;
 mod pod_reader;
+pub mod read_limits;
 pub mod record;
 pub mod replacement;
 pub mod silence;
@@ -270,10 +271,7 @@ impl Observed {
     pub fn participants(&self, takes_part: impl Fn(&Answer) -> bool) -> Participants {
         let of = |(name, answer): (&String, &Answer)| {
             let address = self.addresses.get(name)?.clone();
-            Some((
-                answer.member_id,
-                Participant { address, learner: answer.learner, is_large: answer.is_large() },
-            ))
+            Some((answer.member_id, Participant::new(address, answer, self.internal().read_limits)))
         };
         self.known_answers().filter(|(_, answer)| takes_part(answer)).filter_map(of).collect()
     }

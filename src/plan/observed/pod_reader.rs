@@ -156,7 +156,7 @@ fn disconnected_at(etcd: &ContainerStatus) -> Option<jiff::Timestamp> {
     Some(last_end(etcd).filter(|end| GuardReport::of(end).disconnected)?.finished_at.as_ref()?.0)
 }
 
-fn etcd_of(pod: &Pod) -> Option<&Container> {
+pub(super) fn etcd_of(pod: &Pod) -> Option<&Container> {
     pod.spec.as_ref()?.containers.iter().find(|container| container.name == "etcd")
 }
 
@@ -198,7 +198,7 @@ fn init_requests(pod: &Pod) -> BTreeMap<String, Quantity> {
 }
 
 /// Command line of the etcd container.
-fn command(pod: &Pod) -> Vec<String> {
+pub(super) fn command(pod: &Pod) -> Vec<String> {
     etcd_of(pod).and_then(|etcd| etcd.command.clone()).unwrap_or_default()
 }
 

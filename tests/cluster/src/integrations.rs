@@ -16,8 +16,10 @@ pub(crate) const ADDONS: &str = "addons::";
 pub(crate) const CLIENTS: &str = "users::clients::";
 /// These need Prometheus.
 pub(crate) const DASHBOARDS: &str = "diagnosis::dashboards::";
+/// These need etcd's robustness validator.
+pub(crate) const ROBUSTNESS: &str = "robustness::";
 /// The stories with programs of other projects.
-pub(crate) const INTEGRATIONS: [&str; 4] = [ADDONS, BUCKETS, CLIENTS, DASHBOARDS];
+pub(crate) const INTEGRATIONS: [&str; 5] = [ADDONS, BUCKETS, CLIENTS, DASHBOARDS, ROBUSTNESS];
 
 /// These need two Kubernetes clusters.
 pub(crate) const SITES: &str = "sites::";
@@ -37,6 +39,7 @@ pub(crate) fn provide(filters: &[&str], plan: &mut Plan) -> Result<()> {
         let (variable, path) = match *filter {
             ADDONS => ("QUORATE_ADDONS", programs::addons()?),
             DASHBOARDS => ("QUORATE_PROMETHEUS", programs::from_debian("prometheus")?.join("prometheus")),
+            ROBUSTNESS => ("QUORATE_ROBUSTNESS", programs::robustness()?),
             CLIENTS => {
                 setup::for_clients(&Root::obtain()?)?;
                 ("QUORATE_CLIENTS", programs::clients()?)

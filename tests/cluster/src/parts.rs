@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use crate::installation::Optimisation;
-use crate::integrations::{self, ADDONS, BUCKETS, CLIENTS, DASHBOARDS, SITES, UPGRADE};
+use crate::integrations::{self, ADDONS, BUCKETS, CLIENTS, DASHBOARDS, ROBUSTNESS, SITES, UPGRADE};
 use crate::kubernetes::Kubernetes;
 use crate::programs::{self, Extent};
 use crate::root::Root;
@@ -150,6 +150,27 @@ pub(crate) const PARTS: &[Part] = &[
         name: "large-adoption",
         shows: "a running etcd of 1 GiB is adopted under load, backed up and restored",
         run: Run::Stories("handover::a_large_etcd"),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "robustness",
+        shows: "etcd's own validator accepts what clients see of scaling, a replacement, repairs, a restart and an upgrade, and rejects a lost event and a restore",
+        run: Run::Stories(ROBUSTNESS),
+        variables: &[],
+        minutes: 45,
+    },
+    Part {
+        name: "harmless",
+        shows: "healthy clusters under ordinary workloads are compared 30 times, without a dispute, kill, restart or election",
+        run: Run::Stories("harmless::"),
+        variables: &[],
+        minutes: 60,
+    },
+    Part {
+        name: "key-layouts",
+        shows: "500,000 keys with IDs in the middle, or of random bytes, need at most twice the requests of sequential keys",
+        run: Run::Tests("it", &["hashes::cost::no_layout"]),
         variables: &[],
         minutes: 30,
     },

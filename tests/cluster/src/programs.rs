@@ -324,6 +324,12 @@ pub(crate) fn benchmark() -> Result<PathBuf> {
     Ok(build(&cache()?, &module, &Go::find()?)?.join(module.name))
 }
 
+/// Builds the driver of etcd's robustness validator, and returns its path.
+pub(crate) fn robustness() -> Result<PathBuf> {
+    let module = Module { name: "robustness", packages: &["."], ..ADDONS };
+    Ok(build(&cache()?, &module, &Go::find()?)?.join(module.name))
+}
+
 /// Builds the example in Go as `client`, and installs Patroni and etcd3gw into `python`, and npm's etcd3 into `node_modules`.
 /// Returns their directory.
 pub(crate) fn clients() -> Result<PathBuf> {

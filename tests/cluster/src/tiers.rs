@@ -41,6 +41,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "mirror::switch::sites_are_switched_under_load",
         ],
         except: &[
+            "hashes::cost::no_layout",
             "hashes::many_keys",
             "diagnosis::kubernetes::",
             "backup::a_bucket_",

@@ -449,7 +449,11 @@ fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> boo
     match condition.type_.as_str() {
         condition::QUORUM_SAFE => down || single,
         // What waits for a comparison says so itself.
-        condition::DATA_CONSISTENT => condition.reason == Reason::ComparingData.to_string(),
+        condition::DATA_CONSISTENT => {
+            let is_at_rest = status.reason == Some(Reason::Healthy.to_string())
+                && status.members.iter().all(|member| !member.unverified);
+            condition.reason == Reason::ComparingData.to_string() && !is_at_rest
+        }
         // The table of members shows which ones are down.
         condition::ALL_MEMBERS_HEALTHY | condition::RECONCILING => down,
         // During the bootstrap everything is still being created.

@@ -90,7 +90,7 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
 }
 
 async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), Stays> {
-    let now = pods(context, inputs.desired).await.map_err(|_| Stays::PodsUnknown)?;
+    let (now, _) = pods(context, inputs.desired).await.map_err(|_| Stays::PodsUnknown)?;
     safety::same_pods(inputs.observed, &now)
 }
 

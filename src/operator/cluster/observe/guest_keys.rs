@@ -1,19 +1,22 @@
 //! Compares the keys of guests and members, in the background. etcd's own hash would keep clients waiting, differs between minor
 //! versions, and is refused by a learner.
 //!
-//! The revision is the highest that any has reported. At a lower one, a member that has skipped the last write would look equal.
+//! The reading begins at the highest revision that any has reported. At a lower one, a member that has skipped the last write would look equal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::handover::Goal;
 use quorate_etcd::MemberId;
+use quorate_etcd::hash::{Hashes, WithCredentials};
+use quorate_etcd::membership::Members;
+use quorate_etcd::progress::Progress;
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::{Answer, Silence};
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::Observed;
-use quorate_plan::observed::guests::{KeyHashes, Route};
+use quorate_plan::observed::guests::KeyHashes;
 use tokio::task::JoinSet;
 
 use crate::context::Context;
@@ -25,6 +28,8 @@ const SETTLING: SignedDuration = SignedDuration::from_secs(5);
 /// How long equal keys count, and after which time others are compared again.
 const EQUAL_FOR: SignedDuration = SignedDuration::from_hours(1);
 const DIFFERENT_FOR: SignedDuration = SignedDuration::from_mins(1);
+/// So many failures in a row are reported.
+const REPORTED: u32 = 3;
 
 /// The comparison of one set of members. It ends when one of them joins, leaves or stops answering.
 #[derive(Debug, Default)]
@@ -35,51 +40,85 @@ pub(crate) struct GuestKeys {
     reading: JoinSet<Result<KeyHashes, Silence>>,
     /// The last result, and when it is repeated.
     result: Option<(KeyHashes, Timestamp)>,
+    progress: Progress,
+    failures: Option<Failures>,
 }
 
-/// The result for those that answer now, if there is one.
-pub(super) async fn compare(context: &Context, desired: &Desired, observed: &Observed) -> Option<KeyHashes> {
+/// The failures since the last result, with the cause and the time of the latest.
+#[derive(Debug)]
+struct Failures {
+    count: u32,
+    why: Silence,
+    at: Timestamp,
+}
+
+impl Failures {
+    /// The pause after a failure doubles, up to about a minute.
+    fn is_pause_over(&self, now: Timestamp) -> bool {
+        now.duration_since(self.at).abs() >= SignedDuration::from_millis(500 << self.count.min(7))
+    }
+}
+
+/// Adds to `observed` the result for those that answer now, if there is one.
+pub(super) async fn compare(context: &Context, desired: &Desired, observed: &mut Observed) {
     let mut state: GuestKeys = context.memory.take(&desired.uid);
-    let guests = observed
-        .guests
-        .asked
-        .iter()
-        .filter_map(|(id, guest)| Some((id.to_string(), guest.answer.as_ref().ok()?)));
-    let own = observed.known_answers().map(|(name, answer)| (name.clone(), answer));
-    let answering = guests.filter(|(_, answer)| answer.quorum.is_some()).chain(own);
-    let members: BTreeMap<MemberId, (Route, &Answer)> = answering
-        .filter_map(|(via, answer)| Some((answer.member_id, (observed.route(&via)?, answer))))
+    let guests =
+        observed.guests.asked.iter().filter_map(|(id, guest)| {
+            Some((id.to_string(), guest.answer.as_ref().ok()?, ReadLimits::default()))
+        });
+    let own = observed
+        .known_answers()
+        .map(|(name, answer)| (name.clone(), answer, observed.internal().read_limits));
+    let answering = guests.filter(|(_, answer, _)| answer.quorum.is_some()).chain(own);
+    let members: BTreeMap<MemberId, (WithCredentials, &Answer)> = answering
+        .filter_map(|(via, answer, limits)| {
+            Some((answer.member_id, (observed.route(&via)?.for_comparison(answer, limits), answer)))
+        })
         .collect();
     let has_guests = !observed.record.guests.is_empty() || !observed.guests.asked.is_empty();
-    if !has_guests || members.is_empty() || desired.goal() == Some(Goal::Give) {
-        return None;
+    if !has_guests || members.values().all(|(_, answer)| answer.learner) || desired.goal() == Some(Goal::Give)
+    {
+        return;
     }
     if !state.members.iter().eq(members.keys()) {
         state = GuestKeys { members: members.keys().copied().collect(), ..GuestKeys::default() };
     }
     let now = context.now();
-    if state.reading.is_empty() && state.result.as_ref().is_none_or(|(_, until)| *until <= now) {
+    let may_retry = state.failures.as_ref().is_none_or(|failures| failures.is_pause_over(now));
+    if state.reading.is_empty() && may_retry && state.result.as_ref().is_none_or(|(_, until)| *until <= now) {
         state.begin(context, members, now);
     }
     if let Ok(Some(Ok(read))) = tokio::time::timeout(PATIENCE, state.reading.join_next()).await {
         match read {
             Ok(keys) => {
+                state.failures = None;
                 let are_equal = keys.values().min() == keys.values().max();
                 state.result = Some((keys, now + if are_equal { EQUAL_FOR } else { DIFFERENT_FOR }));
             }
-            Err(why) => tracing::info!(
-                cluster = desired.name,
-                "the keys of guests and members were not compared: {why}"
-            ),
+            Err(why) => {
+                tracing::info!(
+                    cluster = desired.name,
+                    "the keys of guests and members were not compared: {why}"
+                );
+                let count = state.failures.as_ref().map_or(1, |failures| failures.count.saturating_add(1));
+                state.failures = Some(Failures { count, why, at: now });
+            }
         }
     }
-    let keys = state.result.as_ref().map(|(keys, _)| keys.clone());
+    let lasting = state.failures.as_ref().filter(|failures| failures.count >= REPORTED);
+    observed.examination.guest_keys_error = lasting.map(|failures| failures.why.clone());
+    // An earlier result does not count while the comparison keeps failing (W-5).
+    observed.guests.keys = state.result.as_ref().filter(|_| lasting.is_none()).map(|(keys, _)| keys.clone());
     context.memory.keep(&desired.uid, state);
-    keys
 }
 
 impl GuestKeys {
-    fn begin(&mut self, context: &Context, members: BTreeMap<MemberId, (Route, &Answer)>, now: Timestamp) {
+    fn begin(
+        &mut self,
+        context: &Context,
+        members: BTreeMap<MemberId, (WithCredentials, &Answer)>,
+        now: Timestamp,
+    ) {
         let answers = || members.values().map(|(_, answer)| *answer);
         let (revision, index, since) = *self.target.get_or_insert_with(|| {
             let revision = answers().map(|answer| answer.revision).max().unwrap_or_default();
@@ -90,16 +129,41 @@ impl GuestKeys {
             return;
         }
         self.target = None;
-        let read = members.into_iter().map(|(id, (Route { address, identity, login }, answer))| {
-            let (etcd, has_revision) = (context.etcd_as(login), answer.revision >= revision);
-            async move {
-                if !has_revision {
-                    return Ok((id, None));
-                }
-                etcd.hash_keys(address, identity, revision).await.map(|keys| (id, Some(keys.hash)))
-            }
+        let mut keys: KeyHashes = members.keys().map(|id| (*id, None)).collect();
+        let complete = members.into_iter().filter(|(_, (_, answer))| answer.revision >= revision);
+        let complete: BTreeMap<_, _> = complete.map(|(id, (member, _))| (id, member)).collect();
+        // Without a voter there is nothing to read: only a learner has the revision.
+        if complete.values().all(|member| member.participant.learner) {
+            keys.extend(complete.keys().map(|id| (*id, Some(0))));
+            (self.result, self.failures) = (Some((keys, now + DIFFERENT_FOR)), None);
+            return;
+        }
+        let (etcd, progress) = (context.etcd.clone(), self.progress.clone());
+        self.reading.spawn(async move {
+            let hashes = read(&*etcd, complete, revision, progress).await?;
+            keys.extend(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))));
+            Ok(keys)
         });
-        let read = try_join_all(read);
-        self.reading.spawn(async move { Ok(read.await?.into_iter().collect()) });
     }
+}
+
+async fn read(
+    etcd: &dyn Members,
+    members: BTreeMap<MemberId, WithCredentials>,
+    revision: i64,
+    progress: Progress,
+) -> Result<Hashes, Silence> {
+    if let Some(hashes) = etcd.compare_keys(members.clone(), revision, progress).await? {
+        return Ok(hashes);
+    }
+    // A client that was written against a released version of the library can only read at one revision.
+    let mut hashes = Hashes::new();
+    for (id, WithCredentials { participant, identity, login }) in members {
+        let logged_in = login.and_then(|login| etcd.with_login(login));
+        hashes.insert(
+            id,
+            logged_in.as_deref().unwrap_or(etcd).hash_keys(participant.address, identity, revision).await?,
+        );
+    }
+    Ok(hashes)
 }

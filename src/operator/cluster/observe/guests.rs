@@ -74,7 +74,7 @@ pub(super) async fn observe(
     {
         observed.guests.heard = context.etcd.heard(leader, listening_time(desired)).await.ok();
     }
-    observed.guests.keys = super::guest_keys::compare(context, desired, observed).await;
+    super::guest_keys::compare(context, desired, observed).await;
     Ok(())
 }
 

@@ -3,26 +3,30 @@
 //!
 //! A round first compares all members together: revisions, leases, users and roles, and the keys unless etcd's hash covers those of
 //! all. With a small database each voter is then asked for that hash. If that has no result, the keys are read instead.
+//! If the hashes differ, the round is repeated, and only the same groups in both count. Between the rounds, `compactions` checks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::consistency::RemovalCheckState;
 use quorate_api::duration::parse_duration;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare};
+use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare, groups};
+use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{Alarm, Answer, Silence};
 use quorate_etcd::version::Minor;
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::comparison::{Comparisons, HashParameters, Starts, Voters};
+use quorate_plan::observed::internal::EarlyComparison;
 use quorate_plan::observed::member_volume::Intent;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::compactions::{Compactions, Evidence};
 use super::copies::Counters;
 use super::revisions::Revisions;
 use crate::context::Context;
@@ -34,6 +38,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const GLANCE: Duration = Duration::from_millis(1);
 /// A member that fails within this time has refused its hash, and is not computing it.
 const REFUSED: Duration = Duration::from_secs(30);
+/// Pause before the round that confirms different hashes. It is short, so that the same observation can have the result.
+const BEFORE_CONFIRMATION: Duration = Duration::from_millis(500);
+/// A request of this age was for an earlier operator.
+const OLD_REQUEST: SignedDuration = SignedDuration::from_hours(1);
 
 /// So many clusters are compared as soon as an operator starts.
 const AT_ONCE: u32 = 10;
@@ -58,6 +66,15 @@ pub struct HashRounds {
     /// From the beginning of the running round, and of the last one that found the data equal.
     begun: Counters,
     verified: Counters,
+    /// The processes that the next three fields are about, and whether their minor version is to change.
+    about: (Starts, bool),
+    progress: Progress,
+    compactions: Compactions,
+    /// The groups by etcd's hash, if only one round has found them.
+    unconfirmed: Option<BTreeSet<BTreeSet<MemberId>>>,
+    /// The last value of the annotation that requests a comparison.
+    request: Option<String>,
+    early: Option<EarlyComparison>,
 }
 
 /// Something for which a comparison that began before it does not count.
@@ -75,8 +92,8 @@ enum Occasion {
 
 #[derive(Debug)]
 enum Reply {
-    /// With the member that is asked for its hash next, and the revision.
-    Together(Result<Compared, Silence>, Option<(MemberId, i64)>),
+    /// With the member that is asked for its hash next.
+    Together(Result<Compared, Silence>, Option<MemberId>),
     /// With the time that it took.
     Hash(Result<KeyHash, Silence>, Duration),
 }
@@ -93,12 +110,16 @@ pub(crate) async fn verify(
     let interval = desired.spec.repair.compare_interval.as_deref();
     rounds.comparisons.set_interval(interval.and_then(|text| parse_duration(text).ok()?.try_into().ok()));
     rounds.note(occasions(observed));
+    rounds.note_voters(&voters);
+    rounds.note_request(observed);
+    rounds.check_compactions(context, observed, &voters).await;
     let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
     let (at, starts) = rounds
         .first
         .get_or_insert_with(|| (context.now() + delay(context.view.objects), voters.starts.clone()));
     if !is_healthy
         || !rounds.occasions.is_empty()
+        || rounds.early.is_some()
         || voters.urgent
         || voters.changes_minor
         || *starts != voters.starts
@@ -139,7 +160,49 @@ impl HashRounds {
         self.occasions = occasions;
     }
 
+    fn note_voters(&mut self, voters: &Voters) {
+        let about = (voters.starts.clone(), voters.changes_minor);
+        if self.about != about {
+            (self.progress, self.compactions) = (Progress::default(), Compactions::default());
+            (self.about, self.unconfirmed) = (about, None);
+        }
+    }
+
+    fn note_request(&mut self, observed: &Observed) {
+        let request = &observed.internal().comparison_request;
+        let is_new = request.is_some() && self.request != *request;
+        // The annotation stays on the object. An operator that has just started compares soon in any case.
+        let time = request.as_ref().and_then(|value| value.trim().parse().ok());
+        let is_old =
+            self.first.is_none() && time.is_some_and(|time| observed.now.duration_since(time) > OLD_REQUEST);
+        if is_new && !is_old {
+            self.compare_early(EarlyComparison::Requested);
+        }
+        self.request.clone_from(request);
+    }
+
+    fn compare_early(&mut self, cause: EarlyComparison) {
+        self.comparisons.request();
+        self.early = Some(cause);
+    }
+
+    async fn check_compactions(&mut self, context: &Context, observed: &Observed, voters: &Voters) {
+        let were_equal =
+            self.comparisons.known(voters).is_some_and(|hashes| compare(&hashes) == Comparison::Equal);
+        let is_at_rest = self.comparisons.so_far().is_none() && self.early.is_none() && self.error.is_none();
+        if !were_equal || !is_at_rest || voters.at.is_none() || !self.occasions.is_empty() {
+            return;
+        }
+        let interval = self.comparisons.interval(voters);
+        match self.compactions.advance(context, observed, interval, &self.verified).await {
+            Some(Evidence::EqualAt(time)) => self.comparisons.postpone(time),
+            Some(Evidence::Suspicion(revision)) => self.compare_early(EarlyComparison::Suspicion(revision)),
+            None => {}
+        }
+    }
+
     fn begin_again(&mut self) {
+        (self.progress, self.unconfirmed) = (Progress::default(), None);
         self.comparisons.begin_again(self.reads_keys);
         if self.reads_keys {
             self.question = JoinSet::new();
@@ -153,11 +216,15 @@ impl HashRounds {
         let is_slow = is_large(observed) && !is_doubted(observed) || voters.at.is_none();
         let end = Instant::now() + PATIENCE;
         loop {
+            // A requested round also reads the keys that a failed one has read before the request.
+            if self.comparisons.is_requested() && self.comparisons.so_far().is_none() {
+                self.progress = Progress::default();
+            }
             match self.comparisons.next(voters, context.now()) {
                 Some(next) if self.comparisons.so_far().is_some_and(|found| !found.is_empty()) => {
                     self.ask(context, observed, next);
                 }
-                Some(first) => self.begin(context, observed, voters, first),
+                Some((first, _)) => self.begin(context, observed, voters, first),
                 None => {}
             }
             let end = if self.reads_keys && is_slow { end.min(Instant::now() + GLANCE) } else { end };
@@ -181,7 +248,7 @@ impl HashRounds {
         }
     }
 
-    fn begin(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: (MemberId, i64)) {
+    fn begin(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: MemberId) {
         let is_harmless = is_doubted(observed) || !is_large(observed) && !self.comparisons.is_late();
         let hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
         let depth = if hashes && learners(observed).is_empty() { Depth::Lists } else { Depth::Keys };
@@ -203,9 +270,11 @@ impl HashRounds {
             return Ok(());
         };
         match reply {
-            Reply::Together(Ok(compared), Some(next)) if !compared.differs() => {
-                voters.at.ok_or("a member has stopped serving")?;
-                self.ask(context, observed, next);
+            Reply::Together(Ok(compared), Some(first)) if !compared.differs() => {
+                // The round may have begun in an earlier observation, whose revision is compacted by now.
+                let revision = voters.at.ok_or("a member has stopped serving")?.revision;
+                self.comparisons.renew_revision(revision);
+                self.ask(context, observed, (first, revision));
             }
             // Lists that cannot be read must not hide keys that differ.
             Reply::Together(Err(_), Some(_)) if voters.at.is_some() => {
@@ -231,6 +300,10 @@ impl HashRounds {
             {
                 let mut hashes = found.clone();
                 hashes.insert(asked, hash);
+                if hashes.len() == voters.starts.len() && !self.is_confirmed(&groups(&hashes))? {
+                    self.comparisons.begin_again(true);
+                    return Ok(());
+                }
                 self.comparisons.answered(voters, Some(hash), ended);
                 if hashes.len() == voters.starts.len() {
                     // Their keys were equal when the round began.
@@ -250,29 +323,48 @@ impl HashRounds {
         Ok(())
     }
 
+    /// Whether these groups by etcd's hash count. A member that differs is wiped, so two rounds must have found that.
+    fn is_confirmed(&mut self, found: &BTreeSet<BTreeSet<MemberId>>) -> Result<bool, Silence> {
+        if found.len() == 1 || self.result.as_ref().is_some_and(|last| groups(&last.hashes) == *found) {
+            return Ok(true);
+        }
+        match self.unconfirmed.replace(found.clone()) {
+            None => {
+                tracing::warn!(groups = ?found, "the members' hashes differ; a second round must confirm that");
+                Ok(false)
+            }
+            Some(first) if first == *found => Ok(true),
+            Some(_) => Err("two rounds have found different hashes on different members".to_owned()),
+        }
+    }
+
     fn end(&mut self, result: Compared) {
+        self.early.take_if(|_| !self.comparisons.is_requested());
+        (self.progress, self.unconfirmed) = (Progress::default(), None);
         if !result.differs() {
             self.verified.clone_from(&self.begun);
         }
         (self.result, self.error) = (Some(result), None);
     }
 
-    fn ask_all(
-        &mut self,
-        context: &Context,
-        observed: &Observed,
-        depth: Depth,
-        next: Option<(MemberId, i64)>,
-    ) {
+    fn ask_all(&mut self, context: &Context, observed: &Observed, depth: Depth, next: Option<MemberId>) {
         let learners = learners(observed);
         let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
         let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
         self.reads_keys = true;
         let counters = Counters::read(&etcd, observed);
+        let (progress, earlier) = (self.progress.clone(), self.begun.clone());
+        let confirms = self.unconfirmed.is_some() && next.is_some();
         self.question.spawn(async move {
+            if confirms {
+                tokio::time::sleep(BEFORE_CONFIRMATION).await;
+            }
             let counters = counters.await;
+            if !counters.copied_since(&earlier).is_empty() {
+                progress.forget();
+            }
             (
-                Reply::Together(etcd.compare(members, identity, depth).await, next),
+                Reply::Together(etcd.resume_comparison(members, identity, depth, progress).await, next),
                 Instant::now(),
                 Some(counters),
             )
@@ -298,12 +390,14 @@ impl HashRounds {
                 result.hashes.keys().all(|id| observed.record.has(*id))
             } else {
                 self.comparisons.known(voters).is_some()
+                    && !matches!(self.early, Some(EarlyComparison::Suspicion(_)))
             }
         };
         if let Some(result) = self.result.as_ref().filter(stands) {
             (observed.hashes, observed.compared_by) = (Some(result.hashes.clone()), result.subject);
         }
         observed.is_not_compared = self.comparisons.keeps_failing() && observed.record.members.len() > 1;
+        observed.examination.early_comparison = self.early;
         observed.comparison_error.clone_from(&self.error);
         observed.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
         let reader = self.comparisons.reader().filter(|_| !self.reads_keys);

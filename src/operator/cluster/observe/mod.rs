@@ -2,6 +2,7 @@
 
 mod aliases;
 pub mod certificates;
+mod compactions;
 mod copies;
 pub(crate) mod guest_keys;
 pub mod guests;
@@ -25,6 +26,7 @@ use quorate_api::replacement::Phase;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::hash::Subject;
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::Peers;
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::canary::failure;
@@ -39,6 +41,7 @@ use quorate_plan::observed::internal::InternalObservations;
 use quorate_plan::observed::member_pod::{MemberPod, spread_restart_requests};
 use quorate_plan::observed::member_volume::{Volume, VolumeState};
 use quorate_plan::observed::nat::{Translated, translated};
+use quorate_plan::observed::read_limits::read_limits;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::observed::{Inputs, Inquiry, NodeState, Nodes, Observed, high_water};
@@ -83,8 +86,18 @@ pub async fn observe(
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,
 ) -> Result<Observed, ObserveError> {
+    observe_with_request(context, desired, status, None).await
+}
+
+/// The same with the value of the annotation [`names::COMPARE`].
+pub(super) async fn observe_with_request(
+    context: &Context,
+    desired: &Desired,
+    status: Option<&EtcdClusterStatus>,
+    comparison_request: Option<String>,
+) -> Result<Observed, ObserveError> {
     let mut record = Record::of(status);
-    let (pods, volumes, (children, mut taken), replacements) = tokio::try_join!(
+    let ((pods, read_limits), volumes, (children, mut taken), replacements) = tokio::try_join!(
         pods(context, desired),
         volumes(context, desired, &record),
         children(context, desired),
@@ -133,7 +146,12 @@ pub async fn observe(
     let defragmentation = defragmentation::state(context, desired, record.defragmentation.as_ref()).await;
     let findings = context.memory.findings(&desired.uid);
     findings.awaits_recovery.store(illness::awaits_recovery(record.slow.as_ref()), Ordering::Relaxed);
-    let examination = InternalObservations { vitals: lock(&findings.examination).clone() };
+    let examination = InternalObservations {
+        vitals: lock(&findings.examination).clone(),
+        read_limits,
+        comparison_request,
+        ..InternalObservations::default()
+    };
     let (inspection, survey) = tokio::join!(
         inspect(context, desired, status, &credentials, &addresses),
         monitor::survey(
@@ -437,15 +455,15 @@ async fn matches_no_node(context: &Context, inputs: Inputs<'_>) -> Result<Option
 pub(super) async fn pods(
     context: &Context,
     desired: &Desired,
-) -> Result<BTreeMap<String, MemberPod>, ObserveError> {
+) -> Result<(BTreeMap<String, MemberPod>, ReadLimits), ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, desired.name));
     let all = cached(context, "Pod", "", list("Pods", &api, &selector)).await?;
     let now = context.now();
     let members = all.iter().filter(|pod| is_member_name(desired, *pod));
-    let mut pods = members.map(|pod| (pod.name_any(), MemberPod::of(pod, now))).collect();
+    let mut pods = members.clone().map(|pod| (pod.name_any(), MemberPod::of(pod, now))).collect();
     spread_restart_requests(&mut pods, &all);
-    Ok(pods)
+    Ok((pods, read_limits(members)))
 }
 
 /// Reads the Pod that tries an edited spec.

@@ -2,10 +2,12 @@
 
 use quorate_api::illness::Illness;
 use quorate_api::reason::Reason;
+use quorate_etcd::flags::{CATCH_UP, CATCH_UP_ENTRIES};
 
 use crate::actions::Draft;
 use crate::actions::finding::Finding;
 use crate::cluster::Cluster;
+use crate::desired::Desired;
 use crate::facts::illness::{SlowMember, avoided, own_note, second_slow, silence};
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
@@ -35,9 +37,20 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         if observed.internal().vitals.short_of_memory.contains(name) {
             report(State::MemoryLow { name, node, cluster: &desired.name });
         }
+        if observed.internal().vitals.keeps_copying.contains(name)
+            && let Some(entries) = shortened_log(desired, pod)
+        {
+            report(State::ShortLog { name, entries, cluster: &desired.name });
+        }
     }
     let rests = |name: &&str| observed.serves(name) && slow.is_none_or(|slow| slow.name != *name);
     plan.report_all(avoided(cluster.inputs).filter(rests).map(State::Probation));
+}
+
+/// The length of the log, if the operator has made it shorter than etcd's default.
+fn shortened_log(desired: &Desired, pod: &MemberPod) -> Option<u64> {
+    let is_set_by_user = desired.spec.extra_args.keys().any(|flag| flag.ends_with(CATCH_UP));
+    pod.catch_up_entries.filter(|entries| *entries < CATCH_UP_ENTRIES && !is_set_by_user)
 }
 
 fn clients(pod: &MemberPod) -> &'static str {
@@ -65,6 +78,10 @@ enum State<'a> {
         advice(Illness::Memory)
     )]
     MemoryLow { name: &'a str, node: &'a str, cluster: &'a str },
+    #[error(
+        "{name} keeps copying the leader's database while its clients wait, because the log keeps only {entries} entries to fit into the memory limit. Raise that limit in spec.resources and run `kubectl quorate restart {cluster}`; or, if all requests are small, lower max-request-bytes in spec.extraArgs."
+    )]
+    ShortLog { name: &'a str, entries: u64, cluster: &'a str },
     #[error("{0} has recovered. It gets new clients after ten minutes, or as soon as another member fails.")]
     Probation(&'a str),
 }
@@ -114,7 +131,7 @@ impl From<State<'_>> for Finding {
         let reason = match state {
             State::Silent { .. } => Reason::MemberDown,
             State::Slow { .. } | State::SecondSlow { .. } => Reason::MemberSlow,
-            State::MemoryLow { .. } => Reason::MemoryLow,
+            State::MemoryLow { .. } | State::ShortLog { .. } => Reason::MemoryLow,
             State::Probation(_) => Reason::MemberIll,
         };
         Self::waiting(reason, state)

@@ -6,7 +6,9 @@ use quorate_api::consistency::RemovalCheckState;
 use quorate_api::reason::Reason;
 
 use crate::facts::witnesses::messages::{Disputed, removal_waits};
+use crate::names::COMPARE;
 use crate::observed::Inputs;
+use crate::observed::internal::EarlyComparison;
 
 pub(crate) fn statement(before: &EtcdClusterStatus, inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
@@ -59,8 +61,29 @@ pub(crate) fn statement(before: &EtcdClusterStatus, inputs: Inputs) -> Option<St
             ),
         );
     }
-    if observed.are_equal(record.members.values().copied()) || last_was(Reason::Healthy).is_some() {
-        return of(Reason::Healthy, "The last comparison has found the same data on all members.".to_owned());
+    if let Some(cause) = observed.internal().early_comparison {
+        return of(Reason::ComparingData, early_comparison(cause));
+    }
+    if let Some(last) = last_was(Reason::Healthy) {
+        return of(Reason::Healthy, last.message.clone());
+    }
+    if observed.are_equal(record.members.values().copied()) {
+        let mut message = "The last comparison has found the same data on all members.".to_owned();
+        if let Some(request) = &observed.internal().comparison_request {
+            message.push_str(&format!(" It began after the request {:?}.", format!("{request:.64}")));
+        }
+        return of(Reason::Healthy, message);
     }
     of(Reason::ComparingData, "The members' data have not been compared yet.".to_owned())
+}
+
+fn early_comparison(cause: EarlyComparison) -> String {
+    match cause {
+        EarlyComparison::Requested => format!(
+            "The annotation {COMPARE} has requested a comparison of the members' data. It runs while all voters serve."
+        ),
+        EarlyComparison::Suspicion(revision) => format!(
+            "The members have different hashes for the compaction to revision {revision}, so all their data are being compared."
+        ),
+    }
 }

@@ -11,6 +11,10 @@ use crate::observed::guests::PodName;
 pub(super) enum Stage<'a> {
     #[error("The keys of the guests and the members are being compared.")]
     Comparing,
+    #[error(
+        "The keys of the guests and the members could not be compared: {0}. The handover waits, and the operator tries again. Check the guests' load, the network, and that the operator's user may read all keys."
+    )]
+    NotCompared(&'a str),
     #[error("{} joins as a learner; {guests} guests and {own} members vote.", .name.as_deref().unwrap_or("A member"))]
     Joins { name: Option<String>, own: usize, guests: usize },
     #[error("{name} has made other data of the guests' log, because a newer etcd refuses some requests that theirs has accepted. Empty entries are written until they have discarded that log, and then another member joins from a snapshot.", name = .0)]
@@ -87,7 +91,7 @@ impl From<Stage<'_>> for Finding {
             | Stage::NoQuorum(_)
             | Stage::NotStopped { .. } => Self::waiting(Reason::HandingOver, stage),
             Stage::Trying(_) => Self::waiting(Reason::Trying, stage),
-            Stage::Outvoted => Self::stalled(Reason::HandoverRefused, stage),
+            Stage::NotCompared(_) | Stage::Outvoted => Self::stalled(Reason::HandoverRefused, stage),
             Stage::Stop { .. } | Stage::DeletionWaits(_) | Stage::AwaitsGuests { .. } => {
                 Self::waiting(Reason::WaitingForGuest, stage)
             }

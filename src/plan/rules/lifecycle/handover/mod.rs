@@ -117,10 +117,14 @@ fn begin(inputs: Inputs, plan: &mut Draft) {
     } else if desired.goal() == Some(Goal::Give) {
         plan.report(Stage::Given(desired));
     } else if refusals.is_empty() || plan.ensure.contains(&Ensure::Authority) {
-        plan.report(Stage::Comparing);
+        plan.report(comparing(inputs));
     } else {
         plan.report_all(refusals);
     }
+}
+
+fn comparing(inputs: Inputs<'_>) -> Stage<'_> {
+    inputs.observed.internal().guest_keys_error.as_deref().map_or(Stage::Comparing, Stage::NotCompared)
 }
 
 /// What must be recorded before the next step.
@@ -167,7 +171,7 @@ fn has_other_data(roster: &Roster, learner: &Member) -> bool {
 fn are_equal(roster: &Roster, with: Option<MemberId>, plan: &mut Plan) -> bool {
     let keys = roster.inputs.observed.guests.keys.as_ref();
     let Some(keys) = keys.filter(|keys| with.is_none_or(|id| keys.contains_key(&id))) else {
-        plan.report(Stage::Comparing);
+        plan.report(comparing(roster.inputs));
         return false;
     };
     let differ = refusal::differing(keys);

@@ -1,5 +1,7 @@
 //! The hashes of real members can be compared, whatever happened to the members before.
 
+mod cost;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -16,6 +18,7 @@ use quorate_etcd::hash::{
     Comparison, Depth, Hashes, KeyHash, Participant, Participants, Subject, compare, groups,
 };
 use quorate_etcd::membership::Members as _;
+use quorate_etcd::read_limits::ReadLimits;
 use quorate_pair::etcd::{Etcd, Settings};
 use quorate_support::size::{minors, quick_or_thorough};
 use tokio::task::JoinSet;
@@ -84,8 +87,15 @@ async fn participants(etcd: &Etcd) -> Participants {
     for member in 0..etcd.size() {
         let status = etcd.client_of(member).await.status().await.unwrap();
         let address = Address { dial: etcd.address(member).to_string(), name: format!("m{member}") };
-        let participant =
-            Participant { address, learner: status.is_learner(), is_large: status.db_size() > 32 << 20 };
+        let participant = Participant {
+            address,
+            learner: status.is_learner(),
+            is_large: status.db_size() > 32 << 20,
+            is_leader: status.leader() == status.header().unwrap().member_id(),
+            page_keys: ReadLimits::default()
+                .with_member(None, None)
+                .page_keys(status.db_size().unsigned_abs()),
+        };
         all.insert(MemberId(status.header().unwrap().member_id()), participant);
     }
     all

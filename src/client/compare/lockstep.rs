@@ -1,0 +1,129 @@
+//! Reads the keys of one or more members, page by page. Only the answers for one page must be of the same revision, so a compaction
+//! costs a page, and not the whole reading.
+//!
+//! One member gets each request before the others do. If a page is more than a member can bear, the quorum survives it.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use etcd_client::{GetResponse, KeyValue};
+use quorate_etcd::MemberId;
+
+use super::member::{Connected, Member, NotCompared, Record, each};
+use super::revisions::{catch_up, common};
+use crate::error::EtcdError;
+use crate::key_pages::KeyPages;
+use crate::key_ranges::KeyRanges;
+use crate::pace::Pace;
+
+/// How often one page is tried.
+const ATTEMPTS: usize = 50;
+
+/// Keys that differ, with the record of each member that has them.
+pub(super) type Unequal = BTreeMap<Vec<u8>, BTreeMap<MemberId, Record>>;
+/// What each member has in one range of keys.
+type Page = BTreeMap<MemberId, Vec<KeyValue>>;
+
+/// A current revision that all members have.
+pub(super) async fn fresh_revision(members: &Connected) -> Result<i64, NotCompared> {
+    let revision = common(&members.voters).await?;
+    each(&members.learners, |learner| catch_up(learner, &members.voters, revision)).await?;
+    Ok(revision)
+}
+
+pub(crate) struct Lockstep<'a> {
+    members: &'a Connected,
+    /// The learners first, and the leader last.
+    all: Vec<Member>,
+    pages: KeyPages,
+    /// With `None` each member answers at its own latest revision, so that a write can look like a difference.
+    revision: Option<i64>,
+    /// The reader pauses only once a client has written after this revision.
+    first_revision: Option<i64>,
+    pace: Pace,
+}
+
+impl<'a> Lockstep<'a> {
+    pub(crate) fn new(members: &'a Connected, ranges: KeyRanges, revision: Option<i64>) -> Self {
+        let mut all = [members.learners.as_slice(), &members.voters].concat();
+        all.sort_by_key(|member| member.is_leader);
+        let pages = KeyPages::of_member(ranges, 0, members.page_keys);
+        Self { members, all, pages, revision, first_revision: revision, pace: Pace::new() }
+    }
+
+    pub(super) fn next_key(&self) -> Option<&[u8]> {
+        self.pages.next_key()
+    }
+
+    /// What differs in the next page, in two readings of it; `None` at the end.
+    pub(super) async fn next_differences(&mut self) -> Result<Option<Unequal>, NotCompared> {
+        let (position, mut seen) = (self.pages.clone(), Unequal::new());
+        for _ in 0..ATTEMPTS {
+            let Some(found) = self.next_page().await?.map(unequal) else { return Ok(None) };
+            if found == seen || self.revision.is_none() {
+                return Ok(Some(found));
+            }
+            (self.pages, seen) = (position.clone(), found);
+        }
+        Err(NotCompared::because("the same request for keys gets different answers"))
+    }
+
+    /// `None` at the end.
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Page>, NotCompared> {
+        let mut attempts = 1..ATTEMPTS;
+        while self.next_key().is_some() {
+            let error = match self.ask().await {
+                Ok(answers) => {
+                    let (ids, answers): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
+                    return Ok(Some(ids.into_iter().zip(self.pages.accept(answers)).collect()));
+                }
+                Err(error) => error,
+            };
+            // A member that has restarted may lack the revision for a moment.
+            let lacks_revision = matches!(error.kind, Some(EtcdError::Compacted | EtcdError::FutureRevision));
+            if lacks_revision && attempts.next().is_some() {
+                self.revision = Some(fresh_revision(self.members).await?);
+            } else if error.kind != Some(EtcdError::ResponseTooLarge) || !self.pages.shrink() {
+                return Err(error);
+            }
+        }
+        Ok(None)
+    }
+
+    async fn ask(&mut self) -> Result<BTreeMap<MemberId, GetResponse>, NotCompared> {
+        let (Some((from, options, largest)), Some((first, others))) =
+            (self.pages.request(), self.all.split_first())
+        else {
+            return Ok(BTreeMap::new());
+        };
+        let options = options.with_revision(self.revision.unwrap_or_default());
+        let begun = Instant::now();
+        let answer = first.range(&from, options.clone(), largest).await?;
+        let between = Instant::now();
+        let mut answers = each(others, |member| member.range(&from, options.clone(), largest)).await?;
+        if self.members.is_large
+            && answer.header().map(etcd_client::ResponseHeader::revision) != self.first_revision
+        {
+            self.pace.rest(between.elapsed().max(between - begun)).await;
+        }
+        answers.insert(first.id, answer);
+        Ok(answers)
+    }
+}
+
+fn unequal(page: Page) -> Unequal {
+    let (mut keys, members) = (Unequal::new(), page.len());
+    let are_equal = |(one, other): (&Vec<KeyValue>, &Vec<KeyValue>)| {
+        one.len() == other.len() && one.iter().zip(other).all(|(one, other)| one.0 == other.0)
+    };
+    if page.values().zip(page.values().skip(1)).all(are_equal) {
+        return keys;
+    }
+    for (id, pairs) in page {
+        for (key, record) in pairs.into_iter().map(Record::of) {
+            keys.entry(key).or_default().insert(id, record);
+        }
+    }
+    keys.retain(|_, records| records.len() < members || records.values().min() != records.values().max());
+    keys
+}

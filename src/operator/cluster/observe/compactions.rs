@@ -1,0 +1,170 @@
+//! The routine check of a healthy cluster, by the hashes of etcd's compactions. They cost a few requests at any size.
+//!
+//! They never give a verdict, and only move the next full comparison:
+//!
+//! - Equal hashes postpone it, to one interval after the hashed revision was written. So no damage is found later than without them.
+//!   They make no member a witness, because a member keeps its hashes when it copies the leader's database.
+//! - Different hashes start it at once. They also cover values that were overwritten since, so it may find no difference.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_etcd::hash::{CompactionHashes, Comparison, Depth, compare};
+use quorate_etcd::survey::Silence;
+use quorate_plan::observed::Observed;
+use tokio::task::JoinSet;
+
+use super::copies::Counters;
+use crate::context::Context;
+
+/// The longest pause between two checks for a new compaction.
+const PAUSE: SignedDuration = SignedDuration::from_secs(30);
+/// How long an observation waits for a check that it has started. etcd takes up to 100 ms to name its last compaction.
+const PATIENCE: Duration = Duration::from_millis(200);
+/// So many revisions of one interval are remembered with their times.
+const SAMPLES: i32 = 50;
+
+/// What is known about one set of processes.
+#[derive(Debug, Default)]
+pub(super) struct Compactions {
+    /// The revision of the last compaction that was seen.
+    seen: Option<i64>,
+    /// The highest revision of the voters at several times, oldest first.
+    revisions: VecDeque<(Timestamp, i64)>,
+    /// When the last check began, and the raft index then. A compaction raises that, so an idle cluster is not asked.
+    checked: Option<(Timestamp, u64)>,
+    /// When leases, users and roles were last equal, and no member had copied the database.
+    lists_equal_at: Option<Timestamp>,
+    /// Compactions with different hashes since the last one with equal hashes.
+    differences: u32,
+    check: JoinSet<Result<Option<Checked>, Silence>>,
+}
+
+#[derive(Debug)]
+struct Checked {
+    found: CompactionHashes,
+    /// The hashes are equal, and cover what was written before this time.
+    covered: Option<Timestamp>,
+    lists_equal_at: Option<Timestamp>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// A full comparison at this time would have found no difference.
+    EqualAt(Timestamp),
+    /// The hashes of the compaction to this revision differ.
+    Suspicion(i64),
+}
+
+impl Compactions {
+    /// Call it only while all voters serve, and their last full comparison has found them equal, with the counters `verified`.
+    pub(super) async fn advance(
+        &mut self,
+        context: &Context,
+        observed: &Observed,
+        interval: SignedDuration,
+        verified: &Counters,
+    ) -> Option<Evidence> {
+        let now = observed.now;
+        self.note_revision(now, observed.serving().map(|answer| answer.revision).max()?, interval);
+        let index = observed.serving().map(|answer| answer.applied_index).max()?;
+        let is_due = self.checked.is_none_or(|(at, before)| {
+            before != index && now.duration_since(at).abs() >= PAUSE.min(interval / SAMPLES)
+        });
+        let answer = if is_due && self.check.is_empty() {
+            self.checked = Some((now, index));
+            self.begin(context, observed, interval, verified.clone());
+            tokio::time::timeout(PATIENCE, self.check.join_next()).await.ok()?
+        } else {
+            self.check.try_join_next()
+        };
+        match answer?.ok()? {
+            Ok(checked) => self.take(&checked?),
+            Err(why) => {
+                tracing::debug!("the hashes of compactions were not compared: {why}");
+                None
+            }
+        }
+    }
+
+    fn note_revision(&mut self, now: Timestamp, revision: i64, interval: SignedDuration) {
+        self.revisions.retain(|(at, _)| (SignedDuration::ZERO..interval).contains(&now.duration_since(*at)));
+        if self.revisions.back().is_none_or(|(at, _)| now.duration_since(*at) >= interval / SAMPLES) {
+            self.revisions.push_back((now, revision));
+        }
+    }
+
+    fn begin(
+        &mut self,
+        context: &Context,
+        observed: &Observed,
+        interval: SignedDuration,
+        verified: Counters,
+    ) {
+        let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
+        let (voters, counters) =
+            (observed.participants(|answer| !answer.learner), Counters::read(&etcd, observed));
+        let (now, seen, revisions) = (observed.now, self.seen, self.revisions.clone());
+        let mut lists_equal_at =
+            self.lists_equal_at.filter(|at| now.duration_since(*at).abs() < interval / 2);
+        self.check.spawn(async move {
+            let Some(found) = etcd.compaction_hashes(voters.clone(), identity.clone(), seen).await? else {
+                return Ok(None);
+            };
+            let are_equal = found.hashes.len() == voters.len() && compare(&found.hashes) == Comparison::Equal;
+            // The revision did not exist at that time, so it was hashed later.
+            let before = revisions.iter().rfind(|(_, revision)| *revision < found.revision);
+            let covered = before.filter(|_| are_equal).map(|(at, _)| *at);
+            if covered.is_some()
+                && lists_equal_at.is_none()
+                && counters.await.copied_since(&verified).is_empty()
+            {
+                let lists = etcd.compare(voters, identity, Depth::Lists).await;
+                lists_equal_at = lists.is_ok_and(|lists| !lists.differs()).then_some(now);
+            }
+            Ok(Some(Checked { found, covered, lists_equal_at }))
+        });
+    }
+
+    fn take(&mut self, Checked { found, covered, lists_equal_at }: &Checked) -> Option<Evidence> {
+        (self.seen, self.lists_equal_at) = (Some(found.last), *lists_equal_at);
+        if found.differ() {
+            self.differences = self.differences.saturating_add(1);
+            tracing::warn!(
+                revision = found.revision,
+                in_a_row = self.differences,
+                "the members' hashes of a compaction differ"
+            );
+            // The full comparison after each earlier difference has found nothing, so the next ones get rarer.
+            return self.differences.is_power_of_two().then_some(Evidence::Suspicion(found.revision));
+        }
+        if found.hashes.len() > 1 && compare(&found.hashes) == Comparison::Equal {
+            self.differences = 0;
+        }
+        Some(Evidence::EqualAt((*covered)?.min((*lists_equal_at)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_etcd::MemberId;
+    use quorate_etcd::hash::KeyHash;
+
+    use super::*;
+
+    #[test]
+    fn a_difference_that_recurs_starts_ever_fewer_comparisons() {
+        let mut compactions = Compactions::default();
+        let mut is_suspected = |hash, compact_revision| {
+            let hashes =
+                [(1, KeyHash { hash: 7, compact_revision: 1 }), (2, KeyHash { hash, compact_revision })];
+            let hashes = hashes.map(|(id, hash)| (MemberId(id), hash)).into();
+            let found = CompactionHashes { last: 9, revision: 5, hashes };
+            compactions.take(&Checked { found, covered: None, lists_equal_at: None }).is_some()
+        };
+        assert!(!is_suspected(8, 2), "the hashes cover different histories");
+        assert_eq!((1..=20).filter(|_| is_suspected(8, 1)).collect::<Vec<_>>(), [1, 2, 4, 8, 16]);
+        assert!(!is_suspected(7, 1) && is_suspected(8, 1));
+    }
+}
