@@ -424,3 +424,10 @@ fn a_handover_reports_comparisons_that_keep_failing() {
         "contents comparisons fail; guests begin 3; work 20; expect Stalled HandoverRefused; expect summary could not be compared; contents comparisons work; work 90; expect summary Trying",
     );
 }
+
+#[test]
+fn no_member_restarts_while_a_removal_waits_for_its_comparison() {
+    super::guests::run(
+        "create 5 3.6; settle; work 5; data 40 0; contents comparisons slow; contents change leader; replicas 3; log-level Debug; work 20; settle; contents verify now",
+    );
+}

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_api::consistency::RemovalCheckState;
 use quorate_etcd::quorum::{Needed, can_do_without, others_have_quorum};
 use quorate_etcd::survey::{Alarm, Answer, Survey};
 
@@ -183,7 +184,10 @@ fn restart(
     require(!differ && !corrupt, Stays::DataDiffer)?;
     // One after another, all could copy a damaged leader. Nothing is compared during a defragmentation.
     let cannot_wait = observed.is_not_compared || observed.record.defragmentation.is_some();
-    require(observed.record.unverified.is_empty() || cannot_wait, Stays::NotCompared)
+    // A restarting voter is down, so it would leave without the comparison that the removal waits for (W-3).
+    let removal_waits =
+        observed.record.removal_state() == Some(RemovalCheckState::Waiting) && !roster.has_equal_voters();
+    require(observed.record.unverified.is_empty() && !removal_waits || cannot_wait, Stays::NotCompared)
 }
 
 /// Whether a running voter that has never served may be stopped: the others have quorum without it, or none of them serves.
