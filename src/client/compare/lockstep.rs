@@ -1,10 +1,10 @@
 //! Reads the keys of one or more members, page by page. Only the answers for one page must be of the same revision, so a compaction
 //! costs a page, and not the whole reading.
 //!
-//! One member gets each request before the others do. If a page is more than a member can bear, the quorum survives it.
+//! The learners and one follower get each request before the others do. If a page is more than a member can bear, the quorum survives it.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use etcd_client::{GetResponse, KeyValue};
 use quorate_etcd::MemberId;
@@ -33,8 +33,8 @@ pub(super) async fn fresh_revision(members: &Connected) -> Result<i64, NotCompar
 
 pub(crate) struct Lockstep<'a> {
     members: &'a Connected,
-    /// The learners first, and the leader last.
-    all: Vec<Member>,
+    /// The members that are asked first, and the others. Each group rests while the other one answers.
+    order: [Vec<Member>; 2],
     pages: KeyPages,
     /// With `None` each member answers at its own latest revision, so that a write can look like a difference.
     revision: Option<i64>,
@@ -45,10 +45,13 @@ pub(crate) struct Lockstep<'a> {
 
 impl<'a> Lockstep<'a> {
     pub(crate) fn new(members: &'a Connected, ranges: KeyRanges, revision: Option<i64>) -> Self {
-        let mut all = [members.learners.as_slice(), &members.voters].concat();
-        all.sort_by_key(|member| member.is_leader);
+        let (mut first, mut others) = (members.learners.clone(), members.voters.clone());
+        others.sort_by_key(|member| !member.is_leader);
+        if others.len() > 2 || first.is_empty() {
+            first.extend(others.pop());
+        }
         let pages = KeyPages::of_member(ranges, 0, members.page_keys);
-        Self { members, all, pages, revision, first_revision: revision, pace: Pace::new() }
+        Self { members, order: [first, others], pages, revision, first_revision: revision, pace: Pace::new() }
     }
 
     pub(super) fn next_key(&self) -> Option<&[u8]> {
@@ -91,22 +94,18 @@ impl<'a> Lockstep<'a> {
     }
 
     async fn ask(&mut self) -> Result<BTreeMap<MemberId, GetResponse>, NotCompared> {
-        let (Some((from, options, largest)), Some((first, others))) =
-            (self.pages.request(), self.all.split_first())
-        else {
-            return Ok(BTreeMap::new());
-        };
+        let Some((from, options, largest)) = self.pages.request() else { return Ok(BTreeMap::new()) };
         let options = options.with_revision(self.revision.unwrap_or_default());
-        let begun = Instant::now();
-        let answer = first.range(&from, options.clone(), largest).await?;
-        let between = Instant::now();
-        let mut answers = each(others, |member| member.range(&from, options.clone(), largest)).await?;
-        if self.members.is_large
-            && answer.header().map(etcd_client::ResponseHeader::revision) != self.first_revision
-        {
-            self.pace.rest(between.elapsed().max(between - begun)).await;
+        let (mut answers, mut longest) = (BTreeMap::new(), Duration::ZERO);
+        for members in &self.order {
+            let begun = Instant::now();
+            answers.extend(each(members, |member| member.range(&from, options.clone(), largest)).await?);
+            longest = longest.max(begun.elapsed());
         }
-        answers.insert(first.id, answer);
+        let newest = answers.values().filter_map(|answer| Some(answer.header()?.revision())).max();
+        if self.members.is_large && newest != self.first_revision {
+            self.pace.rest(longest).await;
+        }
         Ok(answers)
     }
 }
