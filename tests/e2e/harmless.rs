@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use self::apiserver::Apiserver;
 use crate::faults::harm::restarts;
-use crate::support::{Story, eventually, full, identities, story};
+use crate::support::{Story, eventually, full, identities, story, story_alone};
 use crate::witnesses::verified;
 
 const MEMBERS: [&str; 3] = ["main-0", "main-1", "main-2"];
@@ -79,9 +79,10 @@ fn id(number: impl Into<u128>) -> String {
     format!("{:032x}", number.into().wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
 
+/// With so little memory the members read their own program from disk again and again. Beside other stories, that alone causes elections.
 #[tokio::test]
 async fn values_near_the_limit_under_a_memory_limit() {
-    story("large-values", async |story| {
+    story_alone("large-values", async |story| {
         let spec = json!({"quotaBackend": "96Mi", "resources": {"limits": {"memory": "128Mi"}}});
         let mut etcd = create(story, spec).await;
         // After these the reader asks for its largest pages.

@@ -170,7 +170,8 @@ async fn the_restore_of_an_older_backup_is_illegal() {
             quorate(story, &["restore", "main", "--from", &file, "--gives-up", &id]).await;
             story.healthy().await;
         };
-        let verdict = Recording::of(story, 1, "kubernetes", restore).await.judge(&["-no-logs"]).await;
+        // The traffic of Kubernetes panics if the restore removes its key for compactions.
+        let verdict = Recording::of(story, 1, "etcd", restore).await.judge(&["-no-logs"]).await;
         assert_eq!(verdict["linearizable"], "Failure", "{verdict}");
     })
     .await;

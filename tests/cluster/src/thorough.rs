@@ -45,8 +45,12 @@ const EXCLUSIVE: [&str; 11] = [
 ];
 
 /// Stories that need idle processors, or overload them. They run after all others.
-const WHOLE_MACHINE: [&str; 3] =
-    ["diagnosis::a_healthy_cluster", "faults::ill::the_clients_of_a_member", "users::clients::ill::"];
+const WHOLE_MACHINE: [&str; 4] = [
+    "diagnosis::a_healthy_cluster",
+    "faults::ill::the_clients_of_a_member",
+    "harmless::values_near",
+    "users::clients::ill::",
+];
 
 /// Tests with a fixed rate of writes, or with so much data that etcd misses the deadlines of requests beside other tests.
 const HEAVY_TESTS: [&str; 2] = ["hashes::many_keys", "mirror::incident::a_quiet_prefix"];
