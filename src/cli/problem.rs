@@ -169,7 +169,8 @@ pub(crate) fn sentences(error: &anyhow::Error) -> String {
             continue;
         }
         let lead = if lines.is_empty() { "Error" } else { "  because" };
-        let stop = if text.ends_with(['.', '!', '?']) { "" } else { "." };
+        let ends_with_command = text.lines().last().is_some_and(|line| line.starts_with("  kubectl "));
+        let stop = if text.ends_with(['.', '!', '?']) || ends_with_command { "" } else { "." };
         lines.push(format!("{lead}: {text}{stop}"));
         above = text;
     }

@@ -91,7 +91,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                 facts.shares_port = shares_port(&members).await;
             }
             // Only now, so that its requests are not in the metrics.
-            (facts.data, advice) = compare_data(&members, &facts).await;
+            (facts.data, advice) = compare_data(&members, &facts, &mut unchecked).await;
             if let Some((host, name)) = &kubernetes {
                 match read_orphans(host, name, &members).await {
                     Ok(found) => fences = found,
@@ -143,7 +143,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// Compares the members' data. Also returns advice if they differed at a recent compaction, and no longer do.
-async fn compare_data(members: &Members, facts: &Facts) -> (Data, Option<String>) {
+async fn compare_data(
+    members: &Members,
+    facts: &Facts,
+    unchecked: &mut Vec<String>,
+) -> (Data, Option<String>) {
     let survey = &facts.survey();
     let seen =
         facts.members.iter().filter_map(|member| member.metrics.as_ref().ok()?.0.whole(COMPACTED)).max();
@@ -153,6 +157,9 @@ async fn compare_data(members: &Members, facts: &Facts) -> (Data, Option<String>
     // The operator reads the keys without a forwarded port, and its condition has the result.
     let depth =
         if is_large && facts.cluster.is_some() && suspect.is_none() { Depth::Lists } else { Depth::Keys };
+    if depth == Depth::Lists && survey.len() > 1 {
+        unchecked.push("damage to keys since the operator's last comparison, because the database is large. `diff --members` reads them all".to_owned());
+    }
     if is_large && depth == Depth::Keys {
         terminal::print_error("Comparing the members' keys.");
     }

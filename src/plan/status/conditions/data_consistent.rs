@@ -80,7 +80,7 @@ pub(crate) fn statement(before: &EtcdClusterStatus, inputs: Inputs) -> Option<St
 fn early_comparison(cause: EarlyComparison) -> String {
     match cause {
         EarlyComparison::Requested => format!(
-            "The annotation {COMPARE} has requested a comparison of the members' data. It runs while all voters serve."
+            "The annotation {COMPARE} has requested a comparison of the members' data. It needs all voters, and takes up to a few minutes for each GiB."
         ),
         EarlyComparison::Suspicion(revision) => format!(
             "The members have different hashes for the compaction to revision {revision}, so all their data are being compared."
