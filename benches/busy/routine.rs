@@ -1,6 +1,6 @@
 //! What the routine comparison costs a large cluster that compacts regularly, and how soon it finds a changed value.
 //!
-//! Time is shortened: a kube-apiserver compacts 24 times in the default interval for 2 GiB, and this bench six times in two minutes.
+//! Time is shortened: a kube-apiserver compacts 24 times in the default interval for 2 GiB, and this bench about ten times in five minutes.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -18,8 +18,10 @@ use tokio::time::sleep;
 
 use crate::shared::{Bench, Spread, until};
 
-const PERIOD: Duration = Duration::from_secs(20);
-const PERIODS_IN_INTERVAL: usize = 6;
+/// The time between the end of one compaction and the next.
+const PERIOD: Duration = Duration::from_secs(10);
+/// It must be longer than three compactions with their periods.
+const INTERVAL: Duration = Duration::from_mins(5);
 const SCANS: &str = "etcd_mvcc_hash_rev_duration_seconds_count";
 
 /// Returns the table.
@@ -27,10 +29,12 @@ pub(crate) async fn measure(bench: &Bench, etcd: &Etcd) -> String {
     etcd.kv_client().put("compact_rev_key", "0", None).await.unwrap();
     // The operator needs a hash of its first compactions before the interval gets short.
     bench.edit(&json!({"repair": {"compareInterval": "15m"}})).await;
-    put_latency(etcd, 4).await;
-    bench.edit(&json!({"repair": {"compareInterval": "2m"}})).await;
+    for _ in 0..4 {
+        put_latency(etcd, PERIOD).await;
+    }
+    bench.edit(&json!({"repair": {"compareInterval": format!("{}s", INTERVAL.as_secs())}})).await;
     let (sent, scans) = (sum(bench, SENT).await, sum(bench, SCANS).await);
-    let with_operator = put_latency(etcd, PERIODS_IN_INTERVAL).await;
+    let with_operator = put_latency(etcd, INTERVAL).await;
     let (routine, scans) = (sum(bench, SENT).await - sent, sum(bench, SCANS).await - scans);
     println!("one interval: {routine} bytes, {scans} scans, p99 {with_operator} ms");
 
@@ -39,7 +43,7 @@ pub(crate) async fn measure(bench: &Bench, etcd: &Etcd) -> String {
         bench.settled(|_| true).await.members.into_iter().find(|member| member.role == "follower").unwrap();
     change_a_value(bench, &damaged.name).await;
     let sent = sum(bench, SENT).await;
-    put_latency(etcd, 1).await;
+    put_latency(etcd, PERIOD).await;
     compact(etcd).await;
     let begun = Instant::now();
     wait(bench, |status| status.conditions.iter().any(|one| one.message.contains("different hashes"))).await;
@@ -53,9 +57,9 @@ pub(crate) async fn measure(bench: &Bench, etcd: &Etcd) -> String {
     let scale =
         |replicas| bench.kubectl(&["scale", "--namespace=quorate-system", "deployment", "--all", replicas]);
     scale("--replicas=0");
-    put_latency(etcd, 1).await;
-    let without_operator = put_latency(etcd, PERIODS_IN_INTERVAL).await;
-    scale("--replicas=1");
+    put_latency(etcd, PERIOD).await;
+    let without_operator = put_latency(etcd, INTERVAL / 2).await;
+    scale("--replicas=2");
     format!(
         "| measure | result |\n|---|---|\n\
          | answers of all members to all clients in one interval | {routine} bytes |\n\
@@ -76,9 +80,9 @@ async fn compact(etcd: &Etcd) {
 }
 
 /// Each period has a compaction, and then puts. The compaction would hide what the operator adds to their latency.
-async fn put_latency(etcd: &Etcd, periods: usize) -> String {
-    let mut percentiles = Vec::new();
-    for _ in 0..periods {
+async fn put_latency(etcd: &Etcd, duration: Duration) -> String {
+    let (mut percentiles, end) = (Vec::new(), Instant::now() + duration);
+    while Instant::now() < end {
         compact(etcd).await;
         let (begun, mut times) = (Instant::now(), Vec::new());
         while begun.elapsed() < PERIOD {
