@@ -24,13 +24,14 @@ const NOT_RUN: [&str; 8] = [
 ];
 
 /// Commands in `console` blocks: they need a registry, change this machine, or install or remove the operator of all stories.
-const SKIPPED: [&str; 9] = [
+const SKIPPED: [&str; 10] = [
     "cargo ",
     "PROTOC=",
     "deploy/",
     "docker ",
     "kind ",
     "ln -s",
+    "helm get values ",
     "helm upgrade ",
     "sed ",
     "kubectl delete -f deploy/install.yaml",

@@ -16,6 +16,8 @@ use crate::users::{self, get_with_empty_range_end};
 const CURRENT: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 const HELM: &str = "command helm --namespace quorate-system";
 const KUBECTL: &str = "command kubectl";
+/// A value that only the newer installation sets.
+const PRIORITY: &str = "system-cluster-critical";
 
 /// The directory `deploy` of an earlier release.
 fn released(name: &str) -> String {
@@ -59,13 +61,41 @@ async fn is_refused(story: &Story, script: &str) {
     assert!(!has_succeeded && printed.contains("with the older image"), "{printed}");
 }
 
+/// The refused revision has the older values, and is now Helm's last one.
+async fn the_guide_keeps_the_values_after_a_refused_rollback(story: &Story) {
+    let deployment = async || {
+        let fields = "{.spec.template.spec.priorityClassName} {.spec.template.spec.containers[0].image}";
+        shell(
+            story,
+            &format!("{KUBECTL} -n quorate-system get deploy quorate-operator -o=jsonpath='{fields}'"),
+        )
+        .await
+    };
+    let (installed, directory) = (deployment().await, tempfile::tempdir().unwrap());
+    assert!(installed.starts_with(PRIORITY), "{installed}");
+    is_refused(story, &format!("{HELM} rollback quorate 1")).await;
+    let file = directory.path().join("values.yaml").display().to_string();
+    shell(story, &command_of_the_guide("helm get values", &file)).await;
+    let roll_back = command_of_the_guide("helm upgrade", &file);
+    shell(story, &roll_back).await;
+    assert_eq!(deployment().await, installed.replace(CURRENT, "previous"));
+    shell(story, roll_back.split_once(" --set ").unwrap().0).await;
+    assert_eq!(deployment().await, installed);
+}
+
+fn command_of_the_guide(beginning: &str, values_file: &str) -> String {
+    let command = manual::command("docs/guides/upgrade.md", beginning);
+    format!("command {}", command.replace("v0.3.0", "previous").replace("values.yaml", values_file))
+}
+
 /// No operator runs here, so the story writes the status, at which the apiserver prunes unknown fields.
 #[tokio::test]
 async fn older_crds_are_refused_by_every_way_and_no_field_is_lost() {
     let (story, older) = (&begin("older-crds").await, released("older"));
     install(story, &older, "replicaCount=0").await;
-    install(story, "deploy", "replicaCount=0").await;
+    install(story, "deploy", &format!("replicaCount=0,priorityClassName={PRIORITY}")).await;
     policy_is_active(story).await;
+    the_guide_keeps_the_values_after_a_refused_rollback(story).await;
     let selectors = json!([{"matchLabels": {"team": "shop"}, "prefixes": ["/tenants/{namespace}/"]}]);
     let spec = json!({
         "access": {"gateway": "OwnPort", "namespaceSelectors": selectors},
@@ -146,10 +176,7 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
         works_with(story, tag).await;
         assert_eq!(lasting_state(story).await, before, "with {tag}");
     };
-    let roll_back = "command ".to_owned()
-        + &manual::command("docs/guides/upgrade.md", "helm upgrade")
-            .replace("v0.3.0", "previous")
-            .replace("values.yaml", "/dev/null");
+    let roll_back = command_of_the_guide("helm upgrade", "/dev/null");
     let changes = async {
         install(story, "deploy", "image.tag=").await;
         is_unharmed_with(CURRENT).await;
