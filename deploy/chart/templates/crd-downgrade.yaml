@@ -31,7 +31,7 @@ spec:
         apiVersions: [v1]
         operations: [UPDATE]
         resources: [deployments, clusterroles, roles]
-        resourceNames: [quorate-operator, quorate-operator-clusters]
+        resourceNames: [quorate-operator, quorate-operator-clusters{{ if .Values.watchNamespaces }}, quorate-operator-{{ .Release.Namespace }}{{ end }}]
   variables:
     {{- /* The minor releases of the stored and the new object, as numbers. The manifests up to 0.3.0 name none. */}}
     - name: releases
