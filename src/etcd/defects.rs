@@ -48,7 +48,7 @@ impl Defect {
         match self {
             Self::OldRelease => "known bugs lose data or allow unauthorized access",
             Self::RangeBypassesAuth => "a user who may read one key can read all keys that sort after it",
-            Self::AlarmBypassesAuth => "permissions for changes are not checked during an alarm",
+            Self::AlarmBypassesAuth => "any user can delete keys and get the role root during an alarm",
             Self::DefragmentationNotDurable => {
                 "a power failure just after a defragmentation can undo a member's newest writes"
             }
