@@ -32,8 +32,12 @@ const KEYWORDS: [&str; 20] = [
     "x-kubernetes-list-map-keys",
     "x-kubernetes-list-type",
 ];
-/// A rule with this beginning passes for every stored value.
-const UNLESS_UNCHANGED: &str = "self == oldSelf ||";
+/// A rule with this beginning passes for every stored value. Without `optionalOldSelf` the apiserver would skip it for new objects.
+const UNLESS_UNCHANGED: &str = "(oldSelf.hasValue() && self == oldSelf.value()) ||";
+
+fn spares_stored_values(rule: &Value) -> bool {
+    rule["optionalOldSelf"] == true && rule["rule"].as_str().unwrap().starts_with(UNLESS_UNCHANGED)
+}
 
 fn new_constraints(path: &str, schema: &Value) -> Vec<String> {
     let Some(released) = RELEASED.lines().find_map(|line| line.strip_prefix(path)?.strip_prefix(' ')) else {
@@ -44,12 +48,11 @@ fn new_constraints(path: &str, schema: &Value) -> Vec<String> {
         .as_array()
         .into_iter()
         .flatten()
+        .filter(|rule| !spares_stored_values(rule))
         .map(|rule| ("rule", &rule["rule"]));
     let keywords = KEYWORDS.into_iter().filter_map(|keyword| Some((keyword, schema.get(keyword)?)));
     let mut found = Vec::new();
-    for (keyword, value) in
-        rules.filter(|(_, rule)| !rule.as_str().unwrap().starts_with(UNLESS_UNCHANGED)).chain(keywords)
-    {
+    for (keyword, value) in rules.chain(keywords) {
         let digest = Sha256::digest(format!("{keyword}{value}"));
         let hash = format!("{:08x}", u32::from_be_bytes(digest[..4].try_into().unwrap()));
         if !released.contains(&hash) {
@@ -71,7 +74,7 @@ fn no_released_field_has_a_new_constraint() {
         let found = new_constraints(&kind, &schema_of(&kind));
         assert!(
             found.is_empty(),
-            "{found:#?}\nA stricter rule must begin with `{UNLESS_UNCHANGED}`. For a looser one, add its hash to tests/fixtures/9dda8a8/constraints.txt."
+            "{found:#?}\nA stricter rule must set `optionalOldSelf`, and begin with `{UNLESS_UNCHANGED}`. For a looser one, add its hash to tests/fixtures/9dda8a8/constraints.txt."
         );
     }
 }
@@ -80,8 +83,13 @@ fn no_released_field_has_a_new_constraint() {
 fn a_planted_constraint_is_found_in_each_kind() {
     for kind in all_crds().into_iter().map(|definition| definition.spec.names.kind) {
         let mut schema = schema_of(&kind);
-        schema["properties"]["spec"]["x-kubernetes-validations"] =
-            json!([{"rule": "false"}, {"rule": "self != oldSelf"}, {"rule": "self == oldSelf || false"}]);
-        assert_eq!(new_constraints(&kind, &schema).len(), 2, "{kind}");
+        let sparing = format!("{UNLESS_UNCHANGED} false");
+        schema["properties"]["spec"]["x-kubernetes-validations"] = json!([
+            {"rule": "false"},
+            {"rule": "self != oldSelf"},
+            {"rule": sparing},
+            {"rule": sparing, "optionalOldSelf": true},
+        ]);
+        assert_eq!(new_constraints(&kind, &schema).len(), 3, "{kind}");
     }
 }
