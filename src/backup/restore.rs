@@ -67,6 +67,12 @@ impl Comparison {
         })
     }
 
+    /// Asks etcd for at most so many keys in one request.
+    #[must_use]
+    pub fn with_page_keys(self, keys: u64) -> Self {
+        Self { etcd: self.etcd.map(|pages| pages.at_most(keys)), ..self }
+    }
+
     /// The states of the next keys; `None` at the end. What is written back lies before the next page.
     pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyState>>, RestoreError> {
         if self.page.is_empty()

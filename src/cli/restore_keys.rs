@@ -167,6 +167,10 @@ impl Sides {
             Comparison::of(&snapshot, self.prefix()).context("could not sort the snapshot's keys")?;
         let members = self.members().await?;
         let client = members.dialer.connect(members.best()?.1).await?;
+        let used_bytes =
+            members.reading().iter().map(|(_, answer)| answer.db_used_bytes.unsigned_abs()).max();
+        let comparison =
+            comparison.with_page_keys(members.read_limits.page_keys(used_bytes.unwrap_or_default()));
         Ok(KeyComparison { snapshot, comparison, counts: Counts::default(), client, _members: members })
     }
 }

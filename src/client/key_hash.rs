@@ -8,7 +8,7 @@ use etcd_client::{Client, StatusResponse};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::hash::KeyHash;
-use quorate_etcd::read_limits::ReadLimits;
+use quorate_etcd::read_limits::{LargestEntries, ReadLimits};
 use quorate_etcd::survey::Silence;
 
 use crate::connect::Dialer;
@@ -25,22 +25,24 @@ pub fn add(sum: u32, key: &[u8], value: &[u8], [created, modified, version, leas
 }
 
 /// Hashes one member's keys at a revision. An address may be a Service, which leads to any of them: with `member` only this one's
-/// answers count.
+/// answers count. `largest` has the sizes at that revision, if they are known.
 pub async fn hash_keys(
     address: &Address,
     dialer: &Dialer,
     revision: i64,
     member: Option<MemberId>,
+    largest: Option<&LargestEntries>,
     deadline: Duration,
 ) -> Result<KeyHash, Silence> {
     let hash = async {
         let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
         let used_bytes = status_of(&mut client, member).await?.raft_used_db_size().unsigned_abs();
-        let pages = KeyPages::of_member(
-            KeyRanges::of(&[]),
-            revision,
-            ReadLimits::cautious(used_bytes).page_keys(used_bytes),
-        );
+        let limits = ReadLimits::cautious(used_bytes);
+        let page_keys = match largest {
+            Some(largest) => limits.page_keys_for(used_bytes, largest),
+            None => limits.page_keys(used_bytes),
+        };
+        let pages = KeyPages::of_member(KeyRanges::of(&[]), revision, page_keys);
         let hash = read(&mut client, pages).await.map_err(|error| error_message(&error))?;
         // The client reconnects by itself.
         status_of(&mut client, member).await?;

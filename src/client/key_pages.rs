@@ -28,6 +28,12 @@ impl KeyPages {
         Self { revision: None, ranges: KeyRanges::of(prefix), keys: 1, most_keys: MOST_KEYS }
     }
 
+    /// Limits all pages to what the member can bear.
+    #[must_use]
+    pub fn at_most(self, most_keys: u64) -> Self {
+        Self { most_keys, ..self }
+    }
+
     /// The keys that the connected member has at a revision.
     pub(crate) fn of_member(ranges: KeyRanges, revision: i64, most_keys: u64) -> Self {
         Self { revision: Some(revision), ranges, keys: 1, most_keys }

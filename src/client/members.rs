@@ -105,7 +105,7 @@ impl Members for Dialled {
     ) -> Asked<'_, Result<KeyHash, Silence>> {
         Box::pin(async move {
             let _turn = turn(1, true).await;
-            hash_keys(&member, &self.dialer(identity), revision, None, LONG_DEADLINE).await
+            hash_keys(&member, &self.dialer(identity), revision, None, None, LONG_DEADLINE).await
         })
     }
 

@@ -83,8 +83,9 @@ pub async fn hashes(
 ) -> BTreeMap<String, Result<KeyHash, Silence>> {
     let answers = survey(members.clone(), dialer).await;
     if answers.values().flatten().any(Answer::is_large) {
-        let read =
-            async |(name, address)| (name, hash_keys(&address, dialer, revision, None, HASH_DEADLINE).await);
+        let read = async |(name, address)| {
+            (name, hash_keys(&address, dialer, revision, None, None, HASH_DEADLINE).await)
+        };
         return join_all(members.into_iter().map(read)).await.into_iter().collect();
     }
     let leads = |answer: &Answer| answer.leader == Some(answer.member_id);

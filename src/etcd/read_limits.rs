@@ -2,7 +2,10 @@
 //!
 //! A range request has no limit in bytes. etcd decodes one key more than was asked for, and then encodes the whole answer, so it holds
 //! each value twice (`rangeKeys` in server/storage/mvcc/kvstore_txn.go). No request returns the sizes of values without loading them.
-//! So a page is sized as if all its values were as large as etcd permits.
+//! So a page is sized as if all its values were as large as etcd permits, unless a snapshot has their sizes.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
 use crate::flags::LARGEST_ENTRY;
 
@@ -22,6 +25,19 @@ pub struct ReadLimits {
     request_bytes: Option<u64>,
 }
 
+/// The sizes of the largest keys with their values: as many as etcd decodes for one page.
+#[derive(Debug, Default)]
+pub struct LargestEntries(BinaryHeap<Reverse<u64>>);
+
+impl LargestEntries {
+    pub fn add(&mut self, bytes: u64) {
+        self.0.push(Reverse(bytes));
+        if self.0.len() as u64 > MOST_KEYS + 1 {
+            self.0.pop();
+        }
+    }
+}
+
 impl ReadLimits {
     /// Adds a member, with its memory limit and its `--max-request-bytes`, if it has them. The strictest member counts.
     #[must_use]
@@ -37,8 +53,7 @@ impl ReadLimits {
 
     /// The most keys in one page, for a database in which so many bytes are in use.
     pub fn page_keys(self, used_bytes: u64) -> u64 {
-        let memory_bytes = self.memory_bytes.unwrap_or(used_bytes.clamp(ASSUMED.0, ASSUMED.1));
-        let answer_bytes = memory_bytes / SHARE / 2;
+        let answer_bytes = self.answer_bytes(used_bytes);
         // Old releases of etcd report 0.
         if (1..=answer_bytes).contains(&used_bytes) {
             return MOST_KEYS;
@@ -47,11 +62,40 @@ impl ReadLimits {
         let largest_value = self.request_bytes.unwrap_or_default().max(LARGEST_ENTRY);
         (answer_bytes / largest_value).saturating_sub(1).clamp(1, MOST_KEYS)
     }
+
+    /// The same if the sizes are known. A page fits even if the largest entries are neighbours.
+    pub fn page_keys_for(self, used_bytes: u64, largest: &LargestEntries) -> u64 {
+        let mut free_bytes = self.answer_bytes(used_bytes);
+        for (fitting, Reverse(bytes)) in (0_u64..).zip(largest.0.clone().into_sorted_vec()) {
+            if bytes > free_bytes {
+                return fitting.saturating_sub(1).max(1);
+            }
+            free_bytes -= bytes;
+        }
+        MOST_KEYS
+    }
+
+    fn answer_bytes(self, used_bytes: u64) -> u64 {
+        self.memory_bytes.unwrap_or(used_bytes.clamp(ASSUMED.0, ASSUMED.1)) / SHARE / 2
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ReadLimits;
+    use super::{LargestEntries, ReadLimits};
+
+    #[test]
+    fn known_sizes_decide_in_place_of_the_largest_permitted_one() {
+        let keys = |count: usize, bytes: u64| {
+            let (mut largest, small) = (LargestEntries::default(), [1000; 1000]);
+            for size in small.into_iter().chain(vec![bytes; count]).chain(small) {
+                largest.add(size);
+            }
+            ReadLimits::cautious(100 << 20).page_keys_for(100 << 20, &largest)
+        };
+        assert_eq!([0, 10, 20].map(|count| keys(count, 1_500_000)), [512, 512, 10]);
+        assert_eq!(keys(5, 10 << 20), 1);
+    }
 
     #[test]
     fn a_page_of_the_largest_values_takes_at_most_a_quarter_of_the_memory() {

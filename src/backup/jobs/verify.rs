@@ -9,6 +9,7 @@ use quorate_client::survey::{HASH_DEADLINE, PATIENCE as HASHING, hash, survey};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::SMALL_DATABASE;
+use quorate_etcd::read_limits::LargestEntries;
 
 use super::source::{PATIENCE, advertised};
 use crate::bolt::Damage;
@@ -108,7 +109,13 @@ async fn ask(
 ) -> Result<MemberResult, Damage> {
     let contents = &snapshot.contents;
     if is_large(snapshot) {
-        let theirs = hash_keys(address, &members.dialer, contents.revision, Some(id), HASH_DEADLINE).await;
+        let mut largest = LargestEntries::default();
+        contents.for_each_key(&snapshot.database, |key, record| {
+            largest.add((key.len() + record.value.len()) as u64)
+        })?;
+        let theirs =
+            hash_keys(address, &members.dialer, contents.revision, Some(id), Some(&largest), HASH_DEADLINE)
+                .await;
         return Ok(match theirs {
             Ok(theirs) if theirs.hash == contents.key_hash(&snapshot.database)? => {
                 MemberResult::Same(theirs.hash)

@@ -18,7 +18,7 @@ use quorate_support::size::{full, minors};
 use sha2::{Digest as _, Sha256};
 
 use super::{compared_at_last, participants};
-use crate::backup::{quorate, urls};
+use crate::backup::{quorate, save, urls};
 
 const SCANS: &str = "etcd_mvcc_hash_rev_duration_seconds_count";
 
@@ -166,6 +166,31 @@ async fn only_one_follower_builds_a_page_that_is_too_large() {
     assert_eq!(values[leader.address.name[1..].parse::<usize>().unwrap()], 33);
     values.sort_unstable();
     assert_eq!(values, [33, 33, 33 + 9]);
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn a_backup_is_checked_and_compared_in_pages_that_fit_its_values() {
+    const VALUE: u64 = 1_400_000;
+    let (etcd, directory) = (Etcd::start(Settings::of("3.6").members(2)).await, tempfile::tempdir().unwrap());
+    let file = directory.path().join("backup.db");
+    let total = async |name| of_each(&etcd, name).await.iter().sum::<u64>();
+    etcd.fill("/small/", 4000, 10_000).await;
+    let before = total("etcd_mvcc_range_total").await;
+    let (_, text) = save(&etcd, &file);
+    assert!(text.contains("has the same data (hash of all keys"), "{text}");
+    let requests = total("etcd_mvcc_range_total").await - before;
+    assert!(requests < 150, "{requests}");
+
+    // These follow the pages that have grown, and the backup lacks them.
+    etcd.fill("/app/entries/", 600, 10).await;
+    etcd.fill("/app/files/", 33, VALUE.try_into().unwrap()).await;
+    let (before, from) = (total(SENT).await, file.to_str().unwrap());
+    let (code, text) =
+        quorate(&["restore-keys", "--from", from, "--prefix=/app/", "--endpoints", &urls(&etcd)]);
+    assert_eq!(code, Some(0), "{text}");
+    let values = (total(SENT).await - before) / VALUE;
+    assert!((33..=33 + 20).contains(&values), "{values}");
 }
 
 #[tokio::test]
