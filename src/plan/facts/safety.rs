@@ -185,8 +185,10 @@ fn restart(
     // One after another, all could copy a damaged leader. Nothing is compared during a defragmentation.
     let cannot_wait = observed.is_not_compared || observed.record.defragmentation.is_some();
     // A restarting voter is down, so it would leave without the comparison that the removal waits for (W-3).
-    let removal_waits =
-        observed.record.removal_state() == Some(RemovalCheckState::Waiting) && !roster.has_equal_voters();
+    // While a slow voter does not serve, no comparison can begin.
+    let removal_waits = observed.record.removal_state() == Some(RemovalCheckState::Waiting)
+        && !roster.has_equal_voters()
+        && voters.iter().all(|member| member.healthy);
     require(observed.record.unverified.is_empty() && !removal_waits || cannot_wait, Stays::NotCompared)
 }
 
