@@ -82,6 +82,11 @@ async fn history(members: &Members, survey: &Survey, voters: &Participants) -> O
 
 /// Advice that ends with the command which makes the operator compare now. `flags` select the cluster for kubectl.
 pub(crate) fn how_to_request(cluster: &EtcdCluster, flags: &str) -> String {
+    let paused = if cluster.spec.paused {
+        "While spec.paused is true, it compares the data, but records and repairs nothing. "
+    } else {
+        ""
+    };
     let warning = if cluster.spec.repair.mode == RepairMode::Auto {
         "After a comparison it rebuilds a member that differs from the majority; if the majority may be wrong, set spec.repair.mode to Manual first. "
     } else {
@@ -89,6 +94,6 @@ pub(crate) fn how_to_request(cluster: &EtcdCluster, flags: &str) -> String {
     };
     let (name, now) = (cluster.name_any(), jiff::Timestamp::now());
     format!(
-        "{warning}To have it compare now:\n  kubectl annotate --overwrite ec {name} {flags} {COMPARE}={now:.0}"
+        "{paused}{warning}To have it compare now:\n  kubectl annotate --overwrite ec {name} {flags} {COMPARE}={now:.0}"
     )
 }

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use anyhow::Context as _;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use quorate_api::condition::DATA_CONSISTENT;
+use quorate_api::reason::Reason;
 use quorate_client::compare::{Account, Differences, NotCompared, Record, differences};
 use quorate_diagnosis::doctor::agreement::{name_of, split};
 use quorate_etcd::MemberId;
@@ -186,7 +189,15 @@ impl BetweenMembers {
 async fn next_step(name: &str, connection: &connect::Options) -> anyhow::Result<String> {
     let host = connection.open().await?;
     let cluster = clusters::read(&host, name).await?;
-    if cluster.status.as_ref().is_some_and(|status| status.dispute.is_some()) {
+    // A paused cluster gets no record of a dispute, but the condition.
+    let reports_it = |condition: &Condition| {
+        condition.type_ == DATA_CONSISTENT && condition.reason == Reason::DataDiffer.to_string()
+    };
+    if cluster
+        .status
+        .as_ref()
+        .is_some_and(|status| status.dispute.is_some() || status.conditions.iter().any(reports_it))
+    {
         let status = format!("kubectl quorate status {name} {}", connection.arguments(&host));
         return Ok(format!(
             "The operator knows that the data differ. Its status names the next step:\n  {status}\n"

@@ -508,7 +508,35 @@ fn voters(desired: &Desired, observed: &Observed) -> Voters {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
+    use jiff::Timestamp;
+    use quorate_etcd::MemberId;
+    use quorate_plan::observed::comparison::Voters;
+
     use super::{HashRounds, Occasion};
+
+    #[test]
+    fn a_reading_is_not_resumed_after_a_restart_or_for_a_removal() {
+        let id = MemberId(1);
+        let voters = |start| Voters {
+            starts: [(id, Some(start))].into(),
+            at: None,
+            urgent: false,
+            bytes: 0,
+            changes_minor: false,
+        };
+        let is_resumed_after = |event: &dyn Fn(&mut HashRounds)| {
+            let mut rounds = HashRounds::default();
+            rounds.note_voters(&voters(Timestamp::MIN));
+            rounds.progress.note(Some(b"key"), &[(id, 0)].into(), Instant::now());
+            event(&mut rounds);
+            rounds.progress.position([id].into_iter(), Instant::now()).is_some()
+        };
+        assert!(is_resumed_after(&|rounds| rounds.note_voters(&voters(Timestamp::MIN))));
+        assert!(!is_resumed_after(&|rounds| rounds.note_voters(&voters(Timestamp::MAX))));
+        assert!(!is_resumed_after(&|rounds| rounds.note([Occasion::Removal("noon".to_owned())].into())));
+    }
 
     #[test]
     fn a_failure_counts_only_for_a_removal_that_waited_then() {
