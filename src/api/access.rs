@@ -103,7 +103,7 @@ pub struct SelectedAccess {
     #[schemars(extend("additionalProperties" = {"type": "string", "maxLength": 63}))]
     #[x_kube(validation = rules::selector_has_labels())]
     pub match_labels: BTreeMap<String, String>,
-    /// Prefixes below which its users may read and write. Each has {namespace}, which stands for its name, and a separator after that,
+    /// Prefixes below which its users may read and write. Each must contain {namespace}, the namespace's name, followed by a separator,
     /// such as /tenants/{namespace}/. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 8), inner(length(min = 1, max = 128)))]

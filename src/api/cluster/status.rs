@@ -132,7 +132,7 @@ pub struct EtcdClusterStatus {
     /// Absent if spec.auth was never used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<String>,
-    /// IDs of the mirrors whose fences keep applications from writing, as last checked. A follower has one after a switchover; kubectl quorate
+    /// IDs of the mirrors whose fences keep applications from writing, as last checked. A mirror's target has one after a switchover; kubectl quorate
     /// mirror unfence lifts one whose mirror is gone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

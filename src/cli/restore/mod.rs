@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
     /// Also take a database without a checksum, such as a copy of member/snap/db.
     #[arg(long)]
     member_file: bool,
-    /// Start the restored cluster at this revision, instead of a billion above its last one: for the follower of a mirror
+    /// Start the restored cluster at this revision, instead of a billion above its last one: for the target of a mirror
     /// with revisions: Rising.
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     raise_revision_to: Option<i64>,
