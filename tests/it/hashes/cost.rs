@@ -230,7 +230,7 @@ async fn a_distant_member_is_compared_although_compactions_are_faster() {
     let guest = |(id, participant)| (id, WithCredentials { participant, identity: None, login: None });
     let (guests, revision) = (members.clone().into_iter().map(guest).collect(), etcd.head().await);
     let comparisons = async {
-        let hashes = client.compare_keys(guests, revision, Progress::default()).await.unwrap();
+        let hashes = client.compare_keys(guests, revision, Progress::default()).await.unwrap().unwrap();
         assert_eq!((hashes.len(), groups(&hashes).len()), (3, 1));
         assert!(!client.compare(members, None, Depth::Keys).await.unwrap().differs());
     };
