@@ -187,7 +187,7 @@ spec:
                           nullable: true
                           type: integer
                         prefixes:
-                          description: "Prefixes below which its users may read and write. Each has {namespace}, which stands for its name, and a separator after that, such as /tenants/{namespace}/. Default: none."
+                          description: "Prefixes below which its users may read and write. Each must contain {namespace}, the namespace's name, followed by a separator, such as /tenants/{namespace}/. Default: none."
                           items:
                             maxLength: 128
                             minLength: 1
@@ -3757,8 +3757,8 @@ spec:
               fencedBy:
                 description: >-
                   IDs of the mirrors whose fences keep applications from writing, as last
-                  checked. A follower has one after a switchover; kubectl quorate mirror unfence lifts one
-                  whose mirror is gone.
+                  checked. A mirror's target has one after a switchover; kubectl quorate mirror unfence
+                  lifts one whose mirror is gone.
                 items:
                   type: string
                 type: array
@@ -5709,8 +5709,9 @@ spec:
                 type: object
               synced:
                 description: >-
-                  Number of mirrored keys at the last scan or comparison, such as "1,204,331
-                  keys", or the progress of a scan, such as "88 %".
+                  Number of mirrored keys at the last comparison, such as "1,204,331 keys".
+                  Before any comparison it includes ignored keys. During a scan, its progress, such as
+                  "88 %".
                 nullable: true
                 type: string
               target:

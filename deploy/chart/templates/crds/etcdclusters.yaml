@@ -191,7 +191,7 @@ spec:
                           nullable: true
                           type: integer
                         prefixes:
-                          description: "Prefixes below which its users may read and write. Each has {namespace}, which stands for its name, and a separator after that, such as /tenants/{namespace}/. Default: none."
+                          description: "Prefixes below which its users may read and write. Each must contain {namespace}, the namespace's name, followed by a separator, such as /tenants/{namespace}/. Default: none."
                           items:
                             maxLength: 128
                             minLength: 1
@@ -3761,8 +3761,8 @@ spec:
               fencedBy:
                 description: >-
                   IDs of the mirrors whose fences keep applications from writing, as last
-                  checked. A follower has one after a switchover; kubectl quorate mirror unfence lifts one
-                  whose mirror is gone.
+                  checked. A mirror's target has one after a switchover; kubectl quorate mirror unfence
+                  lifts one whose mirror is gone.
                 items:
                   type: string
                 type: array

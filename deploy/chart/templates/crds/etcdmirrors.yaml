@@ -1036,8 +1036,9 @@ spec:
                 type: object
               synced:
                 description: >-
-                  Number of mirrored keys at the last scan or comparison, such as "1,204,331
-                  keys", or the progress of a scan, such as "88 %".
+                  Number of mirrored keys at the last comparison, such as "1,204,331 keys".
+                  Before any comparison it includes ignored keys. During a scan, its progress, such as
+                  "88 %".
                 nullable: true
                 type: string
               target:
