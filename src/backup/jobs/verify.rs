@@ -111,7 +111,7 @@ async fn ask(
     if is_large(snapshot) {
         let mut largest = LargestEntries::default();
         contents.for_each_key(&snapshot.database, |key, record| {
-            largest.add((key.len() + record.value.len()) as u64)
+            largest.add((key.len() + record.value.len()) as u64);
         })?;
         let theirs =
             hash_keys(address, &members.dialer, contents.revision, Some(id), Some(&largest), HASH_DEADLINE)
