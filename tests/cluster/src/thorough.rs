@@ -45,7 +45,8 @@ const EXCLUSIVE: [&str; 11] = [
 ];
 
 /// Stories that need idle processors, or overload them. They run after all others.
-const WHOLE_MACHINE: [&str; 4] = [
+const WHOLE_MACHINE: [&str; 5] = [
+    "comparisons::compactions_replace",
     "diagnosis::a_healthy_cluster",
     "faults::ill::the_clients_of_a_member",
     "harmless::values_near",
