@@ -1,0 +1,113 @@
+//! Reads an EtcdMirror, and writes a field or an annotation of it.
+
+use anyhow::Context as _;
+use jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use quorate_api::EtcdMirror;
+use quorate_plan::mirror::writers::COMMAND;
+use quorate_plan::names::VERIFY;
+use serde_json::{Value, json};
+
+use crate::connect::Host;
+use crate::exit::Exit;
+use crate::problem::Problem;
+use crate::{connect, git, terminal};
+
+/// Selects an EtcdMirror.
+#[derive(clap::Args, Debug)]
+pub(crate) struct MirrorName {
+    /// Name of the EtcdMirror.
+    #[arg(value_name = "NAME")]
+    pub(super) name: String,
+    #[command(flatten)]
+    pub(super) connection: connect::Options,
+}
+
+/// Arguments of all commands that change an EtcdMirror.
+#[derive(clap::Args, Debug)]
+pub(crate) struct EditArguments {
+    #[command(flatten)]
+    pub(super) named: MirrorName,
+    /// Only let the Kubernetes API check the change, and show it.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
+
+fn annotation(name: &str, value: &str) -> Value {
+    json!({"metadata": {"annotations": {name: value}}})
+}
+
+pub(super) async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
+    host.objects().get(name).await
+}
+
+pub(super) async fn patch(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
+    let host = change.named.connection.open().await?;
+    let object = get_if_allowed(&host, &change.named.name).await?;
+    write(&host, change, what).await?;
+    if let Some(object) = object {
+        warn_of_git(&object, what);
+    }
+    Ok(Exit::Done)
+}
+
+/// `None` without the permission, which these commands did not need in earlier releases.
+async fn get_if_allowed(host: &Host, name: &str) -> Result<Option<EtcdMirror>, Problem> {
+    match get(host, name).await {
+        Err(Problem::Forbidden(_)) => Ok(None),
+        object => object.map(Some),
+    }
+}
+
+pub(super) fn warn_of_git(before: &EtcdMirror, what: &Value) {
+    if let Some(warning) = what.get("spec").and_then(|spec| git::warning(&before.metadata, spec)) {
+        terminal::print_error(warning.trim_end());
+    }
+}
+
+/// Writes a request for the agent that copies.
+pub(super) async fn request(change: &EditArguments, name: &str, value: &str) -> anyhow::Result<Host> {
+    let host = change.named.connection.open().await?;
+    let object = get_if_allowed(&host, &change.named.name).await?;
+    let observer = object.filter(|object| object.status.as_ref().is_some_and(|status| status.observes));
+    if let Some(EtcdMirror { spec, .. }) = observer {
+        let other = spec.sites.iter().find(|site| Some(&site.name) != spec.agent.site.as_ref());
+        let other = other.map_or("", |site| &site.name);
+        let why =
+            format!("this declaration only observes: run the command in the Kubernetes cluster of {other}");
+        return Err(Problem::Usage(why).into());
+    }
+    write(&host, change, &annotation(name, value)).await?;
+    Ok(host)
+}
+
+pub(super) async fn verify(change: &EditArguments) -> anyhow::Result<Exit> {
+    let host = request(change, VERIFY, &Timestamp::now().to_string()).await?;
+    if !change.dry_run {
+        terminal::print(&format!(
+            "The result will be in the line Verified of: kubectl quorate mirror status {} -n {}\n",
+            change.named.name, host.namespace
+        ))?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns the changed EtcdMirror.
+pub(super) async fn write(host: &Host, change: &EditArguments, what: &Value) -> anyhow::Result<EtcdMirror> {
+    let name = &change.named.name;
+    let parameters = PatchParams {
+        dry_run: change.dry_run,
+        field_manager: Some(COMMAND.to_owned()),
+        ..PatchParams::default()
+    };
+    let mirrors = host.objects::<EtcdMirror>();
+    let changed =
+        mirrors.send("patch", Some(name), mirrors.api.patch(name, &parameters, &Patch::Merge(what))).await?;
+    if change.dry_run {
+        let yaml = serde_saphyr::to_string(what).context("could not write the change as YAML")?;
+        terminal::print(&format!("# The change would be:\n{yaml}"))?;
+    } else {
+        terminal::print(&format!("etcdmirror.quorate.dev/{name} patched\n"))?;
+    }
+    Ok(changed)
+}

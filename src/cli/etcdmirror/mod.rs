@@ -1,0 +1,68 @@
+//! `mirror status|pause|resume|verify|resync|switch`: commands for an EtcdMirror.
+//!
+//! Each command only writes a field or an annotation, and `--dry-run` shows which. So everything here can also be done
+//! with Git.
+
+mod edit;
+mod progress;
+#[cfg(test)]
+mod samples;
+mod status;
+mod switch;
+
+use jiff::Timestamp;
+use quorate_plan::names::RESYNC;
+use serde_json::json;
+
+use self::edit::{EditArguments, MirrorName, patch, request, verify};
+use self::status::show;
+use self::switch::{SwitchArguments, switch_over};
+use crate::exit::Exit;
+use crate::output::Output;
+
+/// Commands for an EtcdMirror.
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Verb {
+    /// Show the state of a mirror, and what to do about problems.
+    Status {
+        #[command(flatten)]
+        named: MirrorName,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Write nothing to the target until `resume`.
+    Pause(EditArguments),
+    /// Continue a paused or stopped mirror.
+    Resume(EditArguments),
+    /// Compare both sides now.
+    Verify(EditArguments),
+    /// Scan both sides and write the differences; or approve the changes that `status` shows.
+    Resync(ResyncArguments),
+    /// Make the other site the active one.
+    Switch(SwitchArguments),
+}
+
+/// Arguments of `resync`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct ResyncArguments {
+    #[command(flatten)]
+    change: EditArguments,
+    /// Hash that `status` shows: approves exactly those changes.
+    #[arg(long, value_name = "HASH")]
+    approve: Option<String>,
+}
+
+/// Runs the command.
+pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
+    match verb {
+        Verb::Status { named, output } => show(&named, output).await,
+        Verb::Pause(change) => patch(&change, &json!({"spec": {"state": "Paused"}})).await,
+        Verb::Resume(change) => patch(&change, &json!({"spec": {"state": "Running"}})).await,
+        Verb::Verify(change) => verify(&change).await,
+        Verb::Resync(ResyncArguments { change, approve }) => {
+            let annotation_value = approve.unwrap_or_else(|| Timestamp::now().to_string());
+            request(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
+        }
+        Verb::Switch(switch) => switch_over(&switch).await,
+    }
+}

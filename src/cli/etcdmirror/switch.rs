@@ -1,0 +1,303 @@
+//! `mirror switch`: requests a switchover or a failover.
+
+use std::time::Duration;
+
+use quorate_api::EtcdMirror;
+use quorate_api::mirror::{FenceMode, GivesUp, Revisions};
+use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, overridden};
+use quorate_plan::mirror::writers::{WRITERS_STOPPED, is_left_over, said, stopped};
+use serde_json::{Value, json};
+
+use super::edit::{EditArguments, get, warn_of_git, write};
+use super::progress::follow;
+use super::status::missing;
+use crate::connect::duration;
+use crate::exit::Exit;
+use crate::problem::Problem;
+use crate::{git, terminal};
+
+/// How often the confirmation of stopped writers is written again, if the spec is edited meanwhile.
+const EDITS: usize = 3;
+
+/// Arguments of `switch`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct SwitchArguments {
+    #[command(flatten)]
+    change: EditArguments,
+    /// Site that becomes active; default: the one that follows.
+    #[arg(long, value_name = "SITE")]
+    to: Option<String>,
+    /// Confirm for this switch that you have stopped the writers. Only for a mirror whose spec.fence does not do it.
+    #[arg(long)]
+    writers_stopped: bool,
+    /// Go on without this site, which is lost, and without the writes that only it has. Refused if it answers.
+    #[arg(long, value_name = "SITE", conflicts_with_all = ["to", "writers_stopped"])]
+    gives_up: Option<String>,
+    /// With --gives-up: accept that a scan has not ended, so that the remaining site has a mix of old and new keys.
+    #[arg(long, requires = "gives_up")]
+    unfinished_scan: bool,
+    /// Show the steps until the switch has ended, or until this time is over.
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "15m", value_parser = duration)]
+    wait: Option<Duration>,
+}
+
+pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
+    let name = &switch.change.named.name;
+    let host = switch.change.named.connection.open().await?;
+    let object = get(&host, name).await?;
+    let to = match wanted(&object, switch) {
+        Ok(Some(to)) => to,
+        Ok(None) => {
+            let (message, exit) = asked_already(&object);
+            terminal::print(&format!("{message}\n"))?;
+            return Ok(exit);
+        }
+        Err(why) => return Err(Problem::Usage(why).into()),
+    };
+    let mut what = json!({"spec": {"active": to}});
+    if switch.writers_stopped {
+        what = with_confirmation(&object, &to).map_err(Problem::Usage)?;
+    }
+    let what = completed(what, &object, &to, switch.gives_up.is_some());
+    let mut changed = write(&host, &switch.change, &what).await?;
+    terminal::print(&consequences(&object, &to, switch.gives_up.as_deref()))?;
+    warn_of_git(&object, &what);
+    // The confirmation is valid for one generation of the spec only. If the spec was edited meanwhile, write it again.
+    for _ in 0..EDITS {
+        let counts = !switch.writers_stopped || switch.change.dry_run || stopped(&changed).is_some();
+        if counts || changed.spec.active != to {
+            break;
+        }
+        let what = with_confirmation(&changed, &to).map_err(Problem::Usage)?;
+        changed = write(&host, &switch.change, &what).await?;
+    }
+    match switch.wait.filter(|_| !switch.change.dry_run) {
+        Some(longest) => {
+            let before = object.status.unwrap_or_default();
+            follow(&host, name, (&to, &before), longest).await
+        }
+        None => Ok(Exit::Done),
+    }
+}
+
+/// Adds `givesUp` to the change, or removes an old one that names the new site; and notes the value that Git has.
+fn completed(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> Value {
+    let failover = object.status.as_ref().and_then(|status| status.failover.as_ref()).filter(|_| gives_up);
+    // A merge patch would keep the optional fields of an earlier value.
+    let value = failover.map(|GivesUp { site, term, attempt, unfinished_scan }| {
+        json!({"site": site, "term": term, "attempt": attempt, "unfinishedScan": unfinished_scan.then_some(true)})
+    });
+    let is_in_the_way = object.spec.gives_up.as_ref().is_some_and(|old| old.site == to);
+    if let Some(spec) = what.get_mut("spec").and_then(Value::as_object_mut)
+        && (value.is_some() || is_in_the_way)
+    {
+        spec.insert("givesUp".to_owned(), value.into());
+    }
+    let overrides = object.spec.active != to && git::owner(&object.metadata, "active").is_some();
+    let noted = overridden(&object.spec.active, object.metadata.generation.unwrap_or_default());
+    let note = if git_has(object) == Some(to) { Some(Value::Null) } else { overrides.then(|| noted.into()) };
+    if let (Some(note), Some(fields)) = (note, what.as_object_mut()) {
+        let metadata = fields.entry("metadata").or_insert_with(|| json!({"annotations": {}}));
+        if let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
+            annotations.insert(GIT_HAS.to_owned(), note);
+        }
+    }
+    what
+}
+
+/// What a user must know about the switch to `to`, one sentence per line.
+fn consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String {
+    let status = object.status.clone().unwrap_or_default();
+    let changes = gives_up.is_some() || status.source.as_deref() != Some(to);
+    let lost = gives_up.map(|site| missing(&status, site));
+    let revisions = (changes && object.spec.revisions == Revisions::Independent).then(|| {
+        format!(
+            "Warning: {to} has unrelated revisions. A client that resumes a watch there silently misses changes: restart all \
+             clients, and those that cache their data. spec.revisions: Rising prevents that."
+        )
+    });
+    let twin = object
+        .spec
+        .agent
+        .site
+        .as_ref()
+        .map(|_| "Make the same change in the other site's declaration.".to_owned());
+    [lost, revisions, twin].into_iter().flatten().map(|line| line + "\n").collect()
+}
+
+/// The site that remains if this one is given up, or why that is not possible.
+fn remaining(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Result<String, String> {
+    let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
+    let Some(other) = names.iter().find(|name| **name != lost).filter(|_| names.contains(&lost)) else {
+        return Err(format!("{lost} is not a site of this mirror; its sites are {}", names.join(" and ")));
+    };
+    if object.spec.agent.site.as_deref() == Some(lost) {
+        return Err(format!(
+            "this is the declaration at {lost}: run the command in the Kubernetes cluster of {other}"
+        ));
+    }
+    let failover = object.status.as_ref().and_then(|status| status.failover.as_ref());
+    match failover.filter(|failover| failover.site == lost) {
+        None => Err(format!(
+            "the agent does not report {lost} as lost, or {other} is active without it already. If {lost} has just failed, try \
+             again in ten seconds; if it answers, switch without --gives-up, which loses nothing"
+        )),
+        Some(failover) if failover.unfinished_scan && !unfinished_scan => Err(format!(
+            "a scan has not ended, so {other} has a mix of old and new keys; to accept that, add --unfinished-scan"
+        )),
+        Some(_) => Ok((*other).to_owned()),
+    }
+}
+
+/// The change that makes a site active, with the confirmation that the other site's writers are stopped for it.
+fn with_confirmation(object: &EtcdMirror, to: &str) -> Result<Value, String> {
+    let term = object.status.as_ref().and_then(|status| u64::try_from(status.term?).ok());
+    let term = term.ok_or("the mirror has not reported its active site yet; try again in a few seconds")?;
+    // Removes a fence that an earlier release has left there; otherwise it would stay for good.
+    let clears = is_left_over(object);
+    let spec = if clears { json!({"active": to, "fence": null}) } else { json!({"active": to}) };
+    let is_edit = clears || object.spec.active != to;
+    let generation = object.metadata.generation.unwrap_or_default() + i64::from(is_edit);
+    Ok(json!({"metadata": {"annotations": {WRITERS_STOPPED: said(generation, term)}}, "spec": spec}))
+}
+
+/// The message and exit code if the site is already set as active: whether the switch has been done.
+fn asked_already(object: &EtcdMirror) -> (String, Exit) {
+    let (active, status) = (&object.spec.active, object.status.clone().unwrap_or_default());
+    match status.source.filter(|source| source != active) {
+        None => (format!("spec.active is already {active}"), Exit::Done),
+        Some(source) => {
+            let why = status.summary.unwrap_or_default();
+            (format!("spec.active is {active}, but {source} is still active. {why}"), Exit::Unavailable)
+        }
+    }
+}
+
+/// The site to make active; `None` if there is nothing to change.
+fn wanted(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Option<String>, String> {
+    if let Some(lost) = &switch.gives_up {
+        return remaining(object, lost, switch.unfinished_scan).map(Some);
+    }
+    let active = &object.spec.active;
+    let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
+    let source = object.status.as_ref().and_then(|status| status.source.as_deref());
+    // If the switch was requested without a fence, only the confirmation is missing.
+    let waits = switch.writers_stopped && source.is_some_and(|source| source != active);
+    let other = names.iter().find(|name| *name != active).copied().unwrap_or_default();
+    let to = switch.to.as_deref().unwrap_or(if waits { active } else { other });
+    if !names.contains(&to) {
+        return Err(format!("{to} is not a site of this mirror; its sites are {}", names.join(" and ")));
+    }
+    if to == active && !waits {
+        return Ok(None);
+    }
+    // This cancels a switch that was requested but not done, so no writer has to stop for it.
+    if source == Some(to) {
+        return Ok(Some(to.to_owned()));
+    }
+    // A fence that an earlier --writers-stopped has left there was for another switch.
+    let fence = object.spec.fence.as_ref().filter(|_| !is_left_over(object));
+    match (fence.map(|fence| fence.mode), switch.writers_stopped) {
+        (None, false) => Err(format!(
+            "this mirror has no spec.fence, so nothing keeps writers out of {active} during the switch; set spec.fence, \
+             or stop the writers yourself and add --writers-stopped"
+        )),
+        (Some(FenceMode::Roles), true) => Err(
+            "this mirror's spec.fence keeps writers out by their roles; leave out --writers-stopped, or remove spec.fence first"
+                .to_owned(),
+        ),
+        (None | Some(FenceMode::Manual), true) | (Some(_), false) => Ok(Some(to.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_plan::mirror::writers::COMMAND;
+
+    use super::super::samples::mirror;
+    use super::*;
+
+    #[test]
+    fn a_switch_to_what_is_asked_for_already_says_whether_it_is_so() {
+        let asked = |status| asked_already(&mirror(&json!({}), status));
+        for status in [json!({}), json!({"source": "south"})] {
+            assert_eq!(asked(status), ("spec.active is already south".to_owned(), Exit::Done));
+        }
+        let summary = "This file wants south, and the sites agreed on north.";
+        let (message, exit) = asked(json!({"source": "north", "summary": summary}));
+        assert_eq!(message, format!("spec.active is south, but north is still active. {summary}"));
+        assert_eq!(exit, Exit::Unavailable);
+    }
+
+    fn switch(line: &str) -> SwitchArguments {
+        #[derive(clap::Parser)]
+        struct Parser {
+            #[command(flatten)]
+            switch: SwitchArguments,
+        }
+        let words = std::iter::once("switch").chain(line.split(' '));
+        <Parser as clap::Parser>::try_parse_from(words).unwrap().switch
+    }
+
+    #[test]
+    fn an_edit_of_active_is_taken_back_without_a_fence() {
+        let asked = mirror(&json!({"active": "north"}), json!({"source": "south"}));
+        assert_eq!(wanted(&asked, &switch("dc --to south")), Ok(Some("south".to_owned())));
+    }
+
+    #[test]
+    fn a_switch_without_a_fence_needs_a_person_who_stopped_the_writers() {
+        let (bare, fenced) =
+            (mirror(&json!({}), json!({})), mirror(&json!({"fence": {"mode": "Manual"}}), json!({})));
+        assert!(wanted(&bare, &switch("dc")).unwrap_err().contains("--writers-stopped"));
+        assert_eq!(wanted(&bare, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
+        assert_eq!(wanted(&fenced, &switch("dc --to north")), Ok(Some("north".to_owned())));
+        assert_eq!(wanted(&fenced, &switch("dc --to south")), Ok(None));
+        assert!(wanted(&fenced, &switch("dc --to ulsfo")).unwrap_err().contains("south and north"));
+        assert_eq!(wanted(&fenced, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
+        let roles = mirror(&json!({"fence": {"mode": "Roles", "roles": ["w"]}}), json!({}));
+        assert!(wanted(&roles, &switch("dc --writers-stopped")).unwrap_err().contains("roles"));
+    }
+
+    /// Adds the field manager, as Kubernetes records it for a change by the command.
+    fn by_the_command(mut object: EtcdMirror) -> EtcdMirror {
+        let fields = json!({"f:spec": {"f:active": {}, "f:fence": {".": {}, "f:mode": {}}}});
+        let entry = json!([{"manager": COMMAND, "operation": "Update", "fieldsV1": fields}]);
+        object.metadata.managed_fields = serde_json::from_value(entry).unwrap();
+        object
+    }
+
+    #[test]
+    fn that_writers_are_stopped_is_said_for_one_switch_and_again_for_the_next() {
+        let at = |active: &str, fence: Value, status| {
+            let mut object = mirror(&json!({"active": active, "fence": fence}), status);
+            object.metadata.generation = Some(4);
+            object
+        };
+        let flag = switch("dc --writers-stopped");
+        let done = json!({"source": "south", "term": 2});
+        let bare = at("south", Value::Null, done.clone());
+        let annotation_value =
+            |what: Value| what["metadata"]["annotations"][WRITERS_STOPPED].as_str().unwrap().to_owned();
+        let what = with_confirmation(&bare, "north").unwrap();
+        assert_eq!(what["spec"], json!({"active": "north"}), "nothing else stays in the spec");
+        assert_eq!(annotation_value(what), "generation 5, term 2");
+        // A fence that an earlier release has left there does not count, and is removed.
+        let left = by_the_command(at("south", json!({"mode": "Manual"}), done));
+        assert!(wanted(&left, &switch("dc")).unwrap_err().contains("--writers-stopped"));
+        assert_eq!(wanted(&left, &flag), Ok(Some("north".to_owned())));
+        assert_eq!(
+            with_confirmation(&left, "north").unwrap()["spec"],
+            json!({"active": "north", "fence": null})
+        );
+        // `active` was changed without a confirmation, which is given afterwards.
+        let waiting = at("north", Value::Null, json!({"source": "south", "term": 2}));
+        assert_eq!(wanted(&waiting, &switch("dc --to north")), Ok(None));
+        assert_eq!(wanted(&waiting, &flag), Ok(Some("north".to_owned())));
+        assert_eq!(annotation_value(with_confirmation(&waiting, "north").unwrap()), "generation 4, term 2");
+        assert!(
+            with_confirmation(&at("south", Value::Null, json!({})), "north").is_err(),
+            "no term is known"
+        );
+    }
+}
