@@ -133,6 +133,7 @@ use crate::{crd, mirror_rules, rules};
 #[x_kube(validation = mirror_rules::mappings_name_both_sites())]
 #[x_kube(validation = mirror_rules::mappings_are_disjoint())]
 #[x_kube(validation = mirror_rules::fence_reaches_both_sites())]
+#[x_kube(validation = mirror_rules::roots_are_of_sites())]
 #[x_kube(validation = mirror_rules::agent_is_at_a_site())]
 #[x_kube(validation = mirror_rules::pair_is_not_stopped())]
 #[x_kube(validation = mirror_rules::gives_up_the_other_site())]
@@ -199,7 +200,7 @@ pub struct EtcdMirrorSpec {
     #[serde(default)]
     pub prune: bool,
     /// What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target;
-    /// when the target becomes active, their owners have a minute to renew them), Skip (they are not copied) or
+    /// when the target becomes active, their owners have a minute to write them again), Skip (they are not copied) or
     /// Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the
     /// active site; when the target becomes active, their owners must keep them alive there). After an edit both sides
     /// are compared. Default: Strip.
@@ -218,7 +219,7 @@ pub struct EtcdMirrorSpec {
     #[serde(default)]
     pub lag_objective: LagObjective,
     /// How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless
-    /// you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --writers-stopped.
+    /// you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --to SITE --writers-stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<FenceSpec>,
     /// Limits for the speed of the mirror. Default: no limits.
@@ -418,7 +419,7 @@ pub struct FenceSpec {
     /// Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are
     /// copied, and get them back when the site is active again; a switch is refused if auth is off or another role may
     /// still write) or Manual (you promise to stop the writers before every change of active). To promise it for one
-    /// switch only, leave fence out and use kubectl quorate mirror switch --writers-stopped. Default: Roles.
+    /// switch only, leave fence out and use kubectl quorate mirror switch --to SITE --writers-stopped. Default: Roles.
     #[serde(default)]
     pub mode: FenceMode,
     /// Names of the writers' roles in etcd, in mode Roles. The roles of EtcdUsers and of an EtcdCluster's client Secret need
@@ -426,9 +427,10 @@ pub struct FenceSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "set", "maxItems" = 32), inner(length(min = 1, max = 128)))]
     pub roles: Vec<String>,
-    /// Credentials of etcd's user root, in mode Roles: one entry for each site. At a site with clusterRef the agent
-    /// then always connects as root, because the user of the applications, which it uses otherwise, may be kept out.
-    /// Default: none.
+    /// Credentials of etcd's user root, in mode Roles: at most one entry for each site. At a site with clusterRef the agent
+    /// always connects as root in this mode, because the user of the applications, which it uses otherwise, may be kept out.
+    /// Default: an external site's own Secrets, and the Secret NAME-operator of an EtcdCluster in this namespace whose
+    /// certificates the operator issues. Any other site needs an entry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["site"], "maxItems" = 4))]
     pub root: Vec<RootAccess>,
@@ -583,6 +585,7 @@ pub struct EtcdMirrorStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<GivesUp>,
     /// By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add.
+    /// While a site does not answer, it is the last value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision_gap: Option<i64>,
     /// Whether the agent at the other site copies, and this one observes.

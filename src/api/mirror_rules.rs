@@ -231,21 +231,31 @@ pub(crate) fn fence_uses_its_roles() -> Rule {
     )
 }
 
-/// Permissions are taken at the old site, and given back at the new one.
+/// Permissions are taken at the old site, and given back at the new one. The operator checks a `clusterRef`, because a rule
+/// can read neither the object's own namespace nor the EtcdCluster.
 pub(crate) fn fence_reaches_both_sites() -> Rule {
+    Rule::new(
+        "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || self.sites.all(site, \
+         !has(site.external) || has(site.external.tlsSecretRef) || has(site.external.authSecretRef) || \
+         (has(self.fence.root) && self.fence.root.exists(root, root.site == site.name)))",
+    )
+    .message(
+        "fence.root must have one entry for each site that is external and has no Secret: roles are changed as root at \
+         both sites. Use an entry with authSecretRef.",
+    )
+}
+
+pub(crate) fn roots_are_of_sites() -> Rule {
     explained(
-        "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || (has(self.fence.root) && \
-         self.fence.root.size() == 2 && self.sites.all(site, self.fence.root.exists(root, root.site == site.name)))"
+        "!has(self.fence) || self.fence.mode != 'Roles' || !has(self.fence.root) || self.sites.size() != 2 || \
+         self.fence.root.all(root, self.sites.exists(site, site.name == root.site))"
             .to_owned(),
-        &format!(
-            "'fence.root must have one entry for each site: roles are changed at the old one and at the new one. Use \
-             ' + {BOTH} + '.'"
-        ),
+        &format!("'fence.root has a site that is no name in sites. Use ' + {EITHER} + '.'"),
     )
 }
 
 pub(crate) fn root_has_a_secret() -> Rule {
     Rule::new("has(self.tlsSecretRef) || has(self.authSecretRef)").message(
-        "fence.root needs a Secret of etcd's user root at each site. Use tlsSecretRef or authSecretRef.",
+        "fence.root needs a Secret of etcd's user root in each entry. Use tlsSecretRef or authSecretRef.",
     )
 }

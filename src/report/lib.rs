@@ -22,6 +22,12 @@ pub fn grouped(number: impl TryInto<i64>) -> String {
     if number < 0 { format!("-{text}") } else { text }
 }
 
+/// Formats a number with its noun, as `1 key` or `1,204 keys`.
+pub fn counted(number: impl TryInto<i64>, noun: &str) -> String {
+    let number = number.try_into().unwrap_or(i64::MAX);
+    format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::grouped;

@@ -10,14 +10,15 @@ use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::reason::Reason;
 use quorate_mirror::agent::config::{AgentConfig, Fence, Requests};
 use quorate_mirror::agent::status::{
-    AgentPhase, AgentStatus, Problem, ProblemReason, SiteSeen, Switch, SwitchStep, Verification,
+    AgentPhase, AgentStatus, Problem, ProblemReason, Readiness, SiteSeen, Switch, SwitchStep, Verification,
 };
 use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::says_all;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed};
-use quorate_plan::mirror::plan::{MirrorWrite, Plan, plan};
+use quorate_plan::mirror::plan::{GIVEN_UP, MirrorWrite, Plan, plan};
+use quorate_plan::mirror::readiness::warnings;
 use quorate_plan::mirror::status::{differs, status};
 use quorate_plan::mirror::writers::{WRITERS_STOPPED, said};
 use quorate_standins::gitops::{argo, kstatus};
@@ -979,7 +980,7 @@ fn the_agents_report_becomes_conditions() {
             not InSync LagHigh: The lag is above 1m.
             SourceReachable Healthy: south answers with quorum.
             TargetReachable Healthy: north answers with quorum.
-            not Verified MismatchFound: When both sides were last compared, the target lacked 1 keys, had 0 others, and 2 differed. The mirror does not repair that by itself. Find the client that writes to the target; then: kubectl quorate mirror resync.
+            not Verified MismatchFound: When both sides were last compared, the target lacked 1 key, had 0 extra, and 2 differed. The mirror does not repair that by itself. Find the client that writes to the target; then: kubectl quorate mirror resync.
             HistoryRisk HistoryAtRisk: More than half of the source's history behind the checkpoint is compacted: after the next compactions a scan of both sides will be needed. Let the source keep more (spec.compaction of an EtcdCluster), or reduce the lag.
             not SwitchoverReady LagHigh: A switchover would not succeed now: the mirror is not Ready.
             Reconciling LagHigh: The target is further behind than spec.lagObjective (1m). The agent continues. Check status.lag, and the load of both sides and of the network between them.
@@ -1283,7 +1284,7 @@ fn a_copied_certificate_is_reported_before_it_expires() {
 fn a_fence_that_would_be_refused_is_not_healthy() {
     let desired = desired(&json!({"fence": {"mode": "Manual"}}));
     let of = |obstacle| {
-        let readiness = Some(quorate_mirror::agent::status::Readiness { obstacle });
+        let readiness = Some(Readiness { obstacle, ..Readiness::default() });
         told(&desired, &answering(&desired, AgentStatus { readiness, ..streaming() }))
     };
     let ready = conditions(&of(None));
@@ -1327,4 +1328,169 @@ fn an_invalid_duration_stops_only_a_mirror_that_has_never_run() {
             "{shown}"
         );
     }
+}
+
+/// The Secrets for which the agent's Pod would wait.
+fn mounted_secrets(plan: &Plan) -> Vec<&str> {
+    let volumes = &manifest(plan, ObjectKind::Deployment, "dc-agent")["spec"]["template"]["spec"]["volumes"];
+    volumes.as_array().unwrap().iter().filter_map(|volume| volume["secret"]["secretName"].as_str()).collect()
+}
+
+fn with_roots() -> Observed {
+    let mut observed = ready_to_start();
+    for secret in ["main-operator", "north-root"] {
+        observed.secrets.insert(secret.to_owned(), fields(&["ca.crt", "tls.crt", "tls.key"]));
+    }
+    observed
+}
+
+fn root_entry(site: &str, secret: &str) -> Value {
+    json!({"site": site, "tlsSecretRef": {"name": secret}})
+}
+
+#[test]
+fn nothing_of_a_site_that_is_given_up_is_required_and_it_can_return() {
+    let without = |secret: &str| {
+        let mut observed = with_roots();
+        observed.secrets.remove(secret);
+        observed
+    };
+    let south_is =
+        |seen: ClusterSeen| Observed { clusters: [("south".to_owned(), seen)].into(), ..with_roots() };
+    let main_with = |client| south_is(ClusterSeen::Formed(Cluster { client, ..main_cluster(NAMESPACE) }));
+    let mut damaged = with_roots();
+    damaged.secrets.insert("north-client".to_owned(), fields(&["tls.crt"]));
+    let (of_south, of_north) = (["main-client", "main-operator"], ["north-client", "north-root"]);
+    let cases: [(&str, Observed, &[&str]); 10] = [
+        ("north", without("north-client"), &of_south),
+        ("north", damaged, &of_south),
+        ("north", without("north-root"), &["main-client", "north-client", "main-operator"]),
+        ("south", without("main-operator"), &["main-client", "north-client", "north-root"]),
+        ("south", main_with(None), &of_north),
+        ("south", main_with(Some(("main-client".to_owned(), None))), &of_north),
+        ("south", south_is(ClusterSeen::Missing), &of_north),
+        ("south", south_is(ClusterSeen::Forming), &of_north),
+        ("south", south_is(ClusterSeen::NoConsent), &of_north),
+        ("south", south_is(ClusterSeen::Forbidden("no role".to_owned())), &of_north),
+    ];
+    for (lost, observed, secrets) in cases {
+        let fence =
+            json!({"root": [root_entry("south", "main-operator"), root_entry("north", "north-root")]});
+        let mut spec = json!({"active": if lost == "north" { "south" } else { "north" }, "fence": fence});
+        assert_eq!(decide(&desired(&spec), &observed).fingerprint, None, "it is not given up: {observed:?}");
+        spec["givesUp"] = json!({"site": lost, "term": 1});
+        let plan = decide(&desired(&spec), &observed);
+        assert_eq!(file(&plan).gives_up.unwrap().site, lost);
+        assert_eq!(mounted_secrets(&plan), secrets, "{:?}", plan.findings);
+        assert!(
+            matches!(&plan.findings[..], [only] if only.message.ends_with(GIVEN_UP)),
+            "{:?}",
+            plan.findings
+        );
+        let reaches = |site: &quorate_mirror::agent::config::Site| {
+            site.endpoints.is_empty() || site.credentials.certificate_file.is_some()
+        };
+        assert!(file(&plan).sites.iter().all(reaches), "a site that answers must be noticed");
+
+        let complete = Observed { children: carried_out(&observed, &plan).children, ..with_roots() };
+        let returned = decide(&desired(&spec), &complete);
+        assert_eq!((mounted_secrets(&returned).len(), returned.findings.len()), (4, 0));
+    }
+}
+
+#[test]
+fn a_site_that_answers_is_not_taken_from_a_running_agent() {
+    let desired = desired(&json!({"givesUp": {"site": "north", "term": 1}}));
+    let mut observed = answering(&desired, streaming());
+    observed.secrets.clear();
+    assert_eq!(decide(&desired, &observed).ensure, []);
+    // An empty etcd answers in its place.
+    let failover = serde_json::from_value(json!({"site": "north", "term": 1})).unwrap();
+    observed.answer = Some(Ok(AgentStatus { failover, ..streaming() }));
+    assert_eq!(mounted_secrets(&decide(&desired, &observed)), ["main-client"]);
+}
+
+#[test]
+fn what_a_lost_site_lacks_does_not_hide_why_the_failover_waits() {
+    let desired = desired(&json!({"givesUp": {"site": "north", "term": 1}}));
+    let mut observed = Observed { secrets: BTreeMap::new(), ..ready_to_start() };
+    let fingerprint = decide(&desired, &observed).fingerprint.unwrap();
+    let problem = Some(Problem { reason: ProblemReason::WritersKeptOut, message: "A gap.".to_owned() });
+    observed.answer = Some(Ok(AgentStatus { fingerprint, problem, ..AgentStatus::default() }));
+    assert_eq!(told(&desired, &observed).summary.unwrap(), "WritersKeptOut: A gap.");
+}
+
+#[test]
+fn roots_secrets_follow_from_the_sites() {
+    let of = |fence: Value| decide(&desired(&json!({"fence": fence})), &with_roots());
+    let (south, north) = (root_entry("south", "main-operator"), root_entry("north", "north-client"));
+    let explicit = of(json!({"root": [south, north]}));
+    assert_eq!(explicit.findings, []);
+    assert_eq!(of(json!({"mode": "Roles"})), explicit);
+    assert_eq!(of(json!({"root": [south]})), explicit);
+    let reversed = of(json!({"root": [root_entry("north", "north-root"), south]}));
+    assert_eq!(mounted_secrets(&reversed), ["main-client", "north-client", "north-root", "main-operator"]);
+}
+
+#[test]
+fn a_site_whose_root_does_not_follow_from_it_needs_an_entry() {
+    let findings = |namespace: &str, seen: ClusterSeen| {
+        let mut object = object(&json!({"fence": {"mode": "Roles"}}));
+        object.spec.sites[0].cluster_ref.as_mut().unwrap().namespace = Some(namespace.to_owned());
+        let desired = Desired::of(&object, &Installation::of("quorate:test")).unwrap();
+        let plan =
+            decide(&desired, &Observed { clusters: [("south".to_owned(), seen)].into(), ..with_roots() });
+        assert_eq!(plan.fingerprint, None);
+        plan.findings.into_iter().map(|finding| finding.message).collect::<Vec<_>>().join("\n")
+    };
+    let own = Cluster { has_operators_ca: false, ..main_cluster(NAMESPACE) };
+    let plain = Cluster { tls: false, client: None, ..own.clone() };
+    let all = [
+        findings("storage", ClusterSeen::Formed(main_cluster("storage"))),
+        findings(NAMESPACE, ClusterSeen::Formed(own)),
+        findings(NAMESPACE, ClusterSeen::Formed(plain)),
+        findings(NAMESPACE, ClusterSeen::Forming),
+    ];
+    expect![[r#"
+        The site south needs an entry in spec.fence.root, because its EtcdCluster is in another namespace, from which root's Secret is not copied. Add one that names a copy of root's Secret in this namespace.
+        The site south needs an entry in spec.fence.root, because its EtcdCluster uses your own certificates. Add one that names the Secret in its spec.tls.secrets.operator.
+        The site south needs an entry in spec.fence.root, because its EtcdCluster has no TLS, and so no certificate of root. Add one that names an authSecretRef of etcd's user root.
+        The EtcdCluster team/main of the site south has not formed yet. The agent starts after that. See: kubectl quorate status."#]]
+    .assert_eq(&all.join("\n"));
+}
+
+#[test]
+fn the_agents_warnings_are_in_the_condition_with_and_without_a_fence() {
+    let sentences = ["2 keys expire early. Use Recreate.", "Locks end."].map(str::to_owned);
+    for spec in [json!({}), json!({"fence": {"mode": "Manual"}})] {
+        let desired = desired(&spec);
+        let readiness = Some(Readiness { warnings: sentences.to_vec(), ..Readiness::default() });
+        let status = told(&desired, &answering(&desired, AgentStatus { readiness, ..streaming() }));
+        assert_eq!(warnings(&status), ["Warning: 2 keys expire early. Use Recreate.", "Warning: Locks end."]);
+        assert_eq!(status.reason.unwrap(), "Healthy");
+    }
+}
+
+#[test]
+fn the_advice_for_a_failover_names_a_gap_that_would_block_it() {
+    let is_named = |revisions: &str, gap: i64| {
+        let desired = desired(&json!({"revisions": revisions}));
+        let before =
+            told(&desired, &answering(&desired, AgentStatus { revision_gap: Some(gap), ..streaming() }));
+        let problem = Some(Problem { reason: ProblemReason::SourceUnreachable, message: "Down.".to_owned() });
+        let failover = serde_json::from_value(json!({"site": "south", "term": 1})).unwrap();
+        let lost = AgentStatus { phase: AgentPhase::Stopped, problem, failover, ..streaming() };
+        let observed = answering(&desired, lost);
+        let after = status(&before, &desired, &observed, &plan(&desired, &observed, &before), now());
+        conditions(&after).contains("until you also run: kubectl quorate mirror raise-revision dc.")
+    };
+    assert!(is_named("Rising", 1_000_000_000));
+    assert!(!is_named("Rising", 5_000) && !is_named("Independent", 1_000_000_000));
+}
+
+#[test]
+fn one_key_is_not_one_keys() {
+    let desired = desired(&json!({}));
+    let status = told(&desired, &answering(&desired, AgentStatus { keys: Some(1), ..streaming() }));
+    assert_eq!(status.synced.unwrap(), "1 key");
 }

@@ -14,6 +14,7 @@ use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{
     AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed, consents, is_agent,
 };
+use quorate_plan::mirror::root;
 use quorate_plan::names;
 use quorate_report::mirror::status::AgentStatus;
 use serde_json::Value;
@@ -95,12 +96,13 @@ async fn secret(context: &Context, namespace: &str, name: &str) -> Result<Option
     Ok(found.map(Fields::of))
 }
 
-/// Reads the Secrets that the spec names.
+/// Reads the Secrets that the spec names or implies.
 async fn secrets(context: &Context, desired: &Desired) -> Result<BTreeMap<String, Fields>, ObserveError> {
+    let roots: Vec<_> = desired.sites.iter().filter_map(|site| root::access(desired, site)).collect();
     let external = desired.sites.iter().filter_map(|site| site.external.as_ref());
     let of_sites = external.flat_map(|site| [site.tls_secret_ref.as_ref(), site.auth_secret_ref.as_ref()]);
-    let roots = desired.spec.fence.iter().flat_map(|fence| &fence.root);
-    let of_roots = roots.flat_map(|root| [root.tls_secret_ref.as_ref(), root.auth_secret_ref.as_ref()]);
+    let of_roots =
+        roots.iter().flat_map(|root| [root.tls_secret_ref.as_ref(), root.auth_secret_ref.as_ref()]);
     let names: BTreeSet<&String> =
         of_sites.chain(of_roots).flatten().map(|SecretRef { name }| name).collect();
     let mut found = BTreeMap::new();

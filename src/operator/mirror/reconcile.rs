@@ -74,8 +74,8 @@ impl Kind for EtcdMirror {
             notes.push((Reason::Switched, format!("{is} is active, and {was} {old}")));
         }
         if let Some(resync) = after.last_resync.as_ref().filter(|_| before.last_resync != after.last_resync) {
-            let (puts, deletes) = (resync.puts, resync.deletes);
-            notes.push((Reason::Resynced, format!("{}: {puts} keys put, {deletes} deleted", resync.reason)));
+            let (puts, deletes) = (quorate_report::counted(resync.puts, "key"), resync.deletes);
+            notes.push((Reason::Resynced, format!("{}: {puts} put, {deletes} deleted", resync.reason)));
         }
         notes
     }

@@ -14,12 +14,14 @@
 //!   Each write has the resourceVersion that was checked, so it is refused if the object was created or changed since.
 
 pub mod desired;
+pub mod host;
 pub mod manifests;
 pub mod observed;
 pub mod overlap;
 pub mod plan;
-mod readiness;
+pub mod readiness;
 mod reason;
+pub mod root;
 pub mod self_heal;
 pub mod status;
 pub mod writers;

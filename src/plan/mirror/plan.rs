@@ -7,6 +7,9 @@
 //!
 //! If something is missing that an agent needs, a running agent is left unchanged, because it knows best whether its
 //! etcds work. An agent is stopped only if it may not run, or if the spec says so.
+//!
+//! **Invariant:** nothing of a site that is given up is required. The agent gets its file and runs without what is missing, and
+//! gets the site back as soon as that is complete again.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +30,8 @@ use super::manifests;
 use super::manifests::{CONFIG_FILE, Mount, config_map, deployment, is_of_namesake, is_ours, secret_copy};
 use super::observed::{Cluster, ClusterSeen, Fields, Observed};
 use super::overlap::conflict;
-use super::readiness;
 use super::self_heal::GIT_HAS;
+use super::{readiness, root};
 use crate::kind::ObjectKind;
 use crate::manifests::common::{is_as_sealed, judged, name_of};
 use crate::names;
@@ -37,6 +40,9 @@ use crate::tls::pem;
 
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
 const HAND_OVER_AGAIN_SECONDS: i64 = 10;
+
+/// Ends the message of a finding that holds nothing up, because its site is given up.
+pub const GIVEN_UP: &str = "That is only needed for the return of this site, which is given up.";
 
 /// The changes to make, and the findings to report.
 #[derive(Debug, Default, PartialEq)]
@@ -99,6 +105,10 @@ impl MirrorFinding {
         Self::waiting(Reason::ReconcileError, message)
     }
 
+    fn of_site_given_up(self) -> Self {
+        Self { message: format!("{} {GIVEN_UP}", self.message), ..self }
+    }
+
     fn waiting(reason: Reason, message: String) -> Self {
         Self { reason, message, stalled: false }
     }
@@ -114,21 +124,25 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     if desired.deleting {
         return plan;
     }
-    let mut inputs = Vec::new();
+    let (mut inputs, mut gone, mut lacks_consent) = (Vec::new(), None, false);
     for site in &desired.sites {
         match input(desired, observed, site) {
             Ok(input) => inputs.push(input),
+            Err(finding) if is_dispensable(desired, observed, &site.name) => {
+                plan.findings.push(finding.of_site_given_up());
+                inputs.push(Input::gone(site));
+                gone = Some(site);
+            }
             Err(finding) => {
+                lacks_consent |= finding.reason == Reason::ConsentMissing;
                 plan.findings.push(finding);
-                inputs.extend(is_gone(desired, observed, &site.name).then(|| Input::gone(site)));
             }
         }
     }
     plan.findings.extend(desired.reverted_to.as_ref().map(|old| reverted(desired, old)));
-    let root = root(desired, observed).map_err(|finding| plan.findings.push(finding)).ok();
+    let fence = fence(desired, observed, gone, &mut plan.findings);
     let conflict = conflict(&desired.pair, &observed.others);
-    let refused =
-        conflict.is_some() || plan.findings.iter().any(|finding| finding.reason == Reason::ConsentMissing);
+    let refused = conflict.is_some() || lacks_consent;
     plan.findings.extend(conflict.map(|conflict| MirrorFinding::stalled(conflict.reason, conflict.message)));
     let active = active(desired, observed, before);
     let agent = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
@@ -148,18 +162,27 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
         stop(desired, observed, &mut plan);
         return sorted(plan);
     }
-    let (Ok([first, second]), Some(root)) = (<[Input; 2]>::try_from(inputs), root) else {
+    let (Ok([first, second]), Some(fence)) = (<[Input; 2]>::try_from(inputs), fence) else {
         return sorted(plan);
     };
-    run(desired, observed, &mut plan, [first, second], root);
+    run(desired, observed, &mut plan, [first, second], fence);
     agent_findings(desired, observed, &mut plan);
     sorted(plan)
 }
 
-/// Whether a site is given up, and its EtcdCluster is gone. The agent must get that decision all the same.
-fn is_gone(desired: &Desired, observed: &Observed, site: &str) -> bool {
-    desired.spec.gives_up.as_ref().is_some_and(|gives_up| gives_up.site == site)
-        && observed.clusters.get(site) == Some(&ClusterSeen::Missing)
+/// Whether the agent runs without those parts of a site that are missing, so that it gets the decision to give it up.
+fn is_dispensable(desired: &Desired, observed: &Observed, site: &str) -> bool {
+    if desired.spec.gives_up.as_ref().is_none_or(|gives_up| gives_up.site != site) {
+        return false;
+    }
+    if matches!(observed.clusters.get(site), Some(ClusterSeen::Missing | ClusterSeen::NoConsent)) {
+        return true;
+    }
+    // A running agent keeps the Secrets that it has mounted. Taking a site from it that answers would hide that the site is
+    // not lost, or would stop the copying long after a failover, because `givesUp` may stay in the spec.
+    let Some(Ok(agent)) = &observed.answer else { return true };
+    let answers = agent.sites.iter().any(|seen| seen.name == site && seen.reachable);
+    !answers || agent.failover.as_ref().is_some_and(|failover| failover.site == site)
 }
 
 fn reverted(desired: &Desired, old: &str) -> MirrorFinding {
@@ -173,7 +196,7 @@ fn reverted(desired: &Desired, old: &str) -> MirrorFinding {
 }
 
 fn sorted(mut plan: Plan) -> Plan {
-    plan.findings.sort_by_key(|finding| !finding.stalled);
+    plan.findings.sort_by_key(|finding| (!finding.stalled, finding.message.ends_with(GIVEN_UP)));
     plan
 }
 
@@ -266,6 +289,7 @@ fn formed<'a>(
     let namespace = reference.namespace.unwrap_or_else(|| desired.namespace.clone());
     let what = format!("The EtcdCluster {namespace}/{} of the site {}", reference.name, site.name);
     let seen = observed.clusters.get(&site.name).unwrap_or(&ClusterSeen::Missing);
+    let effect = if is_dispensable(desired, observed, &site.name) { "" } else { ": no agent runs" };
     Err(match seen {
         ClusterSeen::Formed(cluster) => return Ok(cluster),
         ClusterSeen::Missing => MirrorFinding::stalled(
@@ -277,7 +301,7 @@ fn formed<'a>(
         ClusterSeen::NoConsent => MirrorFinding::stalled(
             Reason::ConsentMissing,
             format!(
-                "{what} is in another namespace, and has not consented: no agent runs. Its owner consents with \
+                "{what} is in another namespace, and has not consented{effect}. Its owner consents with \
                  kubectl -n {namespace} annotate etcdclusters.quorate.dev {} {}={}.",
                 reference.name,
                 names::ALLOW_MIRRORS_FROM,
@@ -290,6 +314,10 @@ fn formed<'a>(
                 "{what} cannot be read: {why}. The operator retries every few seconds. Add the namespace to \
                  watchNamespaces of the operator's chart."
             ),
+        ),
+        ClusterSeen::Forming if is_dispensable(desired, observed, &site.name) => MirrorFinding::waiting(
+            Reason::SiteNotReady,
+            format!("{what} has not formed yet. See: kubectl quorate status."),
         ),
         ClusterSeen::Forming => MirrorFinding::waiting(
             Reason::SiteNotReady,
@@ -425,21 +453,60 @@ fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles,
     (credentials, [tls_mount, auth_mount].into_iter().flatten().collect())
 }
 
-/// The fence, and the Secrets to mount for it.
-fn root(desired: &Desired, observed: &Observed) -> Result<(Option<Fence>, Vec<Mount>), MirrorFinding> {
+/// The fence, and the Secrets to mount for it; `None` if something is missing. The agent runs without the site `gone`.
+fn fence(
+    desired: &Desired,
+    observed: &Observed,
+    gone: Option<&MirrorSite>,
+    findings: &mut Vec<MirrorFinding>,
+) -> Option<(Option<Fence>, Vec<Mount>)> {
     let Some(fence) = desired.spec.fence.as_ref().filter(|fence| fence.mode == FenceMode::Roles) else {
-        return Ok((desired.writers.clone(), Vec::new()));
+        return Some((desired.writers.clone(), Vec::new()));
     };
-    let (mut root, mut mounts) = (BTreeMap::new(), Vec::new());
-    for access in fence.root.iter().filter(|access| !is_gone(desired, observed, &access.site)) {
-        let site = MirrorSite { name: access.site.clone(), ..MirrorSite::default() };
-        let tls = user_secrets(observed, &site, access.tls_secret_ref.as_ref(), check_tls)?;
-        let auth = user_secrets(observed, &site, access.auth_secret_ref.as_ref(), check_auth)?;
-        let (credentials, more) = mounted("fence", &access.site, tls, auth);
-        root.insert(access.site.clone(), credentials);
-        mounts.extend(more);
+    let mut sites: Vec<&MirrorSite> = desired.sites.iter().filter(|site| Some(*site) != gone).collect();
+    // The volumes are in the order of `fence.root`. Another order would restart the agent.
+    sites.sort_by_key(|site| fence.root.iter().position(|root| root.site == site.name).unwrap_or(usize::MAX));
+    let (mut root, mut mounts, mut is_complete) = (BTreeMap::new(), Vec::new(), true);
+    for site in sites {
+        match root_credentials(desired, observed, site) {
+            Ok(Some((credentials, more))) => {
+                root.insert(site.name.clone(), credentials);
+                mounts.extend(more);
+            }
+            Ok(None) => is_complete = false,
+            Err(finding) if is_dispensable(desired, observed, &site.name) => {
+                findings.push(finding.of_site_given_up());
+            }
+            Err(finding) => {
+                is_complete = false;
+                // An external site may have one Secret for both uses.
+                if !findings.contains(&finding) {
+                    findings.push(finding);
+                }
+            }
+        }
     }
-    Ok((Some(Fence::Roles { roles: fence.roles.clone(), root }), mounts))
+    is_complete.then(|| (Some(Fence::Roles { roles: fence.roles.clone(), root }), mounts))
+}
+
+/// Root's credentials at a site, and the Secrets to mount for them; `None` while they depend on an EtcdCluster that has
+/// not formed, which is reported already.
+fn root_credentials(
+    desired: &Desired,
+    observed: &Observed,
+    site: &MirrorSite,
+) -> Result<Option<(CredentialFiles, Vec<Mount>)>, MirrorFinding> {
+    if let Some(message) = root::missing_entry(desired, observed, site) {
+        return Err(MirrorFinding::stalled(Reason::InvalidSpec, message));
+    }
+    let is_formed = matches!(observed.clusters.get(&site.name), Some(ClusterSeen::Formed(_)));
+    if site.cluster_ref.is_some() && !is_formed && root::explicit(desired, site).is_none() {
+        return Ok(None);
+    }
+    let Some(access) = root::access(desired, site) else { return Ok(None) };
+    let tls = user_secrets(observed, site, access.tls_secret_ref.as_ref(), check_tls)?;
+    let auth = user_secrets(observed, site, access.auth_secret_ref.as_ref(), check_auth)?;
+    Ok(Some(mounted("fence", &site.name, tls, auth)))
 }
 
 /// Updates the configuration file and the Deployment.
@@ -492,10 +559,11 @@ fn as_root(desired: &Desired, fence: Option<&Fence>, site: Site) -> Site {
     let is_cluster =
         desired.sites.iter().any(|wanted| wanted.name == site.name && wanted.cluster_ref.is_some());
     match fence {
-        Some(Fence::Roles { root, .. }) if is_cluster => {
-            let root = root.get(&site.name).cloned().unwrap_or_default();
-            Site { credentials: site.credentials.of_root(&root), ..site }
-        }
+        Some(Fence::Roles { root, .. }) if is_cluster => match root.get(&site.name) {
+            Some(root) => Site { credentials: site.credentials.of_root(root), ..site },
+            // The site is given up. With its client Secret the agent still notices if it answers.
+            None => site,
+        },
         Some(Fence::Roles { .. } | Fence::Manual | Fence::Stopped { .. }) | None => site,
     }
 }

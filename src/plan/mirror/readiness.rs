@@ -2,9 +2,10 @@
 
 use jiff::SignedDuration;
 use quorate_api::condition::{CERTIFICATES_VALID, SWITCHOVER_READY, Statement};
-use quorate_api::mirror::Revisions;
+use quorate_api::mirror::{EtcdMirrorSpec, EtcdMirrorStatus, Revisions};
 use quorate_api::reason::Reason;
-use quorate_report::mirror::status::{AgentPhase, AgentStatus, ProblemReason};
+use quorate_report::mirror::LARGEST_GAP;
+use quorate_report::mirror::status::{AgentPhase, AgentStatus, ProblemReason, Readiness};
 
 use super::desired::Desired;
 use super::observed::{Cluster, ClusterSeen, Observed};
@@ -13,6 +14,9 @@ use crate::tls::credentials::end_of;
 
 /// A certificate that was copied from another Kubernetes cluster is not renewed with its original.
 const WARNING: SignedDuration = SignedDuration::from_hours(30 * 24);
+
+/// Begins each of the agent's warnings, which are at the end of the message of SwitchoverReady.
+const WARNING_LEAD: &str = "Warning: ";
 
 /// Whether a change of `spec.active` would switch the sites. `ready` is the condition Ready.
 pub(super) fn switchover(
@@ -39,13 +43,6 @@ pub(super) fn switchover(
     let Some(readiness) = &agent.readiness else {
         return statement(false, Reason::AgentStarting, "The agent has not checked that yet.".to_owned());
     };
-    if let Some(obstacle) = &readiness.obstacle {
-        return statement(
-            false,
-            api_reason(obstacle.reason),
-            format!("Before a switchover, solve this: {}.", obstacle.message),
-        );
-    }
     let revisions = match desired.spec.revisions {
         Revisions::Rising => "",
         Revisions::Independent => {
@@ -57,9 +54,47 @@ pub(super) fn switchover(
         let why = format!(
             "Nothing stops the writers for a switchover: set spec.fence, or use --writers-stopped.{revisions}"
         );
-        return statement(false, Reason::FenceMissing, why);
+        return checked(readiness, statement(false, Reason::FenceMissing, why));
     }
-    statement(true, Reason::Healthy, format!("A change of spec.active would switch the sites.{revisions}"))
+    let message = format!("A change of spec.active would switch the sites.{revisions}");
+    checked(readiness, statement(true, Reason::Healthy, message))
+}
+
+/// The obstacle that the agent has found, or else `otherwise`; followed by the agent's warnings.
+pub(super) fn checked(readiness: &Readiness, otherwise: Statement) -> Statement {
+    let mut statement = match &readiness.obstacle {
+        Some(obstacle) => Statement {
+            status: false,
+            reason: api_reason(obstacle.reason),
+            message: format!("Before a switchover, solve this: {}.", obstacle.message),
+            ..otherwise
+        },
+        None => otherwise,
+    };
+    for warning in &readiness.warnings {
+        statement.message += &format!(" {WARNING_LEAD}{warning}");
+    }
+    statement
+}
+
+/// The warnings in the condition SwitchoverReady, each beginning with "Warning: ".
+pub fn warnings(status: &EtcdMirrorStatus) -> Vec<String> {
+    let ready = status.conditions.iter().filter(|condition| condition.type_ == SWITCHOVER_READY);
+    let texts = ready.flat_map(|ready| ready.message.split(WARNING_LEAD).skip(1));
+    texts.map(|text| format!("{WARNING_LEAD}{}", text.trim_end())).collect()
+}
+
+/// What to do if the failover that the status offers would wait for a gap of revisions, by the last gap that was measured.
+pub fn failover_gap(name: &str, spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus) -> Option<String> {
+    // The gap is the follower's, so it does not matter if the follower is given up.
+    let loses_source = status.source.as_ref() == Some(&status.failover.as_ref()?.site);
+    let remaining = status.target.as_ref()?;
+    (spec.revisions == Revisions::Rising && loses_source && status.revision_gap? > LARGEST_GAP).then(|| {
+        format!(
+            "{remaining} was too many revisions behind for revisions: Rising, so it would stay closed to writers until you \
+             also run: kubectl quorate mirror raise-revision {name}."
+        )
+    })
 }
 
 /// Why the mirror gets no new certificate for a cluster.

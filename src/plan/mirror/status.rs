@@ -11,7 +11,7 @@ use quorate_api::mirror::{
     ResyncStatus, SiteStatus, SwitchStatus, SwitchStepStatus, VerificationStatus,
 };
 use quorate_api::reason::Reason;
-use quorate_report::grouped;
+use quorate_report::counted;
 use quorate_report::mirror::config::likely_mistake;
 use quorate_report::mirror::status::{
     AgentPhase, AgentStatus, ProblemReason, Switch, SwitchResult, Verification,
@@ -19,7 +19,7 @@ use quorate_report::mirror::status::{
 
 use super::desired::{Desired, invalid_duration};
 use super::observed::Observed;
-use super::plan::{MirrorFinding, Plan, active};
+use super::plan::{GIVEN_UP, MirrorFinding, Plan, active};
 use super::readiness;
 use super::reason::api_reason;
 
@@ -43,17 +43,18 @@ pub fn status(
     plan: &Plan,
     now: Timestamp,
 ) -> EtcdMirrorStatus {
-    let inputs = StatusInputs { desired, observed, plan, agent: answer(observed, plan) };
     let mut status = before.clone();
     status.observed_generation = Some(desired.generation);
     let source = active(desired, observed, before);
     status.target = Some(desired.other(&source).name.clone());
     status.source = Some(source);
     status.agent = observed.pods.iter().find(|(_, pod)| pod.running).map(|(name, _)| name.clone());
-    status.phase = Some(inputs.phase().to_owned());
     if let Some(agent) = answered(observed) {
         numbers(&mut status, agent, now);
     }
+    let failover_gap = readiness::failover_gap(&desired.name, &desired.spec, &status);
+    let inputs = StatusInputs { desired, observed, plan, agent: answer(observed, plan), failover_gap };
+    status.phase = Some(inputs.phase().to_owned());
     status.ignored = ignored(desired, before, answered(observed));
     let agreed = inputs.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
     status.agreed_term = agreed.and_then(|term| i64::try_from(term).ok()).or(status.agreed_term);
@@ -84,10 +85,14 @@ fn ignored(desired: &Desired, before: &EtcdMirrorStatus, agent: Option<&AgentSta
         PatternStatus {
             pattern: pattern.clone(),
             keys: agent.and_then(|agent| agent.ignored.get(pattern).copied()).map(count).or_else(earlier),
-            warning: likely_mistake(pattern).map(|mistake| format!("It {mistake}.")),
+            warning: pattern_warning(pattern),
         }
     };
     desired.spec.ignore.iter().map(status).collect()
+}
+
+pub(super) fn pattern_warning(pattern: &str) -> Option<String> {
+    likely_mistake(pattern).map(|mistake| format!("It {mistake}."))
 }
 
 /// The status of an EtcdMirror with an invalid spec. A running agent continues with the previous spec.
@@ -143,12 +148,14 @@ fn answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a AgentStatus> {
     answered(observed).filter(|agent| plan.fingerprint.as_ref() == Some(&agent.fingerprint))
 }
 
-fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
+pub(super) fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
     if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != count(term))) {
-        // It was a revision of the other site.
-        status.checkpoint = None;
+        // They were of the other site.
+        (status.checkpoint, status.revision_gap) = (None, None);
     }
-    (status.observes, status.revision_gap) = (agent.observes, agent.revision_gap);
+    status.observes = agent.observes;
+    // The agent measures the gap only while both sites answer, and it matters most when one is lost.
+    status.revision_gap = agent.revision_gap.or(status.revision_gap);
     status.failover = agent.failover.as_ref().map(gives_up);
     status.term = agent.term.and_then(|term| i64::try_from(term).ok()).or(status.term);
     status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
@@ -207,7 +214,7 @@ fn target_differs(agent: &AgentStatus) -> bool {
     agent.problem.as_ref().is_some_and(|problem| problem.reason == ProblemReason::TargetDiffers)
 }
 
-fn count(number: u64) -> i64 {
+pub(super) fn count(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
@@ -230,7 +237,7 @@ fn synced(agent: &AgentStatus) -> Option<String> {
         let done = scan.done.min(scan.total).saturating_mul(100).checked_div(scan.total).unwrap_or(0);
         return Some(format!("{done} %"));
     }
-    agent.keys.map(|keys| format!("{} keys", grouped(count(keys))))
+    agent.keys.map(|keys| counted(keys, "key"))
 }
 
 fn verified(verification: &Verification) -> VerificationStatus {
@@ -285,6 +292,8 @@ struct StatusInputs<'a> {
     plan: &'a Plan,
     /// The agent's answer, if it uses the current configuration file.
     agent: Option<&'a AgentStatus>,
+    /// What a failover would wait for.
+    failover_gap: Option<String>,
 }
 
 impl StatusInputs<'_> {
@@ -294,6 +303,15 @@ impl StatusInputs<'_> {
         let lasting =
             || self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, reason, text)| (reason, text));
         let invalid = || Some((Reason::InvalidSpec, invalid_duration(&self.desired.spec)?.to_string()));
+        // What a site lacks that is given up must not hide why the other one does not take over.
+        let holds_up = |(reason, _): &(Reason, String)| {
+            [Reason::FailoverRefused, Reason::WritersKeptOut].contains(reason)
+        };
+        if finding.is_some_and(|finding| finding.message.ends_with(GIVEN_UP))
+            && let Some(problem) = lasting().filter(holds_up)
+        {
+            return Some(problem);
+        }
         finding.map(reason_and_message).or_else(lasting).or_else(invalid)
     }
 
@@ -320,9 +338,10 @@ impl StatusInputs<'_> {
         let failover = self.agent?.failover.as_ref()?;
         let is_written = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
         let (lost, remaining) = (&failover.site, &self.desired.other(&failover.site).name);
+        let gap = self.failover_gap.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
         (!is_written).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
-             mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.",
+             mirror switch {} --gives-up {lost}. Writes that only {lost} has will be missing.{gap}",
             self.desired.name
         ))
     }
@@ -367,16 +386,7 @@ impl StatusInputs<'_> {
         if self.stalled().is_some() && !self.copies() {
             return "Stalled";
         }
-        match self.agent.map_or(AgentPhase::Starting, |agent| agent.phase) {
-            AgentPhase::Starting => "Starting",
-            AgentPhase::InitialSync => "InitialSync",
-            AgentPhase::Streaming => "Streaming",
-            AgentPhase::Resyncing => "Resyncing",
-            AgentPhase::Paused => "Paused",
-            AgentPhase::Switching => "Switching",
-            // The problem is temporary; a permanent one has returned Stalled above.
-            AgentPhase::Stopped => "Waiting",
-        }
+        phase_name(self.agent.map_or(AgentPhase::Starting, |agent| agent.phase))
     }
 
     /// Whether the lag is within its objective; `None` if the lag is unknown.
@@ -398,11 +408,25 @@ impl StatusInputs<'_> {
     }
 }
 
+/// The phase of a mirror that is not stalled.
+pub(super) fn phase_name(phase: AgentPhase) -> &'static str {
+    match phase {
+        AgentPhase::Starting => "Starting",
+        AgentPhase::InitialSync => "InitialSync",
+        AgentPhase::Streaming => "Streaming",
+        AgentPhase::Resyncing => "Resyncing",
+        AgentPhase::Paused => "Paused",
+        AgentPhase::Switching => "Switching",
+        // The problem is temporary, since a permanent one stalls the mirror.
+        AgentPhase::Stopped => "Waiting",
+    }
+}
+
 fn reason_and_message(finding: &MirrorFinding) -> (Reason, String) {
     (finding.reason, finding.message.clone())
 }
 
-fn new_statement(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
+pub(super) fn new_statement(type_: &'static str, status: bool, reason: Reason, message: String) -> Statement {
     Statement { type_, status, reason, message }
 }
 
@@ -432,7 +456,15 @@ fn ready(inputs: &StatusInputs) -> Statement {
     let Some(agent) = inputs.agent else {
         return new_statement(READY, false, Reason::AgentStarting, "The agent is starting.".to_owned());
     };
-    let (reason, message) = match agent.phase {
+    match activity(agent.phase) {
+        Some((reason, message)) => new_statement(READY, false, reason, message.to_owned()),
+        None => streaming(inputs),
+    }
+}
+
+/// What an agent without a problem does instead of streaming.
+pub(super) fn activity(phase: AgentPhase) -> Option<(Reason, &'static str)> {
+    Some(match phase {
         AgentPhase::Starting | AgentPhase::Stopped => {
             (Reason::AgentStarting, "The agent is reading its records in etcd.")
         }
@@ -442,9 +474,8 @@ fn ready(inputs: &StatusInputs) -> Statement {
             (Reason::Switching, "The sites are being switched; status.switch has the steps.")
         }
         AgentPhase::Paused => (Reason::AgentStarting, "The agent is continuing after a pause."),
-        AgentPhase::Streaming => return streaming(inputs),
-    };
-    new_statement(READY, false, reason, message.to_owned())
+        AgentPhase::Streaming => return None,
+    })
 }
 
 /// The message has no changing numbers, which would cause a write for every change.
@@ -550,10 +581,12 @@ fn comparison(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statem
         )
     } else {
         let message = format!(
-            "When both sides were last compared, the target lacked {} keys, had {} others, and {} differed. The mirror \
+            "When both sides were last compared, the target lacked {}, had {} extra, and {} differed. The mirror \
              does not repair that by itself. Find the client that writes to the target; then: kubectl quorate mirror \
              resync.",
-            last.missing, last.extra, last.different
+            counted(last.missing, "key"),
+            last.extra,
+            last.different
         );
         new_statement(VERIFIED, false, Reason::MismatchFound, message)
     })
@@ -601,7 +634,7 @@ fn kept(before: &EtcdMirrorStatus, type_: &'static str) -> Option<Statement> {
 }
 
 /// Sets the summary, and its first word as the reason.
-fn set_summary(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
+pub(super) fn set_summary(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
     let (reason, summary) = condition::headline(worst(statements));
     (status.reason, status.summary) = (Some(reason), Some(summary));
 }

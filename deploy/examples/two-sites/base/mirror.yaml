@@ -6,3 +6,4 @@ metadata:
 spec:
   active: north
   revisions: Rising
+  fence: {mode: Roles}

@@ -19,7 +19,3 @@ patches:
             external:
               endpoints: ["https://etcd.south.example:2379"]
               tlsSecretRef: {name: south-root}
-        fence:
-          root:
-            - {site: north, tlsSecretRef: {name: main-operator}}
-            - {site: south, tlsSecretRef: {name: south-root}}

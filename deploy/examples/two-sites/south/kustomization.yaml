@@ -19,7 +19,3 @@ patches:
             external:
               endpoints: ["https://etcd.north.example:2379"]
               tlsSecretRef: {name: north-root}
-        fence:
-          root:
-            - {site: south, tlsSecretRef: {name: main-operator}}
-            - {site: north, tlsSecretRef: {name: north-root}}
