@@ -215,6 +215,18 @@ groups:
         annotations:
           description: '{{ $value }} keys of the mirror {{ $labels.namespace }}/{{ $labels.name }} differ.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmirrormismatch
+      # A mirror that is not Ready is paused, starts, or has one of the alerts above. Having no fence is a choice.
+      - alert: EtcdMirrorSwitchoverNotReady
+        expr: >-
+          (max by (namespace, name) (quorate_mirror_condition{type="SwitchoverReady", status="False",
+          reason!~"FenceMissing|AgentStarting|MismatchFound"}) == 1) and on (namespace, name)
+          (max by (namespace, name) (quorate_mirror_ready) == 1)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The mirror {{ $labels.namespace }}/{{ $labels.name }} copies, but a switchover would not succeed.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmirrorswitchovernotready
       - alert: EtcdOperatorDown
         expr: >-
           absent(up{job="quorate-operator"} == 1)

@@ -39,3 +39,10 @@ groups:
           severity: warning
         annotations:
           description: 'Another client writes to mirrored keys of the target of the mirror at {{ $labels.instance }}.'
+      - alert: EtcdMirrorSwitchoverNotReady
+        expr: min by (instance) (quorate_mirror_switchover_ready) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The mirror at {{ $labels.instance }} copies, but a switchover would not succeed; readiness in its /status says why.'

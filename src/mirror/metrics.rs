@@ -5,6 +5,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
+use crate::agent::status::{AgentPhase, AgentStatus};
 use crate::run::{Report, Trouble};
 
 /// Name, type, help text, and the value in a report; `None` while it is unknown.
@@ -83,9 +84,28 @@ pub const METRICS: [Metric; 21] = [
     }),
 ];
 
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "these are whole numbers")]
+/// Name and help text of the gauge that only an agent with a file has.
+pub const SWITCHOVER_READY: (&str, &str) = (
+    "switchover_ready",
+    "0 while the agent's last check has found something that would refuse a switchover. Absent unless an agent with a file streams.",
+);
+
+/// The metrics of a mirror that runs with flags.
 pub fn text(report: &Report) -> String {
+    with_agent(report, None)
+}
+
+/// The same with those from the status of an agent, if there is one.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "these are whole numbers")]
+pub(crate) fn with_agent(report: &Report, agent: Option<&AgentStatus>) -> String {
     let mut registry = Registry::with_prefix("quorate_mirror");
+    // The last check says nothing about a mirror that has stopped since, which has alerts of its own.
+    let streaming = agent.filter(|agent| agent.phase == AgentPhase::Streaming);
+    if let Some(readiness) = streaming.and_then(|agent| agent.readiness.as_ref()) {
+        let (name, help) = SWITCHOVER_READY;
+        let ready = ConstGauge::new(i64::from(readiness.obstacle.is_none()));
+        registry.register(name, help.trim_end_matches('.'), ready);
+    }
     for (name, _, help, value) in METRICS {
         // The library adds the full stop, and the suffix of a counter.
         let help = help.trim_end_matches('.');
@@ -126,6 +146,7 @@ fn one(yes: bool) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agent::status::{Problem, ProblemReason, Readiness};
     use crate::engine::machine::View;
 
     #[test]
@@ -147,5 +168,19 @@ mod tests {
     fn sides_that_are_not_asked_are_not_told_to_be_up() {
         let text = text(&Report::default());
         assert!(!text.contains("_up ") && !text.contains("applied_revision"), "{text}");
+    }
+
+    #[test]
+    fn an_agent_that_streams_reports_whether_it_is_ready_for_a_switchover() {
+        let gauge = |phase, obstacle| {
+            let readiness = Some(Readiness { obstacle, ..Readiness::default() });
+            let agent = AgentStatus { phase, readiness, ..AgentStatus::default() };
+            let text = with_agent(&Report::default(), Some(&agent));
+            text.lines().find_map(|line| line.strip_prefix("quorate_mirror_switchover_ready ")?.parse().ok())
+        };
+        let gap = Problem { reason: ProblemReason::SwitchRefused, message: String::new() };
+        assert_eq!(gauge(AgentPhase::Streaming, None), Some(1));
+        assert_eq!(gauge(AgentPhase::Streaming, Some(gap.clone())), Some(0));
+        assert_eq!((gauge(AgentPhase::Paused, Some(gap)), gauge(AgentPhase::Stopped, None)), (None, None));
     }
 }

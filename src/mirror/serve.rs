@@ -22,11 +22,10 @@ pub async fn serve(
     let asked = agent.clone();
     let report = move || asked.as_ref().map_or_else(|| shared_report.read().clone(), Agent::report);
     let (scraped, ready, lagging, idle) = (report.clone(), report.clone(), report, agent.clone());
+    let measured = agent.clone();
+    let scrape = move || metrics::with_agent(&scraped(), measured.as_ref().map(Agent::status).as_ref());
     let mut routes = Router::new()
-        .route(
-            "/metrics",
-            get(move || async move { ([(CONTENT_TYPE, OPEN_METRICS)], metrics::text(&scraped())) }),
-        )
+        .route("/metrics", get(move || async move { ([(CONTENT_TYPE, OPEN_METRICS)], scrape()) }))
         .route("/livez", get(async || "ok"))
         .route("/readyz", get(move || async move { readiness(&ready(), idle.as_ref().map(Agent::idle)) }))
         .route("/lag", get(move || async move { format!("{:.3}\n", lagging().lag_seconds) }));

@@ -15,3 +15,16 @@ tests:
           - exp_labels: {instance: gone, severity: critical}
             exp_annotations:
               description: The mirror at gone does not answer; look at its unit and its log.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_mirror_switchover_ready{instance="refused"}', values: '0+0x30'}
+      - {series: 'quorate_mirror_switchover_ready{instance="ready"}', values: '1+0x30'}
+      - {series: 'quorate_mirror_switchover_ready{instance="paused"}', values: 0 0 stale}
+    alert_rule_test:
+      - {alertname: EtcdMirrorSwitchoverNotReady, eval_time: 14m, exp_alerts: []}
+      - alertname: EtcdMirrorSwitchoverNotReady
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {instance: refused, severity: warning}
+            exp_annotations:
+              description: The mirror at refused copies, but a switchover would not succeed; readiness in its /status says why.

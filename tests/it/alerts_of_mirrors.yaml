@@ -110,3 +110,28 @@ tests:
             exp_annotations:
               description: 3 keys of the mirror a/dc differ.
               runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmirrormismatch
+
+  - name: only an obstacle to a switchover that needs a user, and has no other alert, causes this one
+    interval: 30s
+    input_series:
+      - {series: 'quorate_mirror_condition{namespace="a", name="gap", type="SwitchoverReady", status="False", reason="SwitchRefused"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="gap"}', values: 1x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="ready", type="SwitchoverReady", status="True", reason="Healthy"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="ready"}', values: 1x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="unfenced", type="SwitchoverReady", status="False", reason="FenceMissing"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="unfenced"}', values: 1x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="paused", type="SwitchoverReady", status="False", reason="PausedByUser"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="paused"}', values: 0x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="filling", type="SwitchoverReady", status="False", reason="InitialSync"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="filling"}', values: 0x60}
+      - {series: 'quorate_mirror_condition{namespace="a", name="differing", type="SwitchoverReady", status="False", reason="MismatchFound"}', values: 1x60}
+      - {series: 'quorate_mirror_ready{namespace="a", name="differing"}', values: 1x60}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: EtcdMirrorSwitchoverNotReady, exp_alerts: []}
+      - eval_time: 16m
+        alertname: EtcdMirrorSwitchoverNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: a, name: gap}
+            exp_annotations:
+              description: The mirror a/gap copies, but a switchover would not succeed.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdmirrorswitchovernotready

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use expect_test::expect;
 use quorate_etcd::defects::Defect;
-use quorate_mirror::metrics::METRICS;
+use quorate_mirror::metrics::{METRICS, SWITCHOVER_READY};
 use quorate_operator::backup::metrics::ScheduleSample;
 use quorate_operator::cluster::metrics::{ClusterSample, InternalClusterSample};
 use quorate_operator::metrics::{Metrics, ReconcileLabels};
@@ -221,7 +221,9 @@ fn the_reference_is_current() {
         .collect();
     let agent: Vec<String> = METRICS
         .iter()
-        .map(|(name, kind, help, _)| format!("| `quorate_mirror_{name}` | {kind} | {help} |\n"))
+        .map(|(name, kind, help, _)| (*name, *kind, *help))
+        .chain([(SWITCHOVER_READY.0, "gauge", SWITCHOVER_READY.1)])
+        .map(|(name, kind, help)| format!("| `quorate_mirror_{name}` | {kind} | {help} |\n"))
         .collect();
     let page = format!(
         "The operator serves `/metrics` on port 8080. Only the leader exports the metrics of clusters, mirrors and backups; the other replica has\n\
