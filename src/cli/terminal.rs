@@ -118,6 +118,18 @@ pub(crate) fn print_error(text: &str) {
     drop(written);
 }
 
+/// Whether a user reads a question and can answer it.
+pub(crate) fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks on standard error. Anything but yes, also the end of the input, means no.
+pub(crate) fn confirms(question: &str) -> bool {
+    update(&format!("{question} [y/N] "));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
 /// A word of a command that the user copies into a shell.
 pub(crate) fn quoted(word: &str) -> String {
     if word.chars().all(|one| one.is_ascii_alphanumeric() || "-_./:@".contains(one)) {

@@ -8,18 +8,23 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use quorate_api::EtcdMirror;
 use quorate_api::mirror::EtcdMirrorStatus;
 use quorate_api::reason::Reason;
+use quorate_plan::mirror::plan::GIVEN_UP;
 
 use crate::connect::Host;
 use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::terminal;
 
-/// Prints every step until the switch has ended.
+/// What a shell reports for a program that Ctrl-C has ended.
+const INTERRUPTED: u8 = 130;
+
+/// Prints every step until the switch has ended. If the wait ends before, `going_on` says what the user can do.
 pub(super) async fn follow(
     host: &Host,
     name: &str,
     (to, before): (&str, &EtcdMirrorStatus),
     longest: Duration,
+    going_on: &str,
 ) -> anyhow::Result<Exit> {
     let api: Api<EtcdMirror> = Api::namespaced(host.client.clone(), &host.namespace);
     let mut changes = watcher::watch_object(api, name).default_backoff().boxed();
@@ -30,8 +35,7 @@ pub(super) async fn follow(
                 let what = format!("the EtcdMirror {}/{name} was deleted", host.namespace);
                 return Err(Problem::Other(what).into());
             };
-            let status = object.status.unwrap_or_default();
-            let (line, ended) = progress(&since(status, before), to);
+            let (line, ended) = step(object, (to, before));
             if line != last {
                 terminal::print(&line)?;
                 last = line;
@@ -42,14 +46,31 @@ pub(super) async fn follow(
         }
         anyhow::Ok(Exit::Unavailable)
     };
-    if let Ok(ended) = tokio::time::timeout(longest, watched).await {
-        return ended;
+    let (why, exit) = tokio::select! {
+        ended = watched => return ended,
+        () = tokio::time::sleep(longest) => (format!("Not done within {} s.", longest.as_secs_f64()), Exit::Timeout),
+        Ok(()) = tokio::signal::ctrl_c() => ("\nInterrupted.".to_owned(), Exit::Program(INTERRUPTED)),
+    };
+    terminal::print_error(&format!("{why} {going_on}"));
+    Ok(exit)
+}
+
+/// The same as [`progress`], once the status is of the current spec.
+fn step(object: EtcdMirror, (to, before): (&str, &EtcdMirrorStatus)) -> (String, Option<Exit>) {
+    let status = object.status.unwrap_or_default();
+    if status.observed_generation < object.metadata.generation {
+        return ("Waiting    for the operator\n".to_owned(), None);
     }
-    let seconds = longest.as_secs_f64();
-    terminal::print_error(&format!(
-        "not done within {seconds} s; the switch continues: kubectl quorate mirror status {name}"
-    ));
-    Ok(Exit::Timeout)
+    progress(&since(status, before), to)
+}
+
+/// Why no step has begun.
+fn awaited(status: &EtcdMirrorStatus) -> &str {
+    let reasons =
+        [Reason::PausedByUser, Reason::StoppedByUser, Reason::AgentDown].map(|reason| reason.to_string());
+    let mut conditions =
+        status.conditions.iter().filter(|one| ["Paused", "Ready"].contains(&one.type_.as_str()));
+    conditions.find(|one| reasons.contains(&one.reason)).map_or("for the agent", |one| &one.message)
 }
 
 /// Removes what was already in the status before this command: a switch that had ended, because a cancelled one may
@@ -74,8 +95,11 @@ fn since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorS
 fn progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
     let switch = status.switch.clone().filter(|switch| switch.to == to).unwrap_or_default();
     let stalled = status.conditions.iter().find(|condition| condition.type_ == "Stalled");
-    // The EtcdCluster of a site that is given up may be gone.
-    if let Some(stalled) = stalled.filter(|stalled| stalled.reason != Reason::SiteMissing.to_string()) {
+    // The EtcdCluster or the Secrets of a site that is given up may be gone.
+    let holds_up = |reason: &str, message: &str| {
+        reason != Reason::SiteMissing.to_string() && !message.ends_with(GIVEN_UP)
+    };
+    if let Some(stalled) = stalled.filter(|stalled| holds_up(&stalled.reason, &stalled.message)) {
         return (format!("Stalled    {}\n", stalled.message), Some(Exit::Unavailable));
     }
     // An agent that was restarted after the switch does not know its steps. The active site is recorded in etcd.
@@ -87,7 +111,7 @@ fn progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
         "" if is_active && is_ready => (format!("Done       {to} is active\n"), Some(Exit::Done)),
         "Aborted" => ("Aborted    the old site stays active\n".to_owned(), Some(Exit::Unavailable)),
         "" | "Done" if status.observes => ("Waiting    for the agent at the other site\n".to_owned(), None),
-        "" | "Done" => ("Waiting    the agent is restarting\n".to_owned(), None),
+        "" | "Done" => (format!("Waiting    {}\n", awaited(status)), None),
         step => (format!("{step:<10} {} -> {}\n", switch.from, switch.to), None),
     }
 }
@@ -96,7 +120,7 @@ fn progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::samples::condition;
+    use super::super::samples::{condition, mirror};
     use super::*;
 
     #[test]
@@ -105,7 +129,7 @@ mod tests {
         let at = |step: &str, source: &str| {
             of(json!({"source": source, "switch": {"from": "south", "to": "north", "step": step}}))
         };
-        assert_eq!(of(json!({})), ("Waiting    the agent is restarting\n".to_owned(), None));
+        assert_eq!(of(json!({})), ("Waiting    for the agent\n".to_owned(), None));
         assert_eq!(at("Drain", "south"), ("Drain      south -> north\n".to_owned(), None));
         assert_eq!(at("Done", "north").1, Some(Exit::Done));
         assert_eq!(at("Aborted", "south").1, Some(Exit::Unavailable));
@@ -129,5 +153,21 @@ mod tests {
         let stalled =
             of(json!({"conditions": [condition("Stalled", "True", "FenceRefused", "Auth is off.")]}));
         assert_eq!(stalled, ("Stalled    Auth is off.\n".to_owned(), Some(Exit::Unavailable)));
+    }
+
+    #[test]
+    fn only_what_holds_the_switch_up_ends_the_wait() {
+        let of = |observed: i64, condition: Value| {
+            let mut object =
+                mirror(&json!({}), json!({"observedGeneration": observed, "conditions": [condition]}));
+            object.metadata.generation = Some(2);
+            step(object, ("north", &EtcdMirrorStatus::default()))
+        };
+        let damaged = |message: &str| condition("Stalled", "True", "SecretDamaged", message);
+        assert_eq!(of(1, damaged("Gone.")), ("Waiting    for the operator\n".to_owned(), None));
+        assert_eq!(of(2, damaged("Gone.")).1, Some(Exit::Unavailable));
+        assert_eq!(of(2, damaged(&format!("Gone. {GIVEN_UP}"))).1, None);
+        let paused = condition("Paused", "True", "PausedByUser", "It is paused.");
+        assert_eq!(of(2, paused), ("Waiting    It is paused.\n".to_owned(), None));
     }
 }

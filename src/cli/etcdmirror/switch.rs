@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use jiff::{SignedDuration, Timestamp};
 use quorate_api::EtcdMirror;
-use quorate_api::mirror::{FenceMode, GivesUp, Revisions};
+use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, GivesUp, Revisions};
+use quorate_plan::mirror::readiness::{failover_gap, warnings};
 use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, overridden};
-use quorate_plan::mirror::writers::{WRITERS_STOPPED, is_left_over, said, stopped};
+use quorate_plan::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
 use serde_json::{Value, json};
 
 use super::edit::{EditArguments, get, warn_of_git, write};
@@ -18,13 +20,16 @@ use crate::{git, terminal};
 
 /// How often the confirmation of stopped writers is written again, if the spec is edited meanwhile.
 const EDITS: usize = 3;
+/// So long after a switchover, a command without `--to` may be a repetition of the one that has requested it.
+const SOON_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
 /// Arguments of `switch`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SwitchArguments {
     #[command(flatten)]
     change: EditArguments,
-    /// Site that becomes active; default: the one that follows.
+    /// Site that becomes active; default: the one that follows, so that a repeated command switches back. Without it,
+    /// the command asks on a terminal during a switchover and for an hour after one.
     #[arg(long, value_name = "SITE")]
     to: Option<String>,
     /// Confirm for this switch that you have stopped the writers. Only for a mirror whose spec.fence does not do it.
@@ -45,15 +50,34 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
     let name = &switch.change.named.name;
     let host = switch.change.named.connection.open().await?;
     let object = get(&host, name).await?;
+    let going_on = |to: &str| going_on(&object, to, switch, &switch.change.named.connection.arguments(&host));
+    let wait = if switch.change.dry_run { None } else { switch.wait };
     let to = match wanted(&object, switch) {
         Ok(Some(to)) => to,
         Ok(None) => {
+            if let Some(longest) = wait
+                && is_under_way(&object)
+            {
+                let to = &object.spec.active;
+                return follow(&host, name, (to, &outdated(&object)), longest, &going_on(to)).await;
+            }
             let (message, exit) = asked_already(&object);
             terminal::print(&format!("{message}\n"))?;
             return Ok(exit);
         }
         Err(why) => return Err(Problem::Usage(why).into()),
     };
+    for warning in forewarnings(&object, &to) {
+        terminal::print(&format!("{warning}\n"))?;
+    }
+    if let Some(question) = question(&object, switch, &to, Timestamp::now())
+        && terminal::can_ask()
+        && !terminal::confirms(&question)
+    {
+        return Err(
+            Problem::Usage("nothing was changed: name the site that you want with --to".to_owned()).into()
+        );
+    }
     let mut what = json!({"spec": {"active": to}});
     if switch.writers_stopped {
         what = with_confirmation(&object, &to).map_err(Problem::Usage)?;
@@ -71,12 +95,69 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
         let what = with_confirmation(&changed, &to).map_err(Problem::Usage)?;
         changed = write(&host, &switch.change, &what).await?;
     }
-    match switch.wait.filter(|_| !switch.change.dry_run) {
-        Some(longest) => {
-            let before = object.status.unwrap_or_default();
-            follow(&host, name, (&to, &before), longest).await
-        }
-        None => Ok(Exit::Done),
+    let Some(longest) = wait else { return Ok(Exit::Done) };
+    let before = object.status.clone().unwrap_or_default();
+    follow(&host, name, (&to, &before), longest, &going_on(&to)).await
+}
+
+/// Whether a switchover or failover was requested and has not ended.
+fn is_under_way(object: &EtcdMirror) -> bool {
+    let Some(status) = &object.status else { return false };
+    status.source.as_ref().is_some_and(|source| *source != object.spec.active)
+        || status.switch.as_ref().is_some_and(|switch| switch.finished_at.is_none())
+}
+
+/// The part of the status that is not about the switchover under way: an earlier attempt that was aborted.
+fn outdated(object: &EtcdMirror) -> EtcdMirrorStatus {
+    let switch = object.status.as_ref().and_then(|status| status.switch.clone());
+    EtcdMirrorStatus {
+        switch: switch.filter(|switch| switch.step == "Aborted"),
+        ..EtcdMirrorStatus::default()
+    }
+}
+
+/// The agent's warnings, unless the command only cancels a switchover.
+fn forewarnings(object: &EtcdMirror, to: &str) -> Vec<String> {
+    let status = object.status.as_ref().filter(|status| status.source.as_deref() != Some(to));
+    status.map(warnings).unwrap_or_default()
+}
+
+/// What to ask if the command names no site, and may undo what an earlier run of it has requested.
+fn question(object: &EtcdMirror, switch: &SwitchArguments, to: &str, now: Timestamp) -> Option<String> {
+    let active = &object.spec.active;
+    if switch.to.is_some() || switch.gives_up.is_some() || switch.change.dry_run || to == active {
+        return None;
+    }
+    if is_under_way(object) {
+        return Some(format!(
+            "A switchover to {active} is under way; --to {active} --wait waits for it. Go back to {to} instead?"
+        ));
+    }
+    let last = object.status.as_ref().and_then(|status| status.switch.as_ref());
+    let ended =
+        last.filter(|last| last.step == "Done").and_then(|last| last.finished_at.as_ref()?.parse().ok());
+    // An agent that observes, or that was restarted, does not know the switchover.
+    let requested = object.metadata.managed_fields.iter().flatten().find_map(|entry| {
+        entry.fields_v1.as_ref()?.0.pointer("/f:spec/f:active")?;
+        if entry.manager.as_deref() == Some(COMMAND) { entry.time.as_ref().map(|time| time.0) } else { None }
+    });
+    let latest: Timestamp = ended.or(requested)?;
+    (now.duration_since(latest) < SOON_AFTER)
+        .then(|| format!("{active} has become active within the last hour. Switch back to {to}?"))
+}
+
+/// What a user can do after the wait has ended early. `place` has the flags that lead to the same EtcdMirror.
+fn going_on(object: &EtcdMirror, to: &str, switch: &SwitchArguments, place: &str) -> String {
+    let command = format!("kubectl quorate mirror switch {}", switch.change.named.name);
+    let wait =
+        format!("continues without this command. To wait for it:\n  {command} --to {to} --wait {place}");
+    let source = object.status.as_ref().and_then(|status| status.source.as_deref());
+    match source.filter(|source| *source != to) {
+        _ if switch.gives_up.is_some() => format!("The failover {wait}"),
+        Some(old) => format!(
+            "The switchover {wait}\nTo cancel it, or to switch back once {to} is active:\n  {command} --to {old} {place}"
+        ),
+        None => format!("The change {wait}"),
     }
 }
 
@@ -110,6 +191,7 @@ fn consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String
     let status = object.status.clone().unwrap_or_default();
     let changes = gives_up.is_some() || status.source.as_deref() != Some(to);
     let lost = gives_up.map(|site| missing(&status, site));
+    let gap = gives_up.and_then(|_| failover_gap(object.metadata.name.as_deref()?, &object.spec, &status));
     let revisions = (changes && object.spec.revisions == Revisions::Independent).then(|| {
         format!(
             "Warning: {to} has unrelated revisions. A client that resumes a watch there silently misses changes: restart all \
@@ -122,7 +204,7 @@ fn consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String
         .site
         .as_ref()
         .map(|_| "Make the same change in the other site's declaration.".to_owned());
-    [lost, revisions, twin].into_iter().flatten().map(|line| line + "\n").collect()
+    [lost, gap, revisions, twin].into_iter().flatten().map(|line| line + "\n").collect()
 }
 
 /// The site that remains if this one is given up, or why that is not possible.
@@ -212,9 +294,7 @@ fn wanted(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Option<String
 
 #[cfg(test)]
 mod tests {
-    use quorate_plan::mirror::writers::COMMAND;
-
-    use super::super::samples::mirror;
+    use super::super::samples::{condition, mirror};
     use super::*;
 
     #[test]
@@ -299,5 +379,61 @@ mod tests {
             with_confirmation(&at("south", Value::Null, json!({})), "north").is_err(),
             "no term is known"
         );
+    }
+
+    #[test]
+    fn a_command_without_a_site_asks_during_a_switchover_and_soon_after() {
+        let now: Timestamp = "2026-01-02T12:00:00Z".parse().unwrap();
+        let asks = |object: &EtcdMirror, line: &str| {
+            let line = switch(line);
+            question(object, &line, &wanted(object, &line).unwrap().unwrap(), now)
+        };
+        let with = |status| mirror(&json!({"fence": {"mode": "Manual"}}), status);
+        let done = |at: &str| {
+            let switch = json!({"from": "north", "to": "south", "step": "Done", "finishedAt": at});
+            with(json!({"source": "south", "switch": switch}))
+        };
+        let recent = done("2026-01-02T11:59:50Z");
+        assert!(asks(&recent, "dc").unwrap().ends_with("Switch back to north?"));
+        assert_eq!((asks(&recent, "dc --to north"), asks(&recent, "dc --dry-run")), (None, None));
+        assert_eq!(asks(&done("2026-01-02T10:00:00Z"), "dc"), None);
+        let requested = with(json!({"source": "north"}));
+        assert!(asks(&requested, "dc").unwrap().contains("--to south --wait"));
+        assert_eq!(asks(&requested, "dc --writers-stopped"), None, "that confirms the same switchover");
+        let mut forgotten = mirror(&json!({}), json!({"source": "south"}));
+        assert_eq!(asks(&forgotten, "dc --writers-stopped"), None);
+        let entry = json!([{"manager": COMMAND, "time": "2026-01-02T11:59:00Z", "fieldsV1": {"f:spec": {"f:active": {}}}}]);
+        forgotten.metadata.managed_fields = serde_json::from_value(entry).unwrap();
+        assert!(asks(&forgotten, "dc --writers-stopped").is_some());
+    }
+
+    #[test]
+    fn the_command_that_an_interruption_prints_waits_until_the_last_step() {
+        let text =
+            going_on(&mirror(&json!({}), json!({"source": "north"})), "south", &switch("dc"), "-n prod");
+        expect_test::expect![[r#"
+            The switchover continues without this command. To wait for it:
+              kubectl quorate mirror switch dc --to south --wait -n prod
+            To cancel it, or to switch back once south is active:
+              kubectl quorate mirror switch dc --to north -n prod"#]]
+        .assert_eq(&text);
+        let reverse = json!({"from": "north", "to": "south", "step": "Reverse"});
+        for (status, waits) in [
+            (json!({"source": "north"}), true),
+            (json!({"source": "south", "switch": reverse}), true),
+            (json!({"source": "south"}), false),
+        ] {
+            let object = mirror(&json!({}), status);
+            assert_eq!(wanted(&object, &switch("dc --to south --wait")), Ok(None));
+            assert_eq!(is_under_way(&object), waits);
+        }
+    }
+
+    #[test]
+    fn the_warnings_of_the_readiness_come_before_a_switchover() {
+        let ready = condition("SwitchoverReady", "True", "Healthy", "It would. Warning: One. Warning: Two.");
+        let object = mirror(&json!({}), json!({"source": "south", "conditions": [ready]}));
+        assert_eq!(forewarnings(&object, "north"), ["Warning: One.", "Warning: Two."]);
+        assert!(forewarnings(&object, "south").is_empty());
     }
 }
