@@ -4,7 +4,7 @@ mod fetch;
 mod follow;
 mod list;
 pub(super) mod location;
-mod save;
+pub(super) mod save;
 pub(super) mod schedule;
 pub(super) mod state;
 pub(super) mod time;

@@ -1,11 +1,14 @@
 //! The arguments and the output of `backup save`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use jiff::Timestamp;
+use quorate_backup::jobs::location::Location;
 use quorate_backup::jobs::save::{Event, SaveJob, Settings};
 use quorate_backup::retention::Retention;
+use quorate_backup::store::Store;
+use quorate_client::reached::Reached;
 use serde_json::json;
 
 use super::location::{StoreOptions, named};
@@ -130,6 +133,32 @@ fn report(event: Event<'_>) {
     };
     // A backup goes on when its output is not read any more.
     drop(terminal::print(&line));
+}
+
+/// Saves a snapshot for another command, as a file in a directory of this machine.
+pub(crate) async fn save_verified(
+    members: &Reached,
+    cluster: &str,
+    directory: &Path,
+    file: &str,
+) -> anyhow::Result<()> {
+    let store = Store::folder(directory.to_owned());
+    let place = &Location { store, name: Some(file.to_owned()), progress: terminal::progress };
+    let settings = &Settings {
+        cluster: cluster.to_owned(),
+        namespace: None,
+        schedule: None,
+        compress: false,
+        restored: None,
+        tie: false,
+        report,
+    };
+    let (_, about) = SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;
+    anyhow::ensure!(
+        about.proven,
+        "the backup of {cluster} is not verified: see `kubectl quorate status {cluster}`"
+    );
+    Ok(())
 }
 
 pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {

@@ -1,10 +1,11 @@
-//! `mirror status|pause|resume|verify|resync|switch`: commands for an EtcdMirror.
+//! `mirror status|pause|resume|verify|resync|switch|raise-revision`: commands for an EtcdMirror.
 //!
-//! Each command only writes a field or an annotation, and `--dry-run` shows which. So everything here can also be done
-//! with Git.
+//! Each command but `raise-revision` writes at most a field or an annotation, and `--dry-run` shows which. So the same can be
+//! done with Git.
 
 mod edit;
 mod progress;
+mod raise;
 #[cfg(test)]
 mod samples;
 mod status;
@@ -14,22 +15,17 @@ use jiff::Timestamp;
 use quorate_plan::names::RESYNC;
 use serde_json::json;
 
-use self::edit::{EditArguments, MirrorName, patch, request, verify};
-use self::status::show;
+use self::edit::{EditArguments, patch, request, verify};
+use self::raise::RaiseArguments;
+use self::status::{StatusArguments, show};
 use self::switch::{SwitchArguments, switch_over};
 use crate::exit::Exit;
-use crate::output::Output;
 
 /// Commands for an EtcdMirror.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Verb {
     /// Show the state of a mirror, and what to do about problems.
-    Status {
-        #[command(flatten)]
-        named: MirrorName,
-        #[command(flatten)]
-        output: Output,
-    },
+    Status(StatusArguments),
     /// Write nothing to the target until `resume`.
     Pause(EditArguments),
     /// Continue a paused or stopped mirror.
@@ -40,6 +36,8 @@ pub(crate) enum Verb {
     Resync(ResyncArguments),
     /// Make the other site the active one.
     Switch(SwitchArguments),
+    /// Close a large gap of revisions: Rising, by restoring the follower from a new backup of itself.
+    RaiseRevision(RaiseArguments),
 }
 
 /// Arguments of `resync`.
@@ -55,7 +53,7 @@ pub(crate) struct ResyncArguments {
 /// Runs the command.
 pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
     match verb {
-        Verb::Status { named, output } => show(&named, output).await,
+        Verb::Status(status) => show(&status).await,
         Verb::Pause(change) => patch(&change, &json!({"spec": {"state": "Paused"}})).await,
         Verb::Resume(change) => patch(&change, &json!({"spec": {"state": "Running"}})).await,
         Verb::Verify(change) => verify(&change).await,
@@ -64,5 +62,6 @@ pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
             request(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
         }
         Verb::Switch(switch) => switch_over(&switch).await,
+        Verb::RaiseRevision(raise) => Box::pin(raise::execute(&raise)).await,
     }
 }

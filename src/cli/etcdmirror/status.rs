@@ -5,24 +5,79 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use quorate_api::EtcdMirror;
-use quorate_api::condition::SWITCHOVER_READY;
-use quorate_api::mirror::{EtcdMirrorStatus, PatternStatus, SwitchStatus};
-use serde_json::json;
+use quorate_api::condition::{READY, SWITCHOVER_READY};
+use quorate_api::mirror::{EtcdMirrorStatus, MirrorState, PatternStatus, SiteStatus, SwitchStatus};
+use quorate_api::reason::Reason;
+use quorate_etcd::address::Address;
+use quorate_plan::mirror::host;
+use quorate_plan::mirror::readiness::failover_gap;
+use quorate_report::counted;
+use quorate_report::mirror::status::AgentStatus;
+use serde_json::{Value, json};
 
-use super::edit::{MirrorName, get};
+use super::edit::get;
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::terminal;
+use crate::problem::Problem;
+use crate::{connect, terminal};
 
-pub(super) async fn show(named: &MirrorName, output: Output) -> anyhow::Result<Exit> {
-    let host = named.connection.open().await?;
-    let object = get(&host, &named.name).await?;
-    if output.is_json() {
-        output.json(&json!(object))?;
-    } else {
-        terminal::print(&details(&object))?;
+/// Arguments of `status`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct StatusArguments {
+    /// Name of the EtcdMirror.
+    #[arg(value_name = "NAME", required_unless_present = "agent")]
+    name: Option<String>,
+    /// Instead of an EtcdMirror, ask an agent that runs with --config: the URL of its --listen address, such as http://127.0.0.1:8080.
+    #[arg(long, value_name = "URL", conflicts_with = "name", value_parser = agent_address)]
+    agent: Option<String>,
+    #[command(flatten)]
+    connection: connect::Options,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// The host and the port in the URL of an agent.
+fn agent_address(url: &str) -> Result<String, &'static str> {
+    let address = Address::of_url(url.trim_end_matches("/status")).map(|address| address.dial);
+    let has_port =
+        |address: &String| address.rsplit(':').next().is_some_and(|port| port.parse::<u16>().is_ok());
+    match address.filter(has_port) {
+        Some(address) if url.starts_with("http://") => Ok(address),
+        Some(_) | None => Err("give a URL with http and a port, such as http://127.0.0.1:8080"),
     }
-    Ok(verdict(&object))
+}
+
+pub(super) async fn show(arguments: &StatusArguments) -> anyhow::Result<Exit> {
+    let StatusArguments { name, agent, connection, output } = arguments;
+    let (whole, text, exit) = if let Some(address) = agent {
+        let (whole, status) = ask(address).await?;
+        (whole, facts(address, &status, None), verdict(&status))
+    } else {
+        let object = get(&connection.open().await?, name.as_deref().unwrap_or_default()).await?;
+        (json!(object), details(&object), verdict(&object.status.unwrap_or_default()))
+    };
+    if output.is_json() {
+        output.json(&whole)?;
+    } else {
+        terminal::print(&text)?;
+    }
+    Ok(exit)
+}
+
+/// The answer of an agent on a host, and the status that it amounts to.
+async fn ask(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> {
+    let failed = |why: String| {
+        Problem::Other(format!(
+            "could not read the agent's status ({why}): check that `quorate mirror --config` runs with this --listen address"
+        ))
+    };
+    let answer = quorate_client::http::read(address, "/status").await.map_err(failed)?;
+    // Every field is optional, so any JSON object would pass for an agent that starts.
+    let whole = serde_json::from_slice::<Value>(&answer).ok().filter(|whole| whole.get("phase").is_some());
+    let whole = whole.ok_or_else(|| failed(format!("{address}: another program answers")))?;
+    let agent: AgentStatus =
+        serde_json::from_value(whole.clone()).map_err(|error| failed(format!("{address}: {error}")))?;
+    Ok((whole, host::status(&agent, Timestamp::now())))
 }
 
 /// What is lost if a site is given up.
@@ -40,8 +95,7 @@ pub(super) fn missing(status: &EtcdMirrorStatus, site: &str) -> String {
     }
 }
 
-fn verdict(object: &EtcdMirror) -> Exit {
-    let status = object.status.clone().unwrap_or_default();
+fn verdict(status: &EtcdMirrorStatus) -> Exit {
     let is = |type_: &str| {
         status.conditions.iter().any(|condition| condition.type_ == type_ && condition.status == "True")
     };
@@ -52,14 +106,16 @@ fn verdict(object: &EtcdMirror) -> Exit {
     }
 }
 
-/// The state of a mirror, with one fact per line.
 fn details(object: &EtcdMirror) -> String {
-    let status = object.status.clone().unwrap_or_default();
+    let title = format!("{} ({})", object.name_any(), object.namespace().unwrap_or_default());
+    facts(&title, &object.status.clone().unwrap_or_default(), Some(object))
+}
+
+/// The state of a mirror, with one fact per line. An agent on a host has no `object`.
+fn facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) -> String {
     let text = |field: &Option<String>| field.clone().unwrap_or_else(|| "?".to_owned());
     let mut lines = format!(
-        "{} ({})  {} -> {}  {}\n",
-        object.name_any(),
-        object.namespace().unwrap_or_default(),
+        "{title}  {} -> {}  {}\n",
         text(&status.source),
         text(&status.target),
         status.phase.as_deref().unwrap_or("Pending")
@@ -70,7 +126,7 @@ fn details(object: &EtcdMirror) -> String {
         }
     };
     let number = |number: i64| quorate_report::grouped(number.saturating_abs());
-    line("Lag", lag(object, &status));
+    line("Lag", lag(object, status));
     line(
         "Checkpoint",
         status.checkpoint.map(|revision| format!("revision {revision} of {}", text(&status.source))),
@@ -79,7 +135,7 @@ fn details(object: &EtcdMirror) -> String {
     line(
         "Verified",
         status.verification.as_ref().map(|last| match last.missing + last.extra + last.different {
-            0 => format!("equal at {}, {} keys", last.time, number(last.keys)),
+            0 => format!("equal at {}, {}", last.time, counted(last.keys, "key")),
             _ => format!(
                 "DIFFERENT at {}: {} missing, {} extra, {} different",
                 last.time, last.missing, last.extra, last.different
@@ -99,7 +155,7 @@ fn details(object: &EtcdMirror) -> String {
         }),
     );
     for PatternStatus { pattern, keys, warning } in &status.ignored {
-        let keys = keys.map_or_else(|| "not counted yet".to_owned(), |keys| format!("{} keys", number(keys)));
+        let keys = keys.map_or_else(|| "not counted yet".to_owned(), |keys| counted(keys, "key"));
         line(
             "Ignored",
             Some(
@@ -112,37 +168,60 @@ fn details(object: &EtcdMirror) -> String {
     line("Agent", status.observes.then(|| format!("observes; the one at {} copies", text(&status.target))));
     let ready = status.conditions.iter().find(|condition| condition.type_ == SWITCHOVER_READY);
     line("Switchover", ready.map(|ready| ready.message.clone()));
-    line("Failover", status.failover.as_ref().map(|failover| missing(&status, &failover.site)));
+    line("Failover", status.failover.as_ref().map(|failover| missing(status, &failover.site)));
+    line("Gap", object.and_then(|object| failover_gap(&object.name_any(), &object.spec, status)));
     line("Switch", status.switch.as_ref().map(steps));
     line("Lost", status.switch.as_ref().and_then(|switch| switch.lost.clone()));
+    let is_asked = object.is_none_or(|object| asks_sites(object, status));
     for site in &status.sites {
-        let how = if site.reachable { "ok" } else { "DOWN" };
-        let why = site.message.as_ref().map(|message| format!(", {message}")).unwrap_or_default();
-        let id = site.cluster_id.as_deref().unwrap_or("unknown");
-        line("Site", Some(format!("{}  {how}  cluster {id}{why}", site.name)));
+        line("Site", Some(site_line(site, is_asked)));
     }
     line(
         "Plan",
         status.plan.as_ref().map(|plan| {
+            let approval = match object {
+                Some(object) => {
+                    format!("kubectl quorate mirror resync {} --approve {}", object.name_any(), plan.hash)
+                }
+                None => format!("write requests: {{resync: {}}} into the agent's file", plan.hash),
+            };
             format!(
-                "waits for approval: {} keys to add, {} to overwrite, {} to delete; kubectl quorate mirror resync {} --approve {}",
-                number(plan.adds),
+                "waits for approval: {} to add, {} to overwrite, {} to delete; {approval}",
+                counted(plan.adds, "key"),
                 number(plan.overwrites),
-                number(plan.deletes),
-                object.name_any(),
-                plan.hash
+                number(plan.deletes)
             )
         }),
     );
-    line("What now", Some(advice(&status)));
+    line("What now", Some(advice(status)));
     lines
 }
 
-fn lag(object: &EtcdMirror, status: &EtcdMirrorStatus) -> Option<String> {
+fn lag(object: Option<&EtcdMirror>, status: &EtcdMirrorStatus) -> Option<String> {
     let lag = status.lag.as_ref()?;
     let time = lag.time.as_ref()?;
-    let revisions = lag.revisions.map(|revisions| format!("{revisions} revisions, ")).unwrap_or_default();
-    Some(format!("{revisions}{time} (objective {})", object.spec.lag_objective.time))
+    let revisions =
+        lag.revisions.map(|revisions| format!("{}, ", counted(revisions, "revision"))).unwrap_or_default();
+    let objective = object.map(|object| format!(" (objective {})", object.spec.lag_objective.time));
+    Some(format!("{revisions}{time}{}", objective.unwrap_or_default()))
+}
+
+/// Whether an agent asks the sites and reports their answers. Otherwise the status has the last ones that it reported.
+fn asks_sites(object: &EtcdMirror, status: &EtcdMirrorStatus) -> bool {
+    let mut conditions = status.conditions.iter();
+    let is_down = conditions.any(|one| one.type_ == READY && one.reason == Reason::AgentDown.to_string());
+    object.spec.state == MirrorState::Running && status.agent.is_some() && !is_down
+}
+
+fn site_line(site: &SiteStatus, is_asked: bool) -> String {
+    let (name, id) = (&site.name, site.cluster_id.as_deref().unwrap_or("unknown"));
+    // A request that has failed leaves a message.
+    if !is_asked || (!site.reachable && site.message.is_none()) {
+        return format!("{name}  not asked  cluster {id}");
+    }
+    let how = if site.reachable { "ok" } else { "DOWN" };
+    let why = site.message.as_ref().map(|message| format!(", {message}")).unwrap_or_default();
+    format!("{name}  {how}  cluster {id}{why}")
 }
 
 fn steps(switch: &SwitchStatus) -> String {
@@ -188,7 +267,7 @@ fn advice(status: &EtcdMirrorStatus) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use serde_json::Value;
+    use tokio::net::TcpListener;
 
     use super::super::samples::{condition, mirror};
     use super::*;
@@ -196,7 +275,7 @@ mod tests {
     fn following() -> Value {
         json!({
             "phase": "Streaming", "source": "south", "target": "north", "checkpoint": 3_020_127,
-            "lag": {"revisions": 0, "time": "0s"}, "synced": "1,204,331 keys",
+            "lag": {"revisions": 0, "time": "0s"}, "synced": "1,204,331 keys", "agent": "dc-agent-1",
             "sites": [{"name": "south", "clusterID": "424b", "reachable": true},
                 {"name": "north", "clusterID": "1860", "reachable": true}],
             "verification": {"time": "2026-01-02T03:00:00Z", "revision": 3_020_000, "keys": 1_204_331,
@@ -219,7 +298,7 @@ mod tests {
               What now    Nothing.
         "#]]
         .assert_eq(&details(&object));
-        assert_eq!(verdict(&object), Exit::Done);
+        assert_eq!(verdict(&object.status.unwrap()), Exit::Done);
     }
 
     #[test]
@@ -243,7 +322,7 @@ mod tests {
               Plan        waits for approval: 0 keys to add, 12 to overwrite, 4,100 to delete; kubectl quorate mirror resync dc --approve b3a1
               What now    SourceRewound: The source is at revision 700, and was at 1000.
         "#]].assert_eq(&details(&object));
-        assert_eq!(verdict(&object), Exit::Unavailable);
+        assert_eq!(verdict(&object.status.unwrap()), Exit::Unavailable);
     }
 
     #[test]
@@ -254,7 +333,7 @@ mod tests {
               What now    The operator has not looked at it yet.
         "#]]
         .assert_eq(&details(&object));
-        assert_eq!(verdict(&object), Exit::Degraded);
+        assert_eq!(verdict(&object.status.unwrap()), Exit::Degraded);
     }
 
     #[test]
@@ -269,5 +348,85 @@ mod tests {
         .unwrap();
         expect!["south -> north: Verify 2.5s, Promote; Done at 2026-01-02T03:04:09Z"]
             .assert_eq(&steps(&switch));
+    }
+
+    #[test]
+    fn a_site_that_was_not_asked_is_neither_ok_nor_down() {
+        let south = |spec: Value, field: &str, value: Value| {
+            let mut status = following();
+            status[field] = value;
+            let text = details(&mirror(&spec, status));
+            text.lines().find_map(|line| line.strip_prefix("  Site        south  ")).unwrap().to_owned()
+        };
+        let down = json!([condition("Ready", "False", "AgentDown", "")]);
+        for line in [
+            south(json!({"state": "Paused"}), "phase", json!("Paused")),
+            south(json!({}), "agent", Value::Null),
+            south(json!({}), "conditions", down),
+            south(json!({}), "sites", json!([{"name": "south", "clusterID": "424b"}])),
+        ] {
+            assert_eq!(line, "not asked  cluster 424b");
+        }
+        let refused = json!([{"name": "south", "message": "refused"}]);
+        assert_eq!(south(json!({}), "sites", refused), "DOWN  cluster unknown, refused");
+    }
+
+    #[test]
+    fn one_of_something_has_no_plural() {
+        let mut status = following();
+        (status["lag"]["revisions"], status["verification"]["keys"]) = (json!(1), json!(1));
+        status["ignored"] = json!([{"pattern": "a", "keys": 1}]);
+        status["plan"] = json!({"hash": "b3a1", "adds": 1, "overwrites": 0, "deletes": 0});
+        let text = details(&mirror(&json!({}), status));
+        assert!(!text.contains(" 1 keys") && !text.contains(" 1 revisions"), "{text}");
+    }
+
+    async fn served(answer: Value) -> Result<EtcdMirrorStatus, Problem> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = agent_address(&format!("http://{}/", listener.local_addr().unwrap())).unwrap();
+        let page = axum::routing::get(move || async move { answer.to_string() });
+        let server =
+            tokio::spawn(axum::serve(listener, axum::Router::new().route("/status", page)).into_future());
+        let asked = ask(&address).await;
+        server.abort();
+        asked.map(|(_, status)| status)
+    }
+
+    #[tokio::test]
+    async fn an_agent_on_a_host_has_the_same_text_and_exit_codes() {
+        let streaming = json!({
+            "phase": "Streaming", "active": "south", "term": 1, "checkpointRevision": 9, "lagRevisions": 0,
+            "lagSeconds": 0.2, "keys": 1, "readiness": {"warnings": ["Locks end."]},
+            "sites": [{"name": "south", "clusterID": "424b", "reachable": true},
+                {"name": "north", "clusterID": "1860", "reachable": true}],
+        });
+        expect![[r#"
+            host:8080  south -> north  Streaming
+              Lag         0 revisions, 0s
+              Checkpoint  revision 9 of south
+              Synced      1 key
+              Switchover  The last check found nothing that would refuse a switchover. Warning: Locks end.
+              Site        south  ok  cluster 424b
+              Site        north  ok  cluster 1860
+              What now    Nothing.
+        "#]]
+        .assert_eq(&facts("host:8080", &served(streaming.clone()).await.unwrap(), None));
+        let stopped =
+            |reason: &str| json!({"phase": "Stopped", "problem": {"reason": reason, "message": "Why."}});
+        for (answer, exit) in [
+            (streaming, Exit::Done),
+            (json!({"phase": "Paused"}), Exit::Done),
+            (json!({"phase": "InitialSync"}), Exit::Degraded),
+            (json!({"phase": "Streaming", "lagSeconds": 61.0}), Exit::Degraded),
+            (stopped("SourceUnreachable"), Exit::Degraded),
+            (stopped("SourceRewound"), Exit::Unavailable),
+            (json!({"phase": "Streaming", "fileError": "line 3"}), Exit::Unavailable),
+        ] {
+            assert_eq!(verdict(&served(answer.clone()).await.unwrap()), exit, "{answer}");
+        }
+        assert!(served(json!({})).await.unwrap_err().to_string().contains("another program answers"));
+        for wrong in ["127.0.0.1:8080", "https://a:8080", "http://a", "http://a:8080/metrics"] {
+            assert!(agent_address(wrong).is_err(), "{wrong}");
+        }
     }
 }

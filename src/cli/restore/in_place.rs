@@ -48,7 +48,17 @@ impl InPlace {
         connection: &Options,
         output: Output,
     ) -> anyhow::Result<Self> {
-        let host = connection.open().await?;
+        Self::at(connection.open().await?, name, wait, connection, output).await
+    }
+
+    /// The same in the namespace of `host`.
+    pub(crate) async fn at(
+        host: Host,
+        name: &str,
+        wait: Duration,
+        connection: &Options,
+        output: Output,
+    ) -> anyhow::Result<Self> {
         let found = clusters::understand(&clusters::get(&host, name).await?)?;
         if found.spec.paused {
             return Err(Problem::Other(format!("{name} is paused: set spec.paused to false first")).into());

@@ -67,7 +67,7 @@ pub(crate) async fn receive(Receive { directory, bytes }: Receive) -> anyhow::Re
 }
 
 /// Returns the names of the volume and of the file on it.
-pub(super) async fn upload(
+pub(crate) async fn upload(
     host: &Host,
     cluster: &EtcdCluster,
     path: &Path,

@@ -12,18 +12,18 @@
 use etcd_client::{Client, Compare, CompareOp, Error, ResponseHeader, Txn, TxnOp};
 use futures::future::try_join_all;
 use quorate_client::error::{EtcdError, classify};
+pub use quorate_report::mirror::LARGEST_GAP;
 
 use super::steps::{SwitchError, client, switch_error, transact};
 use crate::client::connect::Access;
+use crate::client::keys::read_keys;
 use crate::client::target::within;
 use crate::config::MirrorId;
-use crate::store::checkpoint::Opening;
+use crate::store::checkpoint::{Checkpoint, Opening, SiteRecord, SiteRole};
 
 /// How far the new site is raised above the last known revision of the old one. That covers writes of a lost site that were
 /// not copied, and the revisions that the old site adds while its last readers leave.
 pub const MARGIN: i64 = 5_000;
-/// The largest gap that is closed by puts. At a few thousand a second it takes minutes.
-pub const LARGEST_GAP: i64 = 1_000_000;
 /// Revisions in a message are rounded down to a multiple of this, so that the message does not change with every write.
 const ROUNDED: i64 = 50_000;
 /// Puts at the same time, which etcd writes to its disk together.
@@ -41,18 +41,71 @@ pub async fn pad(client: &Client, id: &MirrorId, mut head: i64, goal: i64) -> Re
     Ok(head)
 }
 
+/// The same, and compacts all of its history.
+pub(crate) async fn raise_and_compact(
+    client: &Client,
+    id: &MirrorId,
+    head: i64,
+    goal: i64,
+) -> Result<(), Error> {
+    let head = pad(client, id, head, goal).await?;
+    match within(client.kv_client().compact(head, None)).await {
+        Err(error) if classify(&error) != Some(EtcdError::Compacted) => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 /// Why a site cannot be raised from `head` to `goal` by puts, with the remedy.
 pub fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
     (goal.saturating_sub(head) > LARGEST_GAP).then(|| {
         let [goal, bump] = [goal, goal.saturating_sub(head)].map(|number| number - number % ROUNDED);
         format!(
-            "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. Restore \
-             it from a new backup of itself. For the EtcdCluster NAME, run kubectl quorate backup save NAME own.db, and then \
-             kubectl quorate restore NAME --from=own.db --raise-revision-to={goal}, which prints the last step. For another \
-             etcd, give etcdutl the flags --mark-compacted --bump-revision={bump}. Or set revisions: Independent, and restart all \
-             clients and their caches after the switch"
+            "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. For a \
+             clusterRef of the EtcdMirror NAME, run kubectl quorate mirror raise-revision NAME. Restore any other site from a \
+             new backup of itself: an EtcdCluster with --raise-revision-to={goal}, another etcd with etcdutl's flags \
+             --mark-compacted --bump-revision={bump}. Or set revisions: Independent, and restart all clients and their caches \
+             after the switch"
         )
     })
+}
+
+/// What a site needs before its revision is high enough.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// A restore at this revision. The site follows, or was promoted and is closed to writers until then.
+    Restore(i64),
+    /// The agent adds the revisions that it lacks, if any.
+    Nothing,
+    /// It is active and not closed to writers, so it must not be restored.
+    Active,
+    /// Its records do not say which revision the other site has.
+    Unknown,
+}
+
+/// Reads that from the site's own records, so that the other site may be lost.
+pub async fn need(client: &Client, id: &MirrorId) -> Result<Need, Error> {
+    let names = ["site", "opening", "checkpoint"].map(|name| id.key(name));
+    let keys = within(read_keys(&client.kv_client(), &names)).await?;
+    let value = |place: usize| Some(&keys.values.get(place)?.as_ref()?.value);
+    let Some(site) = value(0).and_then(|value| SiteRecord::parse(value).ok()) else {
+        return Ok(Need::Unknown);
+    };
+    let opening = value(1).and_then(|value| Opening::parse(value).ok());
+    let copied =
+        value(2).and_then(|value| Checkpoint::parse(value).ok()).map(|stored| stored.position.revision());
+    Ok(need_of(keys.revision, &site, opening, copied))
+}
+
+fn need_of(head: i64, site: &SiteRecord, opening: Option<Opening>, copied: Option<i64>) -> Need {
+    let goal = if site.role == SiteRole::Active {
+        let above = opening.filter(|opening| opening.term == site.term).and_then(|opening| opening.above);
+        let Some(above) = above else { return Need::Active };
+        above
+    } else {
+        let Some(last) = copied.max(site.peer_revision) else { return Need::Unknown };
+        last.saturating_add(MARGIN)
+    };
+    if goal.saturating_sub(head) > LARGEST_GAP { Need::Restore(goal) } else { Need::Nothing }
 }
 
 /// Fails if this user may not compact the site. etcd checks the permission first, and then refuses the revision.
@@ -74,13 +127,38 @@ pub async fn raise(site: &Access, name: &str, id: &MirrorId, rises: bool) -> Res
         if let Some(why) = too_large(name, head, above) {
             return Err(SwitchError(why));
         }
-        let head = pad(&client, id, head, above).await.map_err(&failed)?;
-        match within(client.kv_client().compact(head, None)).await {
-            Err(error) if classify(&error) != Some(EtcdError::Compacted) => return Err(failed(error)),
-            Ok(_) | Err(_) => {}
-        }
+        raise_and_compact(&client, id, head, above).await.map_err(&failed)?;
     }
     let unchanged = Compare::value(id.key("opening"), CompareOp::Equal, opening.text());
     let done = TxnOp::put(id.key("opening"), Opening { above: None, ..opening }.text(), None);
     transact(site, Txn::new().when([unchanged]).and_then([done])).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BILLION: i64 = 1_000_000_000;
+
+    #[test]
+    fn only_a_site_without_writers_and_with_a_large_gap_is_restored() {
+        let site = |role| SiteRecord::new(2, role, String::new(), String::new());
+        let (follower, active) = (site(SiteRole::Follower), site(SiteRole::Active));
+        assert_eq!(need_of(7, &follower, None, Some(BILLION)), Need::Restore(BILLION + MARGIN));
+        assert_eq!(need_of(BILLION, &follower, None, Some(BILLION)), Need::Nothing);
+        assert_eq!(need_of(7, &follower, None, None), Need::Unknown);
+        let opening = |term, above| need_of(7, &active, Some(Opening { term, above }), Some(BILLION));
+        assert_eq!(opening(2, Some(BILLION)), Need::Restore(BILLION));
+        assert_eq!(opening(2, Some(LARGEST_GAP)), Need::Nothing, "the agent is about to let writers in");
+        assert_eq!([opening(2, None), opening(1, Some(BILLION))], [Need::Active; 2]);
+        assert_eq!(need_of(7, &active, None, Some(BILLION)), Need::Active);
+    }
+
+    #[test]
+    fn the_remedy_for_a_large_gap_is_one_command() {
+        assert!(
+            too_large("south", 7, BILLION).unwrap().contains("kubectl quorate mirror raise-revision NAME")
+        );
+        assert_eq!(too_large("south", 7, LARGEST_GAP), None);
+    }
 }

@@ -19,14 +19,18 @@ async fn run(story: &Story, line: &str) -> String {
     printed
 }
 
-/// Restores a cluster from a new backup of itself, by the command that the plan prints. Returns the plan.
-async fn restore(story: &Story, cluster: &str, flags: &str) -> String {
+/// The command that a plan prints, without its namespace.
+fn printed_command(plan: &str) -> &str {
+    plan.split_once("\n  kubectl quorate ").unwrap().1.split_once(" -n ").unwrap().0
+}
+
+/// Restores a cluster from a new backup of itself. Returns the plan.
+async fn restore(story: &Story, cluster: &str) -> String {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("own.db").display().to_string();
     run(story, &format!("backup save {cluster} {file}")).await;
-    let plan = run(story, &format!("restore {cluster} --from={file}{flags}")).await;
-    let command = plan.split_once("\n  kubectl quorate ").unwrap().1;
-    run(story, command.split_once(" -n ").unwrap().0).await;
+    let plan = run(story, &format!("restore {cluster} --from={file}")).await;
+    run(story, printed_command(&plan)).await;
     plan
 }
 
@@ -52,20 +56,27 @@ async fn switch(story: &Story, (from, to): (&str, &str), site: &str) {
 }
 
 /// The active site is restored, which leaves the follower a billion revisions behind. Then the status's advice is followed.
-async fn close_a_large_gap(story: &Story, (active, follower): (&str, &str)) -> String {
-    const FLAG: &str = "--raise-revision-to=";
-    restore(story, active, "").await;
+async fn close_a_large_gap(story: &Story, (active, follower): (&str, &str)) {
+    const RAISE: &str = "mirror raise-revision pair";
+    let plan = restore(story, active).await;
+    assert!(!plan.contains("unfence"), "{plan}");
     let waits = until(story, "asks for approval", |status| status.plan.is_some()).await;
     run(story, &format!("mirror resync pair --approve={}", waits.plan.unwrap().hash)).await;
-    let advised = |status: &EtcdMirrorStatus| {
-        let refusal = status.conditions.iter().find(|one| one.type_ == SWITCHOVER_READY)?;
-        refusal.message.split_once(FLAG)?.1.split(',').next()?.parse::<i64>().ok()
+    let advises = |status: &EtcdMirrorStatus| {
+        let mut conditions = status.conditions.iter();
+        conditions.any(|one| one.type_ == SWITCHOVER_READY && one.message.contains("mirror raise-revision"))
     };
-    let goal = advised(&until(story, "names a revision", |status| advised(status).is_some()).await).unwrap();
-    let plan = restore(story, follower, &format!(" {FLAG}{goal}")).await;
+    until(story, "names the command", advises).await;
+    let (goal, plan) = (revision(story, active).await, run(story, RAISE).await);
+    assert!(plan.contains(&format!("Restores  {follower}, ")), "{plan}");
+    assert!(revision(story, follower).await < goal - 1_000_000, "the plan has changed the cluster");
+    run(story, printed_command(&plan)).await;
     let raised = revision(story, follower).await;
     assert!(goal >= 1_000_000_000 && (goal..goal + 100_000).contains(&raised), "{raised} for {goal}");
-    plan
+    let again = run(story, printed_command(&plan)).await;
+    assert!(again.contains("was started already"), "{again}");
+    let after = run(story, RAISE).await;
+    assert!(after.contains("needs no restore"), "{after}");
 }
 
 #[tokio::test]
@@ -77,11 +88,8 @@ async fn revisions_rise_through_restores_hibernation_and_an_upgrade_and_a_fence_
         story.create_named("second", spec).await;
         story.healthy().await;
         story.write("k/before-", 50).await;
-        let root = |site: &str, secret: &str| json!({"site": site, "tlsSecretRef": {"name": secret}});
-        let roots = [root("a", "main-operator"), root("b", "second-operator")];
-        mirror(story, json!({"revisions": "Rising", "fence": {"mode": "Roles", "root": roots}})).await;
-        let plan = close_a_large_gap(story, ("main", "second")).await;
-        assert!(plan.contains("The revision is raised to 1,000,") && !plan.contains("fence"), "{plan}");
+        mirror(story, json!({"revisions": "Rising", "fence": {"mode": "Roles"}})).await;
+        close_a_large_gap(story, ("main", "second")).await;
         switch(story, ("main", "second"), "b").await;
 
         story.patch(json!({"state": "Hibernated"})).await;
@@ -94,8 +102,7 @@ async fn revisions_rise_through_restores_hibernation_and_an_upgrade_and_a_fence_
             story.healthy().await.version?.running?.starts_with("3.6").then_some(())
         })
         .await;
-        let plan = close_a_large_gap(story, ("second", "main")).await;
-        assert!(plan.contains("mirror unfence main --id=default"), "{plan}");
+        close_a_large_gap(story, ("second", "main")).await;
         assert!(!may_write(story, "main").await, "the restore has lifted the fence");
         switch(story, ("second", "main"), "a").await;
 
@@ -107,6 +114,8 @@ async fn revisions_rise_through_restores_hibernation_and_an_upgrade_and_a_fence_
         })
         .await;
         assert_eq!(fences().await, ["default"]);
+        let plan = restore(story, "second").await;
+        assert!(plan.contains("mirror unfence second --id=default"), "{plan}");
         run(story, "mirror unfence second --id=default").await;
         assert!(may_write(story, "second").await);
         eventually("the status has no fence", async || fences().await.is_empty().then_some(())).await;
