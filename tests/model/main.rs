@@ -13,6 +13,7 @@
 mod bugs;
 mod etcd;
 mod judge;
+mod locks;
 mod pair;
 mod sites;
 mod slow;
@@ -604,6 +605,7 @@ fn no_history_breaks_an_invariant() {
     let total = total.into_inner().unwrap();
     println!("measured: {told} histories of mirrors, 0 violations, {:.0} s", begun.elapsed().as_secs_f64());
     println!("{total:?}");
+    // The rarest of them, a divided revision, happens in about one of sixty histories.
     if told >= 1_000 {
         for count in [
             total.crashes,
@@ -619,7 +621,7 @@ fn no_history_breaks_an_invariant() {
             total.refused,
             total.touched,
         ] {
-            assert!(count > 50, "something hardly happens: {total:?}");
+            assert!(count > told / 200, "something hardly happens: {total:?}");
         }
     }
 }

@@ -10,6 +10,9 @@ use quorate_mirror::switchover::loss::taken_over;
 
 use super::{Bug, LIFTING, NAMES, World};
 
+/// Stand for each site's local keys in a plan.
+const LOCAL_KEYS: [u64; 2] = [u64::MAX, u64::MAX - 1];
+
 pub(super) struct Agent {
     pub(super) config: AgentConfig,
     sights: [Sight; 2],
@@ -19,6 +22,8 @@ pub(super) struct Agent {
     duty: Duty,
     /// Whether a change of its duty must wait, as during a switch.
     is_switching: bool,
+    /// Whether the steps go on because of an approval.
+    is_approved: bool,
     steps: VecDeque<(usize, Step)>,
     /// The term and the writes that wait for approval, and those that were approved here.
     plan: Option<(u64, BTreeSet<u64>)>,
@@ -57,6 +62,10 @@ pub(super) enum Step {
     IsUnsent,
     /// Goes on only with an approval of this site's own writes, or if it has none after a planned promotion.
     List,
+    /// Goes on only with an approval of all that this site loses if it follows in that term.
+    ListAll(u64),
+    /// Makes this site active in that term, if it still has this record.
+    Realign(Option<SiteRecord>, u64),
     /// From the first term to the second.
     Reverse(u64, u64),
     TakeOver(SiteRecord, u64),
@@ -74,7 +83,7 @@ fn index(name: &str) -> usize {
 impl Agent {
     pub(super) fn new(site: usize, bug: Bug) -> Self {
         let text = r#"{"id": "default", "active": "north", "revisions": "Rising", "fence": {"Roles": {"root": {}}},
-            "sites": [{"name": "north", "endpoints": []}, {"name": "south", "endpoints": []}]}"#;
+            "ignore": ["/local/.*"], "sites": [{"name": "north", "endpoints": []}, {"name": "south", "endpoints": []}]}"#;
         let site = (bug != Bug::BothAct).then(|| NAMES[site].to_owned());
         Self::started(AgentConfig { site, ..serde_json::from_str(text).unwrap() }, None, None)
     }
@@ -89,6 +98,7 @@ impl Agent {
             attempt: None,
             duty,
             is_switching: false,
+            is_approved: false,
             steps,
             plan: None,
             approval: None,
@@ -116,6 +126,17 @@ impl Agent {
         self.steps.front().is_some_and(|(_, step)| is_meant(step))
     }
 
+    fn mirrors_local_keys(&self) -> bool {
+        self.config.ignore.is_empty()
+    }
+
+    /// Whether this plan is approved. Otherwise it waits for that.
+    fn has_approval(&mut self, plan: (u64, BTreeSet<u64>)) -> bool {
+        self.is_approved = self.approval.as_ref() == Some(&plan);
+        self.plan = (!self.is_approved).then_some(plan);
+        self.is_approved
+    }
+
     fn interrupt(&mut self) {
         self.steps.clear();
         self.is_switching = false;
@@ -134,6 +155,16 @@ impl World {
         }
     }
 
+    /// The pattern for the local keys is removed from a declaration, or added again.
+    pub(super) fn edit(&mut self, side: usize) {
+        self.abandon(side);
+        let ignore = &mut self.agents[side].config.ignore;
+        if ignore.pop().is_none() {
+            ignore.push("/local/.*".to_owned());
+        }
+        self.journal.push(format!("{} ignores {ignore:?}", NAMES[side]));
+    }
+
     /// The operator keeps the published site and the agreed term; on a host they may be lost.
     pub(super) fn crash(&mut self, side: usize) {
         self.journal.push(format!("the agent at {} ends", NAMES[side]));
@@ -146,7 +177,7 @@ impl World {
     }
 
     /// A promotion that was sent may still arrive.
-    fn abandon(&mut self, side: usize) {
+    pub(super) fn abandon(&mut self, side: usize) {
         let agent = &mut self.agents[side];
         if let (Some((site, Step::Promote)), Some(attempt)) = (agent.steps.front(), agent.attempt) {
             self.ghosts.push((*site, attempt));
@@ -251,6 +282,17 @@ impl World {
         };
         let steps = match agent.duty.clone() {
             Duty::Observe => Vec::new(),
+            Duty::Realign { site, .. } if self.bug == Bug::NoRealignment => {
+                vec![(1 - index(&site), Step::Copy)]
+            }
+            Duty::Realign { site, term } => {
+                let (new, old) = (index(&site), 1 - index(&site));
+                agent.is_switching = true;
+                let record = records[new].clone().map(|keys| keys.site);
+                let promoted = vec![(new, Step::Realign(record, term))];
+                let reversed = vec![(old, Step::Reverse(seen(NAMES[old]).term, term))];
+                [vec![(old, Step::ListAll(term))], fence(old), promoted, open(new), reversed].concat()
+            }
             Duty::TakeOver { site, term } => {
                 agent.is_switching = true;
                 [vec![(index(&site), Step::TakeOver(seen(&site), term))], open_alone(index(&site))].concat()
@@ -311,7 +353,7 @@ impl World {
             Step::Read => self.read(side, at),
             Step::Decide => self.decide(side),
             Step::Copy => return self.copy(side, at),
-            Step::Attempt if site.is_active() => return false,
+            Step::Attempt if site.is_active() || !site.has_record => return false,
             Step::Attempt => (site.switch, self.agents[side].attempt) = (Some(now), Some(now)),
             Step::NoteUnsent if site.unsent == Some(LIFTING) => return false,
             Step::NoteUnsent => {
@@ -354,17 +396,37 @@ impl World {
             Step::TakeBack if site.is_active() => return false,
             Step::TakeBack => site.switch = None,
             Step::List => {
-                let own: BTreeSet<u64> = site.writes.difference(&other.writes).copied().collect();
-                let agent = &mut self.agents[side];
-                let is_planned = other.record.handled_active == NAMES[1 - at] && own.is_empty();
-                let plan = (other.record.term, own);
-                let goes_on =
-                    is_planned || agent.approval.as_ref() == Some(&plan) || self.bug == Bug::NoApproval;
-                agent.plan = (!goes_on).then_some(plan);
-                return goes_on;
+                let is_planned =
+                    other.record.handled_active == NAMES[1 - at] && site.writes.is_subset(&other.writes);
+                if is_planned || self.bug == Bug::NoApproval {
+                    (self.agents[side].plan, self.agents[side].is_approved) = (None, false);
+                    return true;
+                }
+                let plan = (other.record.term, self.losses(side, at));
+                return self.agents[side].has_approval(plan);
             }
-            Step::Reverse(from, _) if !site.is_active() || site.record.term != from => return false,
+            Step::ListAll(_) if !other.has_record && other.writes.is_empty() => return false,
+            Step::ListAll(_) if self.bug == Bug::RealignsUnasked => self.agents[side].is_approved = true,
+            Step::ListAll(term) => {
+                let plan = (term, self.losses(side, at));
+                return self.agents[side].has_approval(plan);
+            }
+            Step::Realign(seen, _) if site.has_record.then_some(&site.record) != seen.as_ref() => {
+                return false;
+            }
+            Step::Realign(_, term) => {
+                site.record = SiteRecord::new(term, SiteRole::Active, String::new(), String::new());
+                (site.has_record, site.unsent, site.switch) = (true, None, None);
+                site.opening = Some(Opening { term, above: None });
+                self.seen.realignments += 1;
+            }
+            Step::Reverse(from, _) if site.record.term != from => return false,
+            Step::Reverse(..) if !site.is_active() && !self.agents[side].is_approved => return false,
             Step::Reverse(_, term) => {
+                let agent = &self.agents[side];
+                site.owns_local_keys =
+                    agent.mirrors_local_keys() && (agent.is_approved || self.bug == Bug::OwnsUnlistedKeys);
+                site.copied_history = other.history;
                 site.record =
                     SiteRecord::new(term, SiteRole::Follower, String::new(), NAMES[1 - at].to_owned());
                 (site.is_exact, site.is_raised, site.switch) = (false, false, None);
@@ -401,18 +463,45 @@ impl World {
 
     /// The engine copies only from an active site into its follower of the same term.
     fn copy(&mut self, side: usize, at: usize) -> bool {
-        let (source, target) = (&self.sites[1 - at], &self.sites[at]);
-        let is_direction =
-            source.is_active() && !target.is_active() && source.record.term == target.record.term;
-        if !is_direction || !self.reaches(side, 1 - at) {
+        let (source, target) = (self.sites[1 - at].clone(), self.sites[at].clone());
+        let is_new = source.is_active() && !target.has_record;
+        if !(is_new || target.follows(&source)) || !self.reaches(side, 1 - at) {
             return false;
         }
-        let writes = source.writes.clone();
-        if target.writes.difference(&writes).any(|write| !self.approved.contains(write)) {
+        let overwritten: BTreeSet<u64> = target.writes.difference(&source.writes).copied().collect();
+        // The engine stops at a new target with keys of its own, and at a source that was restored.
+        let is_stopped = (is_new || target.copied_history != source.history) && !overwritten.is_empty();
+        if is_stopped && !self.agents[side].has_approval((0, overwritten.clone())) {
+            return false;
+        }
+        if !overwritten.is_subset(&self.approved) {
             self.violate("P4: an acknowledged write is overwritten without approval");
         }
-        (self.sites[at].writes, self.sites[at].is_exact) = (writes, true);
+        if target.has_local_keys && target.owns_local_keys && self.agents[side].mirrors_local_keys() {
+            self.sites[at].has_local_keys = false;
+            if !self.approved.contains(&LOCAL_KEYS[at]) {
+                self.violate("R2: keys are deleted that no plan has counted");
+            }
+        }
+        let site = &mut self.sites[at];
+        if is_new {
+            site.record =
+                SiteRecord::new(source.record.term, SiteRole::Follower, String::new(), String::new());
+        }
+        (site.has_record, site.is_exact) = (true, true);
+        (site.writes, site.copied_history) = (source.writes, source.history);
         true
+    }
+
+    /// What a site loses if it follows the other one, by this agent's file.
+    fn losses(&self, side: usize, at: usize) -> BTreeSet<u64> {
+        let (site, other) = (&self.sites[at], &self.sites[1 - at]);
+        let mut losses: BTreeSet<u64> = site.writes.difference(&other.writes).copied().collect();
+        if site.has_local_keys && self.agents[side].mirrors_local_keys() && self.bug != Bug::OwnsUnlistedKeys
+        {
+            losses.insert(LOCAL_KEYS[at]);
+        }
+        losses
     }
 
     fn promote(&mut self, at: usize, attempt: u64) -> bool {

@@ -1,4 +1,5 @@
-//! A pair of sites with an agent at each, under partitions, lost sites, crashes and edits that reach one declaration late.
+//! A pair of sites with an agent at each, under partitions, lost sites, crashes and edits that reach one declaration late. Every
+//! other history also has restores and empty sites (`restores`).
 //!
 //! The agents decide with the real [`Situation`] and `next_action`. Their steps are modelled one request at a time (`agent`),
 //! so that any step of one agent can come between two of the other. Clients are the worst ones: they keep writing to every
@@ -7,6 +8,7 @@
 //! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test model sites::no_history`.
 
 mod agent;
+mod restores;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -56,9 +58,15 @@ enum Bug {
     OpensAtOnce,
     /// A site that has taken over may still open while it returns.
     NotRetired,
+    /// Records that do not fit get no plan, as released.
+    NoRealignment,
+    /// A realignment overwrites the other site without approval.
+    RealignsUnasked,
+    /// A site that begins to follow gives the mirror all keys of the current file, also those that no plan has counted, as released.
+    OwnsUnlistedKeys,
 }
 
-const BUGS: [(Bug, &str); 7] = [
+const BUGS: [(Bug, &str); 10] = [
     (Bug::BothAct, "P1"),
     (Bug::PublishesByFollower, "P2"),
     (Bug::RefusalForgotten, "P3"),
@@ -66,6 +74,9 @@ const BUGS: [(Bug, &str); 7] = [
     (Bug::NoApproval, "P4"),
     (Bug::LiftsAtOnce, "P5"),
     (Bug::NotRaised, "P6"),
+    (Bug::NoRealignment, "R1"),
+    (Bug::RealignsUnasked, "P4"),
+    (Bug::OwnsUnlistedKeys, "R2"),
 ];
 
 /// One etcd.
@@ -73,6 +84,8 @@ const BUGS: [(Bug, &str); 7] = [
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 struct Site {
     is_up: bool,
+    /// Whether it has the mirror's own keys. `record` counts only then.
+    has_record: bool,
     record: SiteRecord,
     /// When the key `fence` was written; 0 without one.
     fenced_at: i64,
@@ -89,6 +102,14 @@ struct Site {
     has_clients: bool,
     /// Whether its revision is above the other site's since it last followed.
     is_raised: bool,
+    /// Changes with every restore.
+    history: u64,
+    /// The other site's `history` in the checkpoint.
+    copied_history: u64,
+    /// Whether it has the keys that are its own as long as the file ignores them.
+    has_local_keys: bool,
+    /// Whether the checkpoint lets the mirror delete them.
+    owns_local_keys: bool,
 }
 
 struct World {
@@ -107,6 +128,10 @@ struct World {
     approved: BTreeSet<u64>,
     /// The decisions that were carried out or refused: the remaining site, the term and the attempt.
     decided: BTreeSet<(usize, u64, u32)>,
+    /// The backups of each site; the first one is older than the mirror.
+    backups: [Vec<Site>; 2],
+    /// A restore takes a site back in time, which only P4, R1 and R2 allow for.
+    was_restored: bool,
     /// A counter for writes, attempts and revisions.
     clock: u64,
     /// How often each duty was begun.
@@ -123,6 +148,7 @@ struct Seen {
     lifts: u64,
     returns: u64,
     rejoins: u64,
+    realignments: u64,
 }
 
 impl Site {
@@ -130,6 +156,7 @@ impl Site {
         let is_active = role == SiteRole::Active;
         Self {
             is_up: true,
+            has_record: true,
             record: SiteRecord::new(1, role, String::new(), NAMES[0].to_owned()),
             fenced_at: 0,
             is_closed: false,
@@ -141,15 +168,26 @@ impl Site {
             writes: BTreeSet::new(),
             has_clients: is_active,
             is_raised: is_active,
+            history: 0,
+            copied_history: 0,
+            has_local_keys: true,
+            owns_local_keys: false,
         }
     }
 
     fn is_active(&self) -> bool {
-        self.record.role == SiteRole::Active
+        self.has_record && self.record.role == SiteRole::Active
+    }
+
+    fn follows(&self, source: &Self) -> bool {
+        source.is_active() && self.has_record && !self.is_active() && self.record.term == source.record.term
     }
 
     /// What an agent with this attempt reads.
     fn sight(&self, attempt: Option<u64>) -> Sight {
+        if !self.has_record {
+            return Sight::Empty;
+        }
         let (fenced, begun) = (self.fenced_at > 0, self.switch.is_some());
         let unsent = self.unsent.is_some() && self.unsent == attempt;
         Sight::Recorded(Records {
@@ -176,6 +214,8 @@ impl World {
             ghosts: Vec::new(),
             approved: BTreeSet::new(),
             decided: BTreeSet::new(),
+            backups: [0, 1].map(|site| vec![Site::before_the_mirror(site)]),
+            was_restored: false,
             clock: 0,
             seen: Seen::default(),
             journal: Vec::new(),
@@ -189,14 +229,16 @@ impl World {
     }
 
     fn violate(&mut self, what: &str) {
-        self.violation.get_or_insert_with(|| what.to_owned());
+        if !self.was_restored || what.starts_with("P4") || what.starts_with('R') {
+            self.violation.get_or_insert_with(|| what.to_owned());
+        }
     }
 
     fn reaches(&self, agent: usize, site: usize) -> bool {
         self.sites[site].is_up && (agent == site || !self.cut[agent])
     }
 
-    fn act(&mut self) {
+    fn act(&mut self, has_restores: bool) {
         let side = self.random.random_range(0..2);
         match self.random.random_range(0..1000) {
             0..450 => self.step(side),
@@ -222,6 +264,10 @@ impl World {
                 self.change(&format!("{} is lost", NAMES[side]), |world| world.sites[side].is_up = false);
             }
             973..985 => self.heal(),
+            985..989 => self.edit(side),
+            989..996 => self.back_up(side),
+            996..999 if has_restores => self.restore(side),
+            999 if has_restores => self.wipe(side),
             _ => {}
         }
     }
@@ -241,7 +287,9 @@ impl World {
     fn write(&mut self, at: usize) {
         let write = self.tick();
         let site = &mut self.sites[at];
-        if site.is_up && site.has_clients && !site.is_closed {
+        // A restored follower may have no fence. Writes to it are foreign ones, which the engine's model covers.
+        let is_foreign = self.was_restored && !site.is_active();
+        if site.is_up && site.has_clients && !site.is_closed && !is_foreign {
             site.writes.insert(write);
             self.journal.push(format!("{} acknowledges {write}", NAMES[at]));
             if !self.sites[at].is_raised {
@@ -284,10 +332,10 @@ impl World {
     fn settle(&mut self) {
         self.heal();
         for round in 0..ROUNDS {
-            let latest = usize::from(self.sites[1].record.term > self.sites[0].record.term);
-            let active = if self.sites[latest].is_active() { latest } else { 1 - latest };
-            if self.commit != (active, None) {
-                self.commit((active, None));
+            let advised = self.advised_commit();
+            let active = advised.0;
+            if self.commit != advised {
+                self.commit(advised);
             }
             for side in 0..2 {
                 self.sync(side);
@@ -297,21 +345,21 @@ impl World {
                 self.step(side);
             }
             let (source, target) = (&self.sites[active], &self.sites[1 - active]);
-            let follows = !target.is_active() && target.record.term == source.record.term;
+            let follows = target.follows(source);
             let is_published = |agent: &Agent| agent.publishes() == Some(active) && agent.is_calm();
             let is_settled = follows && !source.is_closed && source.writes == target.writes;
             if self.violation.is_some() || (round > 3 && is_settled && self.agents.iter().all(is_published)) {
                 return;
             }
         }
-        self.violate("the pair does not settle");
+        self.violate("R1: the pair does not settle");
     }
 }
 
 fn history(seed: u64, bug: Bug) -> World {
     let mut world = World::new(seed, bug);
     for _ in 0..ACTS {
-        world.act();
+        world.act(!seed.is_multiple_of(2));
         world.check_duties();
         if world.violation.is_some() {
             return world;
@@ -330,10 +378,11 @@ fn no_history_of_two_agents_breaks_an_invariant() {
         (None, Some(minutes)) => (rand::random::<u32>().into()..u64::MAX, Duration::from_mins(minutes)),
         (None, None) => (0..quick_or_thorough(3_000, 100_000), Duration::MAX),
     };
-    let (total, found, begun) = (Mutex::new([0; 6]), Mutex::new(None), Instant::now());
+    let (total, found, begun) = (Mutex::new([0; 7]), Mutex::new(None), Instant::now());
     let told = each(seeds, |seed| {
         let World { seen, journal, violation, .. } = history(seed, Bug::None);
-        let counts = [seen.promotions, seen.failovers, seen.refusals, seen.lifts, seen.returns, seen.rejoins];
+        let Seen { promotions, failovers, refusals, lifts, returns, rejoins, realignments } = seen;
+        let counts = [promotions, failovers, refusals, lifts, returns, rejoins, realignments];
         total.lock().unwrap().iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         let Some(violation) = violation else { return begun.elapsed() > end };
         *found.lock().unwrap() = Some(format!("seed {seed}: {violation}\n{}", journal.join("\n")));
@@ -347,7 +396,7 @@ fn no_history_of_two_agents_breaks_an_invariant() {
         "measured: {told} histories of two agents, 0 violations, {:.0} s",
         begun.elapsed().as_secs_f64()
     );
-    println!("promotions, failovers, refusals, lifts, returns and rejoins: {total:?}");
+    println!("promotions, failovers, refusals, lifts, returns, rejoins and realignments: {total:?}");
     assert!(told < 1_000 || total.iter().all(|count| *count > 20), "something hardly happens: {total:?}");
 }
 
