@@ -112,8 +112,12 @@ fn no_document_is_compiled_in() {
 #[test]
 fn only_an_agents_reports_use_the_time_of_day() {
     const WORDS: [&str; 5] = ["jiff", "Timestamp", "SystemTime", "OffsetDateTime", "UNIX_EPOCH"];
-    const TELLING: [&str; 3] =
-        ["src/mirror/agent/transitions.rs", "src/mirror/agent/run.rs", "src/mirror/agent/report.rs"];
+    const TELLING: [&str; 4] = [
+        "src/mirror/agent/copying.rs",
+        "src/mirror/agent/progress.rs",
+        "src/mirror/agent/report.rs",
+        "src/mirror/agent/run.rs",
+    ];
     let knows = |text: &str| WORDS.into_iter().find(|word| mentions(&code(text), word));
     let mut complaints = Vec::new();
     for (path, text) in sources("src/mirror/") {

@@ -1,13 +1,16 @@
 //! Decides what an agent is responsible for, from what it has read at both sites. Pure.
 //!
 //! A pair has an agent at each site, and the two never talk to each other. An agent without `site` is responsible for both
-//! sites. The invariants are in [`loss`](crate::switchover::loss); these two are decided here:
+//! sites. The invariants are in [`loss`](crate::switchover::loss); these three are decided here:
 //!
 //! - **Invariant (P1), one agent acts:** the agent beside the follower copies and switches, and the other one observes. If both
 //!   sites are active, the agent beside the later term acts. No election is needed: if the follower is lost, there is nowhere
 //!   to copy to.
 //! - **Invariant (P2), applications are not sent back:** the published site is the active one of the latest term that the agent
 //!   knows, whether or not the other site answers. An agent does not publish its own site while that may have been given up.
+//! - **Invariant (R1), every state has a way out:** the records are part of the data, so a restore can leave two that no switch
+//!   or failover has written together. Then the agent beside the site in `active` offers one plan, which makes that site the
+//!   source in a new term. It changes nothing until a user approves, because `active` may be outdated.
 
 use super::config::{ActiveSite, AgentConfig, GivesUp};
 use super::next_action::SiteKeys;
@@ -56,6 +59,8 @@ pub enum Duty {
     Open { site: String },
     /// Move this follower to the term in which the other site went on without it.
     Rejoin { site: String, term: u64 },
+    /// Offer to make this site the source in this term, because the sites' records do not fit.
+    Realign { site: String, term: u64 },
     /// Keep writers out of this site: it is given up, or the other one is active in a later term.
     Withdraw { site: String, fenced: bool },
     /// Lift the fence of this site if it stays, because the agent that closed it may be gone.
@@ -87,6 +92,12 @@ impl Records {
 
     pub fn is_active(&self) -> bool {
         self.keys.site.role == SiteRole::Active
+    }
+
+    /// Whether this is the follower of that active site, or has only missed that it went on alone.
+    fn follows(&self, active: &Self) -> bool {
+        let went_on = active.keys.site.active_since.is_some() && active.term() > self.term();
+        !self.is_active() && active.is_active() && (active.term() == self.term() || went_on)
     }
 
     fn refuses(&self, gives_up: &GivesUp) -> bool {
@@ -245,8 +256,39 @@ impl<'a> Situation<'a> {
             (Some(Verdict::Refused), _) => return Duty::Refuse,
             (Some(Verdict::Accepted(_) | Verdict::Recorded | Verdict::UnfinishedScan) | None, _) => {}
         }
-        let usual = || if self.acts() { Duty::Act } else { Duty::Observe };
-        self.own().find_map(|site| self.duty_at(site)).unwrap_or_else(usual)
+        if let Some(duty) = self.own().find_map(|site| self.duty_at(site)) {
+            return duty;
+        }
+        let wanted = &self.config.active;
+        match self.realignment_term() {
+            Some(term) if self.own().any(|site| site == wanted) => {
+                Duty::Realign { site: wanted.clone(), term }
+            }
+            None if self.acts() => Duty::Act,
+            Some(_) | None => Duty::Observe,
+        }
+    }
+
+    /// The term in which the site in `active` would become the source, if both sites answer and their records do not fit.
+    pub fn realignment_term(&self) -> Option<u64> {
+        let other = self.sight(self.other(&self.config.active)).records()?;
+        // A term in which the wanted site is or would be active: each site has the even terms or the odd ones.
+        let (fits, own_term) = match self.sight(&self.config.active) {
+            Sight::Recorded(own) => {
+                let has_return = own.is_active() && other.is_active() && own.term() != other.term();
+                let fits = has_return || own.follows(other) || other.follows(own);
+                (fits, own.term().saturating_add(u64::from(!own.is_active())))
+            }
+            Sight::Empty => (other.is_active(), other.term()),
+            Sight::Silent | Sight::Unreadable => return None,
+        };
+        if fits {
+            return None;
+        }
+        let given_up = self.config.gives_up.as_ref().map_or(0, |gives_up| gives_up.term);
+        let remembered = self.remembered.map_or(0, |active| active.term);
+        let next = own_term.max(other.term()).max(given_up).max(remembered).saturating_add(1);
+        Some(next.saturating_add((next - own_term) % 2))
     }
 
     /// What one of the agent's own sites needs before anything is copied.
@@ -254,11 +296,12 @@ impl<'a> Situation<'a> {
         let (own, other) = (self.sight(name).records()?, self.sight(self.other(name)).records());
         let site = name.to_owned();
         if !own.is_active() {
-            let went_on = |other: &&Records| other.is_active() && other.keys.site.active_since.is_some();
-            let term = other.filter(went_on)?.term();
+            let term = other.filter(|other| own.follows(other))?.term();
             return (term > own.term()).then_some(Duty::Rejoin { site, term });
         }
-        if self.latest()?.term > own.term() || self.is_given_up(name) {
+        // A later term that names this very site is the one from before its restore.
+        let latest = self.latest()?;
+        if (latest.term > own.term() && latest.site != name) || self.is_given_up(name) {
             return self.config.site.is_some().then_some(Duty::Withdraw { site, fenced: own.keys.fenced });
         }
         // If the other site is active too, the steps of its return do this.

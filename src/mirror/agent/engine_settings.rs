@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, GivesUp, Revisions, Site};
+use super::problems::refused;
 use super::status::{Problem, ProblemReason};
 use crate::client::connect::{Access, UserName};
 use crate::client::discover::is_encrypted;
@@ -12,6 +13,7 @@ use crate::engine::pace::Pace;
 use crate::keyspace::{InvalidKeyspace, Mapping, Side};
 use crate::run::RunRequest;
 use crate::switchover::permissions::Writers;
+use crate::switchover::steps::BothSides;
 
 /// The engine's settings. `resync` is set if the file requests a new scan.
 pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Problem> {
@@ -85,6 +87,23 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
         client_role: source.client_role.clone(),
         spans: keyspace.spans(Side::Source),
     }))
+}
+
+/// Access to both sides for a switch.
+pub(super) fn pair(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
+    let renames = old
+        .mappings
+        .iter()
+        .any(|prefixes| prefixes.values().any(|one| prefixes.values().any(|other| one != other)));
+    if renames && !old.ignore.is_empty() && old.ignore_site.is_none() {
+        return Err(refused(
+            "the mappings rename keys, so ignoreSite must say which site's names the ignore patterns match"
+                .to_owned(),
+        ));
+    }
+    let there = run_request(old, false)?;
+    let back = run_request(&old.with_active(to), false)?;
+    Ok(BothSides { id: there.settings.id, old: there.source, new: there.target, back: back.settings.config })
 }
 
 /// The mirror's own access to a site.

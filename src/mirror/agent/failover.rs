@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use super::config::{AgentConfig, Revisions};
 use super::duty::Records;
-use super::engine_settings::{site_access, writers};
+use super::engine_settings::{pair, site_access, writers};
 use super::next_action::kept_out;
+use super::opening::{let_expire, raise, welcome};
 use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
 use super::sites::{Reader, SILENCE, records};
 use super::status::Problem;
-use super::transitions::{ASK_FOLLOWER, let_expire, pair, raise, welcome};
-use crate::config::MirrorId;
+use super::switchover::ASK_FOLLOWER;
+use crate::config::{LeasePolicy, MirrorId};
 use crate::store::checkpoint::Opening;
 use crate::switchover::loss::{self, Unsent};
 use crate::switchover::permissions;
@@ -63,6 +64,9 @@ impl Agent {
         };
         let above = last.filter(|_| config.revisions == Revisions::Rising);
         let above = above.map(|last| last.max(other.revision).saturating_add(MARGIN));
+        // No agent publishes a site while its opening has a revision, and its queues must be put in order first.
+        let has_queues = config.leases == LeasePolicy::Recreate && !seen.is_active();
+        let above = above.or(has_queues.then_some(0));
         self.begin_anew(lost, site);
         self.step("Promote");
         loss::take_over(&pair.new, &pair.id, &seen.keys.site, Opening { term, above }).await?;

@@ -4,17 +4,29 @@
 //! with the new file, and the engine continues from the checkpoint in the target. An invalid file does not end the
 //! agent: `/status` reports the problem, so that the file's author sees it.
 
+mod acting;
+mod copying;
+mod drain;
 pub mod duty;
 pub mod engine_settings;
+mod expiry;
 mod failover;
-mod ignored;
+pub mod file;
+pub mod handover;
+pub mod ignored;
 pub mod next_action;
 mod observer;
+mod opening;
+mod problems;
+mod progress;
 mod readiness;
+mod readings;
+mod realignment;
 pub mod report;
+mod reversal;
 pub mod run;
 pub mod sites;
-mod transitions;
+mod switchover;
 mod withdraw;
 
 pub use quorate_report::mirror::{config, status};

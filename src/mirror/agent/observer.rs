@@ -7,8 +7,9 @@ use super::config::AgentConfig;
 use super::duty::{Records, Sight, Situation};
 use super::engine_settings::run_request;
 use super::next_action::unknown;
+use super::progress::settle;
 use super::report::Observation;
-use super::run::{Agent, settle};
+use super::run::Agent;
 use super::sites::Reading;
 use super::status::{Problem, ProblemReason};
 use crate::config::Config;
@@ -152,6 +153,19 @@ fn finding(
     let incomplete = |what: String| problem(ProblemReason::PairIncomplete, what);
     match (situation.sight(site), situation.sight(other)) {
         _ if situation.is_given_up(site) => return Some(Finding::Certain(given_up(config, site))),
+        (Sight::Recorded(_), Sight::Recorded(_)) if situation.realignment_term().is_some() => {
+            return Some(Finding::Certain(incomplete(format!(
+                "The records of {site} and {other} do not fit, as after a restore. Nothing is copied. Set the same active in \
+                 both declarations; the mirror at that site, now {}, shows a plan to approve.",
+                config.active
+            ))));
+        }
+        (Sight::Recorded(own), Sight::Empty) if !own.is_active() => {
+            return Some(Finding::Certain(incomplete(format!(
+                "{other} was the active site, and has lost the mirror's keys. Nothing is copied. If it was restored, the \
+                 mirror at {other} shows a plan to approve; if it is a new, empty etcd, restore it or give it up."
+            ))));
+        }
         (Sight::Recorded(own), there) if active != site => {
             let is_planned = there.records().is_some_and(|there| there.keys.site.handled_active == other);
             let message = format!(
@@ -162,16 +176,10 @@ fn finding(
             let returned = problem(ProblemReason::SiteReturned, message);
             return Some(if is_planned { Finding::Switching(returned) } else { Finding::Certain(returned) });
         }
-        (Sight::Recorded(own), Sight::Recorded(there)) if there.is_active() && own.term() == there.term() => {
-            return Some(Finding::Certain(incomplete(format!(
-                "{site} and {other} are both active, because their declarations named different active sites. Nothing is \
-                 copied. Give up one of them."
-            ))));
-        }
         (Sight::Empty, Sight::Recorded(_)) => {
             return Some(Finding::Certain(incomplete(format!(
                 "{site} was the active site, and has lost the mirror's keys: it may be a new, empty etcd. Applications are \
-                 sent to no site. Restore {site}, or give it up with the line that the mirror at {other} shows."
+                 sent to no site. Restore {site} and approve the plan that follows, or give it up with the line that the mirror at {other} shows."
             ))));
         }
         (Sight::Empty | Sight::Recorded(_), Sight::Empty) => {

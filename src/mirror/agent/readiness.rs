@@ -3,16 +3,26 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use quorate_client::error::{EtcdError, classify};
+
 use super::config::{ActiveSite, AgentConfig, Revisions};
-use super::engine_settings::{site_access, strongest_access, writers};
+use super::engine_settings::{pair, site_access, strongest_access, writers};
+use super::problems::refused;
 use super::run::Agent;
 use super::status::{Problem, ProblemReason, Readiness};
-use super::transitions::{pair, refused};
-use crate::client::connect::reach;
+use crate::client::connect::{reach, status};
+use crate::client::quirks::checks_renewals;
+use crate::client::target::within;
 use crate::config::MirrorId;
+use crate::keyspace::Span;
 use crate::store::checkpoint::FIRST_TERM;
-use crate::switchover::permissions::permits;
+use crate::switchover::fence::find_without_writer;
+use crate::switchover::leases::listing::{describe, list_ids};
+use crate::switchover::leases::warnings::{Renewals, warnings};
+use crate::switchover::permissions;
 use crate::switchover::revisions::{self, LARGEST_GAP, MARGIN, may_compact, too_large};
+use crate::switchover::steps::{client, switch_error};
+use crate::text::shown;
 
 /// How often the fence is checked. A check reads all users and roles, and etcd logs its question whether auth is on.
 const CHECK_AGAIN: Duration = Duration::from_mins(1);
@@ -23,6 +33,26 @@ const PAD_AGAIN: Duration = Duration::from_millis(200);
 /// How long the revision of a former active site is not raised, so that its readers can leave with a revision that the new site
 /// has compacted.
 const READERS_LEAVE: Duration = Duration::from_mins(1);
+/// Leases whose keys a check reads, with one request each.
+const MAX_CHECKED_LEASES: usize = 256;
+
+/// An alarm of etcd, with which it refuses all puts.
+#[derive(Clone, Copy, Debug)]
+enum Alarm {
+    NoSpace,
+    Corrupt,
+}
+
+impl Alarm {
+    fn with_remedy(self) -> &'static str {
+        match self {
+            Self::NoSpace => {
+                "the alarm NOSPACE: compact and defragment it, or raise its quota, and disarm the alarm"
+            }
+            Self::Corrupt => "the alarm CORRUPT: replace the damaged member, and disarm the alarm",
+        }
+    }
+}
 
 impl Agent {
     /// Checks whether a switch would be refused, whenever both sites answer.
@@ -41,24 +71,56 @@ impl Agent {
                 continue;
             }
             let old = config.with_active(&active);
-            let to = old.other(&old.active);
-            let back = async {
-                let Some(writers) = writers(&old, to)? else { return Ok(()) };
-                permits(&writers).await.map_err(Problem::from).map_err(|Problem { reason, message }| {
-                    Problem { reason, message: format!("a switch back would be refused: {message}") }
-                })
-            };
-            let (there, back) = tokio::join!(self.may_switch(&old, to), back);
-            self.state().known.readiness = Some(Readiness { obstacle: there.and(back).err() });
+            let (checked, warnings) = tokio::join!(self.find_obstacle(&old), lease_warnings(&old));
+            self.state().known.readiness = Some(Readiness { obstacle: checked.err(), warnings });
             last = Some((term, Instant::now()));
         }
     }
 
+    /// Fails if a switch or the switch back would be refused, or would leave applications without a site to write to.
+    async fn find_obstacle(&self, old: &AgentConfig) -> Result<(), Problem> {
+        let (from, to) = (&old.active, old.other(&old.active));
+        let back = async {
+            list_writable(old, to).await.map_err(|Problem { reason, message }| Problem {
+                reason,
+                message: format!("a switch back would be refused: {message}"),
+            })
+        };
+        let (there, back) = tokio::join!(list_writable(old, from), back);
+        let there = there?;
+        self.check_sites(old, to).await?;
+        let keyspace =
+            pair(old, to)?.back.reversed().keyspace().map_err(|error| refused(error.to_string()))?;
+        let Some((role, span)) = find_without_writer(&there, &back?, &keyspace) else { return Ok(()) };
+        Err(Problem {
+            reason: ProblemReason::FenceRefused,
+            message: format!(
+                "the role {role} writes the keys from {} on at {from}, but no user could write them at {to}, because users \
+                 are not copied: create the application's user and role at {to}",
+                shown(&span.start)
+            ),
+        })
+    }
+
     /// What is checked before a switch begins, so that a misconfiguration is found without stopping writers.
     pub(super) async fn may_switch(&self, old: &AgentConfig, to: &str) -> Result<(), Problem> {
-        pair(old, to)?;
-        if let Some(writers) = writers(old, &old.active)? {
-            permits(&writers).await?;
+        list_writable(old, &old.active).await?;
+        self.check_sites(old, to).await
+    }
+
+    /// Checks both sites' alarms, and that the revision can rise.
+    async fn check_sites(&self, old: &AgentConfig, to: &str) -> Result<(), Problem> {
+        let from = &old.active;
+        let (own_alarm, other_alarm) = tokio::try_join!(read_alarm(old, from), read_alarm(old, to))?;
+        if let Some(alarm) = other_alarm {
+            return Err(refused(format!("{to} takes no writes, because it has {}", alarm.with_remedy())));
+        }
+        if let (Some(alarm), true) = (own_alarm, old.fences_roles()) {
+            return Err(refused(format!(
+                "the fence cannot be recorded at {from}, because it has {}. To switch without that, stop the writers and set \
+                 the fence to Manual",
+                alarm.with_remedy()
+            )));
         }
         if old.revisions == Revisions::Rising {
             let head = self.reading(to).revision;
@@ -106,5 +168,57 @@ impl Agent {
                 Err(error) => tracing::debug!("the revision of {follower} was not raised: {error}"),
             }
         }
+    }
+}
+
+/// The mirrored ranges that applications can write at a site; none without a fence of roles. It fails if that fence would not hold.
+async fn list_writable(config: &AgentConfig, site: &str) -> Result<Vec<(String, Span)>, Problem> {
+    pair(config, config.other(&config.active))?;
+    let Some(writers) = writers(config, site)? else { return Ok(Vec::new()) };
+    Ok(permissions::list_writable(&writers).await?)
+}
+
+/// A member's status has the alarms of all members. Asking for them directly would go through etcd's log.
+async fn read_alarm(config: &AgentConfig, site: &str) -> Result<Option<Alarm>, Problem> {
+    let access = strongest_access(config, site);
+    let status = within(status(&client(&access).await?)).await.map_err(switch_error(&access))?;
+    let has =
+        |name| status.iter().flat_map(etcd_client::StatusResponse::errors).any(|error| error.contains(name));
+    Ok([("CORRUPT", Alarm::Corrupt), ("NOSPACE", Alarm::NoSpace)]
+        .into_iter()
+        .find(|(name, _)| has(*name))
+        .map(|(_, alarm)| alarm))
+}
+
+/// What a switch would do to the active site's leased keys and locks.
+async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
+    let (site, access) = (&config.active, strongest_access(config, &config.active));
+    let Ok(pair) = pair(config, config.other(site)) else { return Vec::new() };
+    let (Ok(keyspace), Ok(client)) = (pair.back.reversed().keyspace(), reach(&access).await) else {
+        return Vec::new();
+    };
+    let read = async {
+        let mut ids = list_ids(&client, &pair.id).await?;
+        // The same ones each time, so that the status does not change with every check.
+        ids.sort_unstable();
+        ids.truncate(MAX_CHECKED_LEASES);
+        tokio::try_join!(describe(&client, ids), within(status(&client)))
+    };
+    match read.await {
+        Ok((leases, status)) => {
+            let renewals = match status {
+                _ if !config.fences_roles() => Renewals::Unfenced,
+                Some(status) if !checks_renewals(status.version()) => Renewals::Unchecked,
+                Some(_) | None => Renewals::Denied,
+            };
+            warnings(config.leases, renewals, &leases, &keyspace)
+        }
+        Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => vec![format!(
+            "The mirror's user may not list the leases of {site}, so a switchover does not protect locks. Let it read all \
+             keys, or use a fence of roles."
+        )],
+        Err(_) => vec![format!(
+            "The leases of {site} could not be read, so it is not known which keys would expire early."
+        )],
     }
 }

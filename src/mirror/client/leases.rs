@@ -222,7 +222,7 @@ async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<
 }
 
 /// Renews a lease; `false` if it does not exist.
-async fn renew(leases: &mut LeaseClient, id: i64) -> Result<bool, Error> {
+pub(crate) async fn renew(leases: &mut LeaseClient, id: i64) -> Result<bool, Error> {
     match leases.keep_alive(id).await {
         Ok(_) => Ok(true),
         Err(error) if classify(&error) == Some(EtcdError::LeaseNotFound) => Ok(false),

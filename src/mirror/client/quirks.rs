@@ -32,6 +32,12 @@ const CLOSED_STATUS: Quirk = Quirk {
     answer: "the checkpoint moves only with changes, a compaction may cost a scan, and a source that was restored is \
              found by its revision only",
 };
+/// The patches of 3.4, 3.5 and 3.6 that renew a lease for a user who may not write its keys.
+const UNCHECKED_RENEWALS: Quirk = Quirk {
+    patches: [0..u32::MAX, 0..28, 0..9],
+    does: "lets fenced clients renew their leases",
+    answer: "the readiness warns of it",
+};
 
 impl Quirk {
     /// Releases before 3.4 count as 3.4.0. An unreadable version is taken for a newer one.
@@ -53,6 +59,11 @@ impl Quirk {
 /// be 3.6.0.
 pub(crate) fn progress_is_exact(version: &str) -> bool {
     !version.is_empty() && !EARLY_PROGRESS.is_in(version)
+}
+
+/// Whether a fence of roles keeps clients from renewing leases that have mirrored keys.
+pub(crate) fn checks_renewals(version: &str) -> bool {
+    !UNCHECKED_RENEWALS.is_in(version)
 }
 
 /// What a user must know about a source of this version.

@@ -31,7 +31,7 @@ const SLOWEST: u64 = 16 << 10;
 /// Holding leases that are granted at the same time.
 const TOGETHER: usize = 32;
 /// The longest TTL that etcd grants: 285 years.
-const HOLDING_SECONDS: i64 = 9_000_000_000;
+pub(crate) const HOLDING_SECONDS: i64 = 9_000_000_000;
 
 pub(crate) struct Target {
     access: Access,

@@ -16,10 +16,10 @@
 //! | an agent, or the key is missing | the claim counts, whether the agent runs or not, since that is unknown here. A user removes the claim of a deleted mirror |
 //! | promoted | the claim does not count, because nothing is copied there any more. So the reverse mirror can start after a switch |
 //!
-//! - **Invariant (R1), no circle lasts:** the last mirror of a circle to start finds its target among its origins, and does
+//! - **Invariant (C1), no circle lasts:** the last mirror of a circle to start finds its target among its origins, and does
 //!   not start. If several start at once, each passes its origins on after its next look at the source, so one of them stops
 //!   after at most as many looks as the circle has mirrors.
-//! - **Invariant (R2), no other mirror is stopped:** a mirror is refused only if a key of its target would return there. The
+//! - **Invariant (C2), no other mirror is stopped:** a mirror is refused only if a key of its target would return there. The
 //!   only thing it cannot take into account is the ignore patterns of other mirrors.
 
 use quorate_etcd::ClusterId;

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use quorate_etcd::users::{Grant, PermissionKind, Range};
 use serde::{Deserialize, Serialize};
 
-use crate::keyspace::{OWN_KEYS, Span};
+use crate::keyspace::{Keyspace, OWN_KEYS, Side, Span};
 use crate::store::checkpoint::Unreadable;
 use crate::text::{read, shown};
 
@@ -112,6 +112,19 @@ fn can_write(grant: &Grant, spans: &[Span]) -> bool {
         && spans.iter().filter_map(|span| both(span, &granted)).any(|shared| !within(&shared, &own))
 }
 
+/// A role of the source, and its range, if no application can write any of those keys at the target.
+pub(crate) fn find_without_writer<'a>(
+    source: &'a [(String, Span)],
+    target: &[(String, Span)],
+    keyspace: &Keyspace,
+) -> Option<&'a (String, Span)> {
+    source.iter().find(|(_, span)| {
+        let copies =
+            keyspace.next(Some(&span.start)).and_then(|place| keyspace.opposite(place, span, Side::Source));
+        copies.is_some_and(|copies| target.iter().all(|(_, writable)| both(&copies, writable).is_none()))
+    })
+}
+
 impl RevokedPermission {
     /// The range; `None` if the record was edited.
     pub fn range(&self) -> Option<Range> {
@@ -183,6 +196,19 @@ impl Book {
             writes.map(taken).collect::<Vec<_>>()
         };
         fenced.roles.iter().flat_map(of).collect()
+    }
+
+    /// The mirrored ranges that applications can write, each with the role that allows it. `record` is that of a closed fence.
+    pub(crate) fn writable(&self, fenced: &Fenced, record: &FenceRecord) -> Vec<(String, Span)> {
+        let applications = self.users.iter().filter(|(user, _)| Some(user.as_str()) != fenced.own);
+        let held: BTreeSet<&String> = applications.flat_map(|(_, roles)| roles).collect();
+        let mut writable = Vec::new();
+        for permission in self.to_take(fenced).iter().chain(&record.taken) {
+            let (true, Some(range)) = (held.contains(&permission.role), permission.range()) else { continue };
+            let mirrored = fenced.spans.iter().filter_map(|span| both(span, &span_of(&range)));
+            writable.extend(mirrored.map(|span| (permission.role.clone(), span)));
+        }
+        writable
     }
 
     /// Why a fence of these roles would not hold; `None` if it would.

@@ -59,6 +59,34 @@ pub async fn take_over(
     replace(site, id, (seen, &taken_over(seen, opening.term)), changes).await
 }
 
+/// Makes a site active in `term` after a user has approved a [realignment](crate::agent::duty::Duty::Realign), if its record is
+/// still `seen`. It does not name itself in `handledActive`, so a crash before the other site follows leads to a new plan.
+pub async fn realign(
+    site: &Access,
+    id: &MirrorId,
+    seen: Option<&SiteRecord>,
+    term: u64,
+) -> Result<(), SwitchError> {
+    let next = SiteRecord::new(term, SiteRole::Active, String::new(), String::new());
+    let mut changes = vec![
+        TxnOp::put(id.key("opening"), Opening { term, above: None }.text(), None),
+        TxnOp::put(id.key("owner"), Owner { epoch: epoch(), role: Role::Promoted }.text(), None),
+        TxnOp::delete(id.key("unsent"), None),
+        // It does not say where the sites have parted.
+        TxnOp::delete(id.key("checkpoint"), None),
+    ];
+    if let Some(seen) = seen {
+        return replace(site, id, (seen, &next), changes).await;
+    }
+    changes.push(TxnOp::put(id.key("site"), next.text(), None));
+    let is_absent = Compare::create_revision(id.key("site"), CompareOp::Equal, 0);
+    transact(site, Txn::new().when([is_absent]).and_then(changes)).await?.then_some(()).ok_or_else(changed)
+}
+
+fn changed() -> SwitchError {
+    SwitchError("the site's record has changed meanwhile".to_owned())
+}
+
 /// Moves a follower to the term in which the active site went on without it. Its checkpoint stays valid.
 pub async fn rejoin(site: &Access, id: &MirrorId, seen: &SiteRecord, term: u64) -> Result<(), SwitchError> {
     replace(site, id, (seen, &SiteRecord { term, ..seen.clone() }), Vec::new()).await
@@ -71,7 +99,6 @@ async fn replace(
     (seen, next): (&SiteRecord, &SiteRecord),
     mut changes: Vec<TxnOp>,
 ) -> Result<(), SwitchError> {
-    let changed = || SwitchError("the site's record has changed meanwhile".to_owned());
     let stored =
         timed(async { own(&client(site).await?, site, id).await }).await?.site.ok_or_else(changed)?;
     if parsed(&stored)? != *seen {

@@ -77,8 +77,15 @@ impl Lost {
 /// Compares both sites page by page.
 #[derive(Debug)]
 pub struct Search<'a> {
+    /// The keys that are compared.
     keyspace: &'a Keyspace,
     checkpoint: &'a Checkpoint,
+    /// The keys that were mirrored, by the checkpoint. An edit of the file since then may have selected others.
+    copied: Option<Keyspace>,
+    /// The policy of the mirror from the promoted site.
+    leases: LeasePolicy,
+    /// The newest put of a leased key. Such keys are not hashed one by one, because they expire while the plan waits.
+    last_leased_put: i64,
     /// Revision of the promoted site at its promotion.
     promoted: i64,
     /// Changes that a mirror from the promoted site would write.
@@ -94,19 +101,37 @@ impl<'a> Search<'a> {
         let since = checkpoint.position.whole();
         let hash = Sha256::new_with_prefix(format!("{} {} ", begun.site, begun.term));
         let lost = Lost { since, whole: true, ..begun };
-        Self { keyspace, checkpoint, promoted, counts: Counts::default(), lost, named_bytes: 0, hash }
+        Self {
+            keyspace,
+            checkpoint,
+            copied: checkpoint.config.keyspace().ok(),
+            leases: checkpoint.config.leases,
+            last_leased_put: 0,
+            promoted,
+            counts: Counts::default(),
+            lost,
+            named_bytes: 0,
+            hash,
+        }
+    }
+
+    /// Counts for a mirror with this policy, and makes the hash depend on `scope`: all else that an approval rests on.
+    #[must_use]
+    pub(crate) fn for_plan(mut self, leases: LeasePolicy, scope: &str) -> Self {
+        self.hash.update(scope);
+        Self { leases, ..self }
     }
 
     /// Takes the entries of the same key range from both sites.
     pub fn page(&mut self, back: &[PageEntry], promoted: &[PageEntry]) {
         let mut there: BTreeMap<Vec<u8>, &PageEntry> = BTreeMap::new();
-        for entry in promoted {
+        let skips = self.leases == LeasePolicy::Skip;
+        for entry in promoted.iter().filter(|entry| !(skips && entry.lease != 0)) {
             if let Fate::Mirrored(name) = self.keyspace.of_target(&entry.key) {
                 there.insert(name, entry);
             }
         }
-        let skips = self.checkpoint.config.leases == LeasePolicy::Skip;
-        for entry in back.iter().filter(|entry| !(skips && entry.lease != 0)) {
+        for entry in back {
             if matches!(self.keyspace.of_source(&entry.key), Fate::Mirrored(_)) {
                 let other = there.remove(&entry.key);
                 self.here(entry, other);
@@ -124,7 +149,7 @@ impl<'a> Search<'a> {
     }
 
     pub fn end(self) -> (Lost, Counts) {
-        let hash = self.hash.finalize();
+        let hash = self.hash.chain_update(self.last_leased_put.to_be_bytes()).finalize();
         let hash = hash.iter().take(HASH_BYTES).fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
         (Lost { hash, ..self.lost }, self.counts)
     }
@@ -136,11 +161,20 @@ impl<'a> Search<'a> {
             Some(_) => self.counts.differing += 1,
             None => self.counts.extra += 1,
         }
-        if entry.modified <= self.came_to(&entry.key).unwrap_or(0) {
+        let is_leased = entry.lease != 0;
+        let was_skipped = is_leased && self.checkpoint.config.leases == LeasePolicy::Skip;
+        if was_skipped && self.leases == LeasePolicy::Skip {
             return;
         }
-        self.hash.update(&entry.key);
-        self.hash.update(entry.modified.to_be_bytes());
+        if !was_skipped && entry.modified <= self.came_to(&entry.key).unwrap_or(0) {
+            return;
+        }
+        if is_leased {
+            self.last_leased_put = self.last_leased_put.max(entry.modified);
+        } else {
+            self.hash.update(&entry.key);
+            self.hash.update(entry.modified.to_be_bytes());
+        }
         if !alike {
             self.lost.put_count += 1;
             if self.names(&entry.key) {
@@ -149,8 +183,11 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The revision up to which the promoted site has this key; `None` if a scan had not reached it.
+    /// The revision up to which the promoted site has this key; `None` if a scan had not reached it, or if it was not mirrored.
     fn came_to(&self, key: &[u8]) -> Option<i64> {
+        if self.copied.as_ref()?.of_source(key) != self.keyspace.of_source(key) {
+            return None;
+        }
         match &self.checkpoint.position {
             Position::Stream { .. } => Some(self.lost.since),
             Position::First(scan) | Position::Resync(scan) => {
@@ -241,6 +278,26 @@ mod tests {
         let (lost, _) = searched(Position::Resync(scan), &back, &promoted);
         let puts: Vec<&str> = lost.puts.iter().map(|put| put.key.as_str()).collect();
         assert_eq!((puts, lost.deletes, lost.since), (vec!["/b", "/y"], vec!["/c".to_owned()], 0));
+    }
+
+    #[test]
+    fn keys_that_an_edit_has_added_to_the_mirror_are_listed() {
+        let mut checkpoint = checkpoint(Position::Stream { revision: 10, offset: 0 });
+        checkpoint.config.ignore = vec!["/local/.*".to_owned()];
+        let keyspace = Config::whole().keyspace().unwrap();
+        let mut search = Search::new(&keyspace, &checkpoint, 50, Lost::default());
+        search.page(&[entry("/local/1", "1", 3), entry("/shared/deleted since", "1", 4)], &[]);
+        let (lost, counts) = search.end();
+        assert_eq!((lost.puts, counts.extra), (vec![Put { key: "/local/1".to_owned(), revision: 3 }], 2));
+    }
+
+    #[test]
+    fn a_lease_that_expires_while_the_plan_waits_does_not_change_its_hash() {
+        let leased = |key, modified| PageEntry { lease: 7, ..entry(key, "1", modified) };
+        let hash =
+            |back: &[PageEntry]| searched(Position::Stream { revision: 10, offset: 0 }, back, &[]).0.hash;
+        assert_eq!(hash(&[leased("/a", 11), leased("/b", 12)]), hash(&[leased("/b", 12)]));
+        assert_ne!(hash(&[leased("/b", 13)]), hash(&[leased("/b", 12)]));
     }
 
     #[test]

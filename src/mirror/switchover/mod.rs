@@ -2,6 +2,7 @@
 
 pub mod fence;
 pub mod fenced_keys;
+pub mod leases;
 pub mod loss;
 pub mod lost_writes;
 pub mod permissions;

@@ -62,7 +62,17 @@ pub struct Writers {
 
 /// Checks whether [`fence`] would work at the moment.
 pub async fn permits(side: &Writers) -> Result<(), FenceError> {
-    timed(async { to_take(&open(side).await?, side).await.map(drop) }).await
+    list_writable(side).await.map(drop)
+}
+
+/// The same, and returns the mirrored ranges that applications can write while the site is active, each with its role.
+pub(crate) async fn list_writable(side: &Writers) -> Result<Vec<(String, Span)>, FenceError> {
+    timed(async {
+        let client = open(side).await?;
+        let record = stored(&client, &side.root, &side.id).await?.as_ref().map(parsed).transpose()?;
+        with_fence(&client, side, |book, fenced| book.writable(fenced, &record.unwrap_or_default())).await
+    })
+    .await
 }
 
 /// Keeps writers out. If they already are, it only checks that the fence holds.
@@ -81,7 +91,8 @@ pub(crate) struct Removed {
 pub(crate) async fn remove(side: &Writers) -> Result<Removed, FenceError> {
     timed(async {
         let client = open(side).await?;
-        let (more, before) = tokio::join!(to_take(&client, side), stored(&client, &side.root, &side.id));
+        let (more, before) =
+            tokio::join!(with_fence(&client, side, Book::to_take), stored(&client, &side.root, &side.id));
         let more = more?;
         let (record, value) = note(&client, side, before?, more).await?;
         set_all(&client, &record, RevokedPermission::rest).await.map_err(failed(&side.root))?;
@@ -147,13 +158,17 @@ pub(crate) async fn confirm(side: &Writers, removed: &Removed) -> Result<(), Fen
     .await
 }
 
-/// The permissions that a fence removes, or an error if it would not hold.
-async fn to_take(client: &Client, side: &Writers) -> Result<Vec<RevokedPermission>, FenceError> {
+/// Reads users and roles, and evaluates them for the fence. It fails if that would not hold.
+async fn with_fence<T>(
+    client: &Client,
+    side: &Writers,
+    evaluate: impl FnOnce(&Book, &Fenced) -> T,
+) -> Result<T, FenceError> {
     let (book, own) = (book(client, side).await?, own_user(&side.own).await);
     let roles = book.covered(&side.roles, side.client_role.as_ref(), own.as_deref());
     let fenced = Fenced { roles: &roles, own: own.as_deref(), spans: &side.spans };
     match book.refusal(&fenced) {
-        None => Ok(book.to_take(&fenced)),
+        None => Ok(evaluate(&book, &fenced)),
         Some(why) => Err(FenceError::Refused(format!("writers cannot be kept out of {}: {why}", side.site))),
     }
 }

@@ -7,11 +7,12 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 use quorate_report::mirror::leases::HoldingLeases;
 
+use super::leases::order;
 use super::permissions::give_back;
 use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{DEADLINE, read_own, within};
 use crate::client::wire::{page_of, range};
-use crate::config::MirrorId;
+use crate::config::{LeasePolicy, MirrorId};
 use crate::engine::machine::Own;
 use crate::engine::resync::PageEntry;
 use crate::keyspace::{Side, Span, next_key};
@@ -19,7 +20,7 @@ use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
 
 /// TTL after a promotion of keys that had a lease in the source, unless a client renews it. Otherwise stale locks and
 /// heartbeats would stay for ever.
-const GRACE_SECONDS: i64 = 60;
+pub(crate) const GRACE_SECONDS: i64 = 60;
 /// Keys that get the new lease in one transaction: below etcd's default limit.
 const BATCH: usize = 60;
 /// Requests at the same time.
@@ -63,9 +64,19 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
         Some(done) => done,
         None => take(&client, id, &own).await.map_err(failed)?,
     };
+    let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
+    if let (Some(checkpoint), Some(keyspace)) = (&checkpoint, &keyspace)
+        && checkpoint.config.leases == LeasePolicy::Recreate
+    {
+        order::restore(&client, id, keyspace, Side::Target).await.map_err(|error| {
+            PromoteError(format!(
+                "the target is promoted, but the waiters of its locks are not in order yet: {}; repeat the command",
+                describe_error(target, &error)
+            ))
+        })?;
+    }
     // Applications wait for this.
     let let_in = give_back(target, id).await.map_err(|error| error.to_string());
-    let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
     let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
     let leased = expire(&client, id, &spans).await.map_err(|error| describe_error(target, &error));
     Ok(Promoted { term, revision, checkpoint, leased, let_in })

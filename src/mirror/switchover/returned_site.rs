@@ -7,28 +7,78 @@ use etcd_client::{Client, GetOptions};
 use quorate_etcd::ClusterId;
 
 use super::lost_writes::{Lost, Search};
-use super::steps::{BothSides, SwitchError, client, own, parsed, switch_error};
+use super::steps::{BothSides, SwitchError, client, epoch, own, parsed, switch_error};
 use crate::client::connect::Access;
 use crate::client::target::within;
-use crate::config::InitialSyncPolicy;
+use crate::client::wire::range;
+use crate::config::{Config, InitialSyncPolicy};
 use crate::engine::machine::Own;
 use crate::engine::resync::Counts;
+use crate::keyspace::{OWN_KEYS, Side, Span};
 use crate::store::checkpoint::{Checkpoint, Position, Scan, SourceIdentity};
 use crate::verify::Both;
+
+/// What a list of changes starts from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Baseline {
+    /// The checkpoint of the site that was promoted last.
+    Checkpoint,
+    /// Nothing: after a restore no revision in a record can be trusted, so every difference is listed.
+    None,
+}
 
 /// Lists the changes of `site`, the old side of `pair`, that the new side, promoted in `term`, never received, and
 /// counts what a mirror in the other direction would write. Reads page by page, at one revision of each side.
 pub async fn survey(pair: &BothSides, site: &str, term: u64) -> Result<(Lost, Counts), SwitchError> {
+    survey_from(pair, site, term, Baseline::Checkpoint, "").await
+}
+
+/// The same for a plan that a user is to approve, whose list is stored at the new side.
+///
+/// The hash also depends on a random word that is stored there. A restore of that side removes the word, and so voids the approval,
+/// which would otherwise delete keys that the plan has not counted.
+pub(crate) async fn plan(
+    pair: &BothSides,
+    site: &str,
+    term: u64,
+    baseline: Baseline,
+) -> Result<(Lost, Counts), SwitchError> {
+    let (mut kv, key) = (client(&pair.new).await?.kv_client(), pair.id.key("plan"));
+    let read = within(kv.get(key.clone(), None)).await.map_err(switch_error(&pair.new))?;
+    let stored = read.kvs().first().and_then(|stored| stored.value_str().ok());
+    let word = match stored {
+        Some(word) if word.starts_with(&format!("{term} ")) => word.to_owned(),
+        Some(_) | None => {
+            let word = format!("{term} {}", epoch());
+            within(kv.put(key, word.clone(), None)).await.map_err(switch_error(&pair.new))?;
+            word
+        }
+    };
+    let (lost, counts) = survey_from(pair, site, term, baseline, &word).await?;
+    keep(pair, &lost).await?;
+    Ok((lost, counts))
+}
+
+async fn survey_from(
+    pair: &BothSides,
+    site: &str,
+    term: u64,
+    baseline: Baseline,
+    word: &str,
+) -> Result<(Lost, Counts), SwitchError> {
     let (source, target) = (client(&pair.old).await?, client(&pair.new).await?);
     let (old, new) = tokio::try_join!(own(&source, &pair.old, &pair.id), own(&target, &pair.new, &pair.id))?;
-    let (checkpoint, promoted) = parting(pair, &old, &new)?;
-    let keyspace = checkpoint.config.keyspace().map_err(|problem| SwitchError(problem.to_string()))?;
+    // The reverse mirror will copy the keys of the current configuration, whichever the checkpoint has.
+    let config = pair.back.reversed();
+    let keyspace = config.keyspace().map_err(|problem| SwitchError(problem.to_string()))?;
+    let parted = if baseline == Baseline::Checkpoint { parting(&old, &new) } else { None };
+    let (checkpoint, promoted) = parted.unwrap_or_else(|| (nothing_copied(&config), 0));
     let revision = head(pair, &source, &pair.old).await?;
     let target_revision = head(pair, &target, &pair.new).await?;
-    let config = checkpoint.config.clone();
-    let both = Both::new((source, revision), (target, target_revision), config, keyspace.clone(), &pair.id);
+    let scope = serde_json::json!([word, old.cluster, new.cluster, checkpoint.config, config]).to_string();
     let begun = Lost { term, site: site.to_owned(), revision, ..Lost::default() };
-    let mut search = Search::new(&keyspace, &checkpoint, promoted, begun);
+    let mut search = Search::new(&keyspace, &checkpoint, promoted, begun).for_plan(config.leases, &scope);
+    let both = Both::new((source, revision), (target, target_revision), config, keyspace.clone(), &pair.id);
     let mut cursor: Option<Vec<u8>> = None;
     // Each iteration reads one page.
     while let Some(place) = keyspace.next(cursor.as_deref()) {
@@ -44,30 +94,39 @@ pub async fn survey(pair: &BothSides, site: &str, term: u64) -> Result<(Lost, Co
 }
 
 /// Where the sites parted: a checkpoint of what the new side has of the old one, and the new side's revision at that time. The
-/// site that was promoted last has recorded that.
-fn parting(pair: &BothSides, old: &Own, new: &Own) -> Result<(Checkpoint, i64), SwitchError> {
-    let promoted_in =
-        |own: &Own| own.site.as_ref().and_then(|site| parsed(site).ok()).map(|site| site.promoted_in());
+/// site that was promoted last has recorded that. `None` if neither has followed the other, or if the old side was restored since.
+fn parting(old: &Own, new: &Own) -> Option<(Checkpoint, i64)> {
+    let record = |own: &Own| parsed(own.site.as_ref()?).ok();
     let recorded = |own: &Own| {
-        let (Some(owner), Some(stored)) = (&own.owner, &own.checkpoint) else {
-            return Err(SwitchError("the side that was promoted has lost the mirror's keys".to_owned()));
-        };
-        let checkpoint = Checkpoint::parse(&stored.value)
-            .map_err(|problem| SwitchError(format!("the checkpoint of the promoted side: {problem}")))?;
-        Ok((checkpoint, owner.modified))
+        Some((Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()?, own.owner.as_ref()?.modified))
     };
-    let (position, promoted) = match promoted_in(new).cmp(&promoted_in(old)) {
-        Ordering::Greater => return recorded(new),
+    match record(new)?.promoted_in().cmp(&record(old)?.promoted_in()) {
+        Ordering::Greater => {
+            let (checkpoint, promoted) = recorded(new)?;
+            let is_same_history =
+                checkpoint.source.cluster.0 == old.cluster && checkpoint.position.revision() <= old.revision;
+            is_same_history.then_some((checkpoint, promoted))
+        }
         Ordering::Less => {
             let (checkpoint, revision) = recorded(old)?;
-            (Position::Stream { revision, offset: 0 }, checkpoint.position.whole())
+            let position = Position::Stream { revision, offset: 0 };
+            let reversed = Checkpoint { position, ..nothing_copied(&checkpoint.config.reversed()) };
+            Some((reversed, checkpoint.position.whole()))
         }
-        // Neither has ever followed the other, so every difference is listed.
-        Ordering::Equal => (Position::First(Scan::new(0)), 0),
-    };
-    let source = SourceIdentity { cluster: ClusterId(old.cluster), term: 0, applied: 0 };
-    let (config, policy) = (pair.back.reversed(), InitialSyncPolicy::default());
-    Ok((Checkpoint { counter: 0, position, source, config, policy, looked: 0 }, promoted))
+        Ordering::Equal => None,
+    }
+}
+
+/// A checkpoint by which every difference is listed.
+fn nothing_copied(config: &Config) -> Checkpoint {
+    Checkpoint {
+        counter: 0,
+        position: Position::First(Scan::new(0)),
+        source: SourceIdentity { cluster: ClusterId(0), term: 0, applied: 0 },
+        config: config.clone(),
+        policy: InitialSyncPolicy::default(),
+        looked: 0,
+    }
 }
 
 /// Stores the list at the promoted site.
@@ -90,4 +149,22 @@ async fn head(pair: &BothSides, client: &Client, access: &Access) -> Result<i64,
         .await
         .map_err(switch_error(access))?;
     Ok(read.header().map_or(0, etcd_client::ResponseHeader::revision))
+}
+
+/// Whether the new side has a key that the mirror would copy, or one that it ignores.
+pub(crate) async fn has_keys(pair: &BothSides) -> Result<bool, SwitchError> {
+    let keyspace = pair.keyspace()?;
+    let mut kv = client(&pair.new).await?.kv_client();
+    let own = Span::of_prefix(OWN_KEYS);
+    for span in keyspace.spans(Side::Source) {
+        // The mirrors' own keys may be its first ones.
+        let after_own = own.end.as_deref().filter(|end| span.contains(end)).map(|end| span.from(Some(end)));
+        for part in [span].into_iter().chain(after_own) {
+            let first = within(kv.get(part.start.clone(), Some(range(&part, 1).with_keys_only()))).await;
+            if first.map_err(switch_error(&pair.new))?.kvs().iter().any(|kv| !own.contains(kv.key())) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }

@@ -33,6 +33,8 @@
 //!   the writers in if the follower does not answer. If a user has promoted that follower meanwhile, both sides take writes.
 //!   Another agent that copies may not: since the first one ended, a user may have promoted the follower. The observer of a
 //!   pair may, because it is told when its site is given up ([`loss`](super::loss)).
+//! - **Invariant (R2), an approval covers what is done:** the reverse mirror overwrites only keys that were compared before the
+//!   promotion, or that an approved plan has counted under the same configuration. Other keys stop it, as after any edit.
 //!
 //! The reverse mirror begins with a scan of both sides: nearly all keys are equal and are not written. The scan makes
 //! the old side equal to the new one where a manual fence let writes through, and where leases of the old side have
@@ -46,6 +48,7 @@ use etcd_client::{
 };
 use quorate_etcd::ClusterId;
 
+use super::leases::sessions;
 use super::promote;
 use crate::client::connect::{Access, describe_error, reach, status};
 use crate::client::target::{read_own, within};
@@ -53,7 +56,7 @@ use crate::client::wire::WATCH_BYTES;
 use crate::config::{Config, InitialSyncPolicy, LeasePolicy, MirrorId};
 use crate::engine::machine::Own;
 use crate::engine::transaction::OwnKey;
-use crate::keyspace::{Fate, Side, Span};
+use crate::keyspace::{Fate, Keyspace, Side, Span};
 use crate::store::checkpoint::{
     Area, Checkpoint, Opening, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
 };
@@ -87,6 +90,13 @@ pub struct BothSides {
     pub new: Access,
     /// Which keys are where, seen from the new side.
     pub back: Config,
+}
+
+impl BothSides {
+    /// The keyspace of the mirror from the new side.
+    pub(crate) fn keyspace(&self) -> Result<Keyspace, SwitchError> {
+        self.back.keyspace().map_err(|error| SwitchError(error.to_string()))
+    }
 }
 
 /// One attempt to switch: its word in the key `switch` of the new side.
@@ -276,20 +286,31 @@ pub async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(
 /// Makes the old side follow the new one, which is active in `term`. Does nothing if that is already done. `begins` is
 /// the scan with which the reverse mirror starts.
 pub async fn reverse(pair: &BothSides, term: u64, to: &str, begins: Scan) -> Result<(), SwitchError> {
-    reverse_from(pair, None, term, to, begins).await
+    reverse_from(pair, Reversal { from: None, term, to, begins, sessions: Vec::new() }).await
 }
 
-/// The same, unless the old side has left the term `from` meanwhile: a user there has given up the new side.
-pub async fn reverse_from(
-    pair: &BothSides,
-    from: Option<u64>,
-    term: u64,
-    to: &str,
-    begins: Scan,
-) -> Result<(), SwitchError> {
+/// How the old side becomes the follower.
+#[derive(Debug)]
+pub struct Reversal<'a> {
+    /// The term that the old side must still be in. It leaves that if a user there gives up the new side.
+    pub from: Option<u64>,
+    /// The term of the new side.
+    pub term: u64,
+    /// Name of the new side.
+    pub to: &'a str,
+    /// The first scan. If it is approved, a plan has counted all keys of the current configuration.
+    pub begins: Scan,
+    /// The old side's leases that are to be [revoked](super::leases::sessions).
+    pub sessions: Vec<i64>,
+}
+
+/// The same, with all details. With an approval the old side may also be a follower of an earlier term.
+pub async fn reverse_from(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
+    let Reversal { from, term, to, begins, sessions } = reversal;
     timed(async {
-        let (old, new) = (client(&pair.old).await?, client(&pair.new).await?);
-        let own = own(&old, &pair.old, &pair.id).await?;
+        let (old, new) = tokio::try_join!(client(&pair.old), client(&pair.new))?;
+        let (own, promoted) =
+            tokio::try_join!(own(&old, &pair.old, &pair.id), own(&new, &pair.new, &pair.id))?;
         let Some(site) = &own.site else {
             return Err(SwitchError("the former active side has lost its key `site`".to_owned()));
         };
@@ -297,7 +318,7 @@ pub async fn reverse_from(
         if before.role == SiteRole::Follower && before.term == term {
             return Ok(());
         }
-        if before.role != SiteRole::Active
+        if (before.role != SiteRole::Active && !begins.approved)
             || before.term >= term
             || from.is_some_and(|from| from != before.term)
         {
@@ -311,7 +332,8 @@ pub async fn reverse_from(
             peer_revision: Some(revision),
             ..SiteRecord::new(term, SiteRole::Follower, source.cluster.to_string(), to.to_owned())
         };
-        let written = follows(pair, &own, (site, &next), source, begins);
+        let owned = overwritable(pair, &promoted, begins.approved);
+        let written = follows(pair, &own, (site, &next), source, Scan { owned, ..begins }, &sessions);
         let answer = within(old.kv_client().txn(written)).await.map_err(switch_error(&pair.old))?;
         if answer.succeeded() {
             return Ok(());
@@ -371,6 +393,15 @@ async fn watch(pair: &BothSides, spans: &[Span], from: i64) -> Result<WatchStrea
     Ok(stream)
 }
 
+/// The keys of the old side that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
+/// those that were compared before the promotion. The file may have been edited since, and then select others.
+fn overwritable(pair: &BothSides, promoted: &Own, is_approved: bool) -> Vec<Area> {
+    let compared = promoted.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
+    let config =
+        if is_approved { Some(pair.back.clone()) } else { compared.map(|last| last.config.reversed()) };
+    config.map(|config| Area { config, below: None }).into_iter().collect()
+}
+
 /// Writes the old side's own keys that make it a follower.
 fn follows(
     pair: &BothSides,
@@ -378,13 +409,13 @@ fn follows(
     (site, next): (&OwnKey, &SiteRecord),
     source: SourceIdentity,
     begins: Scan,
+    sessions: &[i64],
 ) -> Txn {
     let before = own.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
     let counter = before.map_or(0, |checkpoint| checkpoint.counter) + 1;
-    let owned = vec![Area { config: pair.back.clone(), below: None }];
     let checkpoint = Checkpoint {
         counter,
-        position: Position::Resync(Scan { owned, began: counter, ..begins }),
+        position: Position::Resync(Scan { began: counter, ..begins }),
         source,
         config: pair.back.clone(),
         policy: InitialSyncPolicy::default(),
@@ -409,6 +440,7 @@ fn follows(
             TxnOp::put(key("checkpoint"), checkpoint.text(), None),
             // At a follower it would request a switch back.
             TxnOp::delete(key("switch"), None),
+            sessions::store(&pair.id, sessions),
         ])
 }
 

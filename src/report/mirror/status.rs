@@ -106,6 +106,9 @@ pub struct AgentStatus {
 pub struct Readiness {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Problem>,
+    /// What a switch would do to leased keys and locks, as whole sentences. None of it refuses a switch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl AgentStatus {

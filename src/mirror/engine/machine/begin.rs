@@ -319,13 +319,22 @@ impl Machine {
         self.counts = super::Counts::default();
         self.foreign.scan_begins();
         self.drop_waiting();
+        // An approval covers only the keys that its plan has counted.
+        let is_same_config = *old == self.settings.config;
+        let again = |scan: &Scan| Scan {
+            owned: owned_after(scan, old),
+            cursor: None,
+            revision: 0,
+            approved: scan.approved && is_same_config,
+            ..scan.clone()
+        };
         self.position = match &self.position {
             Position::Stream { .. } => {
                 let owned = vec![Area { config: old.clone(), below: None }];
                 Position::Resync(Scan { owned, ..Scan::new(began) })
             }
-            Position::First(scan) => Position::First(again(scan, old)),
-            Position::Resync(scan) => Position::Resync(again(scan, old)),
+            Position::First(scan) => Position::First(again(scan)),
+            Position::Resync(scan) => Position::Resync(again(scan)),
         };
     }
 
@@ -347,11 +356,6 @@ impl Machine {
 /// The key `site` of one side before the first switch.
 fn first_site(role: SiteRole, term: u64, peer: ClusterId, handled_active: String) -> SiteRecord {
     SiteRecord::new(term, role, peer.to_string(), handled_active)
-}
-
-/// The same scan from the beginning.
-fn again(scan: &Scan, config: &Config) -> Scan {
-    Scan { owned: owned_after(scan, config), cursor: None, revision: 0, ..scan.clone() }
 }
 
 fn site_problem(

@@ -1,0 +1,135 @@
+//! Carries out [`Duty::Act`](super::duty::Duty::Act): finds the next action, and reports what the file asks for in vain.
+
+use super::config::AgentConfig;
+use super::engine_settings;
+use super::next_action::{NextAction, next_action, unknown};
+use super::progress::settle;
+use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
+use super::status::{Problem, ProblemReason};
+use crate::stop::Stop;
+
+impl Agent {
+    /// Copies or switches, as the records and the file say.
+    pub(super) async fn act(&self, config: &AgentConfig) -> RunOutcome {
+        let next_action = self.check_records(config);
+        let work = async {
+            match next_action {
+                NextAction::Follow(config) | NextAction::NoFence(config) | NextAction::NotAsked(config) => {
+                    Box::pin(self.copy(&config)).await
+                }
+                NextAction::TakeBack { old, to } => self.take_back(&old, &to).await,
+                NextAction::Switch { old, to } => self.switch(&old, &to).await,
+                NextAction::Return { old, to, term } => self.bring_back(&old, &to, term).await,
+                NextAction::Reverse { old, to, term } => self.end_switch(&old, &to, term).await,
+            }
+        };
+        tokio::select! {
+            outcome = work => outcome,
+            () = self.mismatched(config) => RunOutcome::Again,
+        }
+    }
+
+    /// Decides from etcd's records: a change of the file alone never swaps source and target.
+    fn check_records(&self, config: &AgentConfig) -> NextAction {
+        let mut state = self.state();
+        let records = state.records();
+        let next_action = next_action(config, &records, state.agree(config));
+        state.unread = records.iter().any(Option::is_none);
+        let unread = state.unread;
+        if let NextAction::Switch { old, to }
+        | NextAction::TakeBack { old, to }
+        | NextAction::Reverse { old, to, .. } = &next_action
+        {
+            if old.fences_roles() && engine_settings::writers(old, &old.active).is_ok() {
+                state.open_switch = Some((old.clone(), to.clone()));
+            }
+        } else if !unread {
+            state.open_switch = None;
+        }
+        let known = &mut state.known;
+        // A problem that is being retried stays in the status until it is solved, or until there is something else to
+        // do.
+        match &next_action {
+            NextAction::Return { .. } => {}
+            NextAction::Reverse { .. } => known.plan = None,
+            NextAction::Follow(_)
+            | NextAction::NoFence(_)
+            | NextAction::NotAsked(_)
+            | NextAction::TakeBack { .. }
+            | NextAction::Switch { .. } => {
+                (known.problem, known.plan) = (unknown(config, &records, known.switch.as_ref()), None);
+            }
+        }
+        match &next_action {
+            NextAction::Follow(config) => {
+                (known.recorded, known.notice) = (None, None);
+                if !unread {
+                    settle(known, &config.active);
+                }
+            }
+            NextAction::NoFence(old) | NextAction::NotAsked(old) => {
+                known.recorded = Some(old.active.clone());
+                let asked = matches!(next_action, NextAction::NoFence(_));
+                known.notice = Some(if asked { no_fence(config, old) } else { not_asked(config, old) });
+                if !unread {
+                    settle(known, &old.active);
+                }
+            }
+            NextAction::TakeBack { old, .. } | NextAction::Switch { old, .. } => {
+                known.recorded = Some(old.active.clone());
+            }
+            NextAction::Reverse { to, .. } | NextAction::Return { to, .. } => {
+                known.recorded = Some(to.clone());
+            }
+        }
+        next_action
+    }
+
+    /// Resolves when the records ask for something else than copying: records that could not be read before, or that
+    /// made the engine stop.
+    async fn mismatched(&self, config: &AgentConfig) {
+        loop {
+            tokio::time::sleep(RECORDS_AGAIN).await;
+            let stopped = matches!(self.shared_report.read().stopped, Some(Stop::Site(_) | Stop::Promoted));
+            let mut state = self.state();
+            if stopped || state.unread {
+                let records = state.records();
+                if next_action(config, &records, state.agree(config))
+                    != NextAction::Follow(Box::new(config.clone()))
+                {
+                    return;
+                }
+                state.unread = records.iter().any(Option::is_none);
+                state.known.problem = unknown(config, &records, state.known.switch.as_ref());
+            }
+        }
+    }
+}
+
+/// The file requests a switch, but has no fence for it.
+fn no_fence(config: &AgentConfig, old: &AgentConfig) -> Problem {
+    let (from, to, name) = (&old.active, &config.active, &config.name);
+    let remedy = if config.is_in_kubernetes() {
+        format!(
+            "Stop them, and confirm it for this switch: kubectl quorate mirror switch {name} --to {to} \
+             --writers-stopped; or set a fence of roles"
+        )
+    } else {
+        "Stop them, and write fence: Manual; or set a fence of roles".to_owned()
+    };
+    let message = format!(
+        "{from} is still active, although active was changed to {to}: nothing keeps writers out of {from} during a switch. \
+         {remedy}; or write active: {from}."
+    );
+    Problem { reason: ProblemReason::FenceMissing, message }
+}
+
+/// The file names a site that is not active, but no switch was requested since the other one became active.
+fn not_asked(config: &AgentConfig, old: &AgentConfig) -> Problem {
+    let message = format!(
+        "{} is still active, although the file says {}: that entry is older than the last switch, and only a change of \
+         active requests a switch. Write active: {}; to switch, write active: {} after that.",
+        old.active, config.active, old.active, config.active
+    );
+    Problem { reason: ProblemReason::ActiveMismatch, message }
+}

@@ -1,0 +1,110 @@
+//! Runs the engine for an agent, with all that goes on beside it.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::config::{AgentConfig, Requests};
+use super::engine_settings;
+use super::run::{Agent, COMPARE_AGAIN, RunOutcome, State};
+use super::status::{Problem, Verification};
+use crate::client::connect::Access;
+use crate::config::MirrorId;
+use crate::engine::resync::Counts;
+use crate::run::{Ended, RunRequest, run};
+use crate::verify::{VerifyResult, verify};
+
+impl Agent {
+    /// Copies, and compares both sides regularly.
+    pub(super) async fn copy(&self, config: &AgentConfig) -> RunOutcome {
+        self.state().known.switching = false;
+        // It was checked before.
+        let Ok(request) = self.run_request(config) else {
+            return std::future::pending().await;
+        };
+        let every = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
+        let first =
+            if self.is_new(config, |requests| &requests.verify) { Some(Duration::ZERO) } else { every };
+        let (source, target) = (request.source.clone(), request.target.clone());
+        let id = request.settings.id.clone();
+        let compare = self.compare(&source, &target, id.clone(), first, every);
+        tokio::select! {
+            ended = self.mirror(request) => RunOutcome::Ended(ended),
+            never = compare => match never {},
+            never = self.keep_ahead(config, &id, false) => match never {},
+            never = Box::pin(self.record_queues(config)) => match never {},
+        }
+    }
+
+    /// The engine's settings, with a scan if a user has requested one.
+    pub(super) fn run_request(&self, config: &AgentConfig) -> Result<RunRequest, Problem> {
+        engine_settings::run_request(config, self.is_new(config, |requests| &requests.resync))
+    }
+
+    fn is_new(&self, config: &AgentConfig, of: fn(&Requests) -> &Option<String>) -> bool {
+        of(&config.requests).is_some() && of(&self.state().known.done) != of(&config.requests)
+    }
+
+    pub(super) fn note(&self, verdict: &VerifyResult) {
+        let counts = verdict.counts;
+        let Counts { equal, missing, differing, extra } = counts;
+        tracing::info!(
+            equal,
+            missing,
+            differing,
+            extra,
+            revision = verdict.revision,
+            "both sides were compared"
+        );
+        let mut state = self.state();
+        let State { config, known, .. } = &mut *state;
+        known.done.verify.clone_from(&config.requests.verify);
+        known.verification = Some(Verification {
+            time: Timestamp::now(),
+            revision: verdict.revision,
+            keys: counts.equal + counts.missing + counts.differing,
+            missing: counts.missing,
+            extra: counts.extra,
+            different: counts.differing,
+        });
+    }
+
+    pub(super) async fn mirror(&self, request: RunRequest) -> Ended {
+        match run(request, self.shared_report.clone(), std::future::pending()).await {
+            Ok(ended) => ended,
+            // It was checked when the request was built.
+            Err(error) => {
+                tracing::error!("{error}");
+                std::future::pending().await
+            }
+        }
+    }
+
+    /// Compares both sides regularly. Copying stops when this function returns, so it never returns if no comparison is
+    /// wanted.
+    async fn compare(
+        &self,
+        source: &Access,
+        target: &Access,
+        id: MirrorId,
+        first: Option<Duration>,
+        every: Option<Duration>,
+    ) -> Infallible {
+        let mut next = first;
+        while let Some(wait) = next {
+            tokio::time::sleep(wait).await;
+            next = match verify(source, target, &id).await {
+                Ok(verdict) => {
+                    self.note(&verdict);
+                    every
+                }
+                Err(error) => {
+                    tracing::info!("both sides were not compared: {error}");
+                    Some(COMPARE_AGAIN)
+                }
+            };
+        }
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,192 @@
+//! Finds out during a switchover that the follower has all writes, and compares the sites.
+
+use std::time::Duration;
+
+use super::problems::refused;
+use super::run::{Agent, COMPARE_AGAIN};
+use super::status::Problem;
+use crate::client::changes;
+use crate::client::changes::Changes;
+use crate::engine::machine::Mode;
+use crate::engine::resync::Counts;
+use crate::run::{Ended, RunRequest};
+use crate::stop::Stop;
+use crate::switchover::permissions::Writers;
+use crate::verify::{VerifyResult, stand, verify, verify_changed};
+
+/// How long it may take until the target is so near that writers can be kept out, or until it has the rest if a user has
+/// stopped them.
+pub(super) const DRAIN_LIMIT: Duration = Duration::from_mins(10);
+/// The target is near if it gets the newest changes within this time.
+const NEAR_WITHIN: Duration = Duration::from_secs(5);
+/// How long the target may refuse writes during a switch: a token that has ended is replaced sooner.
+const REFUSED: Duration = Duration::from_secs(1);
+/// How often the comparison of a switch is retried, and what has changed since is compared until little is left.
+const COMPARISONS: u32 = 12;
+/// Changes that can be compared while writers wait.
+const FEW: usize = 1000;
+/// How often it is looked whether the last write was copied.
+const COPIED_AGAIN: Duration = Duration::from_millis(5);
+
+/// What was copied before writers were kept out.
+pub(super) struct Copied {
+    /// Up to this revision of the source both sides were found equal.
+    pub(super) equal: i64,
+    /// Revision of the last write.
+    pub(super) last: i64,
+    /// What has changed between.
+    pub(super) changes: Changes,
+}
+
+impl Agent {
+    /// Compares what has changed since both sides were `equal` while clients write on, until little is left and the target
+    /// gets that soon. Returns the revision of the source up to which both sides were equal.
+    pub(super) async fn approach(
+        &self,
+        request: &RunRequest,
+        writers: Option<&Writers>,
+        mut equal: i64,
+    ) -> Result<i64, Problem> {
+        let near = async {
+            let mut rounds = 0;
+            loop {
+                let Some((verdict, changes)) = newly_equal(request, writers, equal).await? else {
+                    if writers.is_none() {
+                        // They are stopped already, however long the rest takes.
+                        return Ok(equal);
+                    }
+                    tokio::time::sleep(COMPARE_AGAIN).await;
+                    equal = self.equal(request).await?.revision;
+                    continue;
+                };
+                (equal, rounds) = (verdict.revision, rounds + 1);
+                // With the fence it will take no longer, because clients write nothing more then.
+                let Ok(copied) = tokio::time::timeout(NEAR_WITHIN, self.copied(last(&changes))).await else {
+                    continue;
+                };
+                copied?;
+                if changes.events.len() <= FEW || rounds >= COMPARISONS {
+                    return Ok(equal);
+                }
+            }
+        };
+        tokio::time::timeout(DRAIN_LIMIT, near).await.map_err(|_| undrained())?
+    }
+
+    /// Waits until the target has everything up to this revision of the source. The caller sets the deadline.
+    pub(super) async fn copied(&self, last: i64) -> Result<(), Problem> {
+        loop {
+            {
+                let report = self.shared_report.read();
+                if report.view.as_ref().is_some_and(|view| view.exact && view.revision >= last) {
+                    return Ok(());
+                }
+                // Writers do not wait for what only a user can change.
+                let denied = report
+                    .target_refusal
+                    .as_ref()
+                    .filter(|refusal| refusal.since.elapsed() >= REFUSED && refusal.denial.is_some());
+                let stopped = report.stopped.as_ref().map(ToString::to_string);
+                if let Some(why) = stopped.or_else(|| denied.map(|refusal| refusal.text.clone())) {
+                    return Err(refused(why));
+                }
+            }
+            tokio::time::sleep(COPIED_AGAIN).await;
+        }
+    }
+
+    /// Compares both sides once more: only the keys that have changed, if they are known.
+    pub(super) async fn compared(
+        &self,
+        request: &RunRequest,
+        writers: Option<&Writers>,
+        copied: Option<&Copied>,
+    ) -> Result<VerifyResult, Problem> {
+        let Some(Copied { equal, last, changes }) = copied else { return self.equal(request).await };
+        let (target, id) = (&request.target, &request.settings.id);
+        let stand = stand(target, id).await?;
+        let verdict = verify_changed(&stand, target, id, &changes.events).await?;
+        let verdict = match no_difference(verdict) {
+            Ok(verdict) => verdict,
+            // A lease may have ended since the changes were read.
+            Err(_) => match newly_equal(request, writers, *equal).await? {
+                Some((verdict, _)) => verdict,
+                None => return self.equal(request).await,
+            },
+        };
+        if verdict.revision < *last {
+            return Err(refused(format!(
+                "the target has changes up to revision {} only, and the last write had revision {last}",
+                verdict.revision
+            )));
+        }
+        Ok(verdict)
+    }
+
+    /// Copies until the target has everything that the source has now.
+    pub(super) async fn drain(&self, request: &RunRequest) -> Result<(), Problem> {
+        let mut request = request.clone();
+        request.settings.mode = Mode::Once;
+        match self.mirror(request).await {
+            Ended::Stopped(Stop::Done) => Ok(()),
+            Ended::Stopped(stop) => Err(refused(stop.to_string())),
+            Ended::Told => Err(refused("the mirror was asked to stop".to_owned())),
+        }
+    }
+
+    /// Compares both sides; retries for a while if that is not possible yet.
+    pub(super) async fn equal(&self, request: &RunRequest) -> Result<VerifyResult, Problem> {
+        let mut tries = 0;
+        loop {
+            match verify(&request.source, &request.target, &request.settings.id).await {
+                Ok(verdict) => {
+                    self.note(&verdict);
+                    return no_difference(verdict);
+                }
+                Err(error) if tries == COMPARISONS => return Err(refused(error.to_string())),
+                Err(_) => tokio::time::sleep(COMPARE_AGAIN).await,
+            }
+            tries += 1;
+        }
+    }
+}
+
+fn no_difference(verdict: VerifyResult) -> Result<VerifyResult, Problem> {
+    let Counts { missing, differing, extra, .. } = verdict.counts;
+    if missing + differing + extra == 0 {
+        return Ok(verdict);
+    }
+    Err(refused(format!(
+        "the follower lacks {missing} keys, has {extra} additional ones, and {differing} differ"
+    )))
+}
+
+pub(super) fn undrained() -> Problem {
+    refused(format!("the target did not catch up with the source within {} s", DRAIN_LIMIT.as_secs()))
+}
+
+/// Compares the keys that have changed since both sides were equal. `None` if they are not known.
+async fn newly_equal(
+    request: &RunRequest,
+    writers: Option<&Writers>,
+    since: i64,
+) -> Result<Option<(VerifyResult, Changes)>, Problem> {
+    let (target, id) = (&request.target, &request.settings.id);
+    let stand = stand(target, id).await?;
+    let Some(changes) = changes(request, writers, since).await else { return Ok(None) };
+    let verdict = verify_changed(&stand, target, id, &changes.events).await?;
+    Ok(Some((no_difference(verdict)?, changes)))
+}
+
+/// Revision of the last change.
+pub(super) fn last(changes: &Changes) -> i64 {
+    changes.events.last().map_or(0, |event| event.revision)
+}
+
+/// The changes of the source after this revision, if they are known. The writers' root may watch all keys.
+pub(super) async fn changes(request: &RunRequest, writers: Option<&Writers>, since: i64) -> Option<Changes> {
+    let (side, settings) = (writers.map_or(&request.source, |writers| &writers.root), &request.settings);
+    let keyspace = settings.config.keyspace().ok()?;
+    let changes = changes::changes(side, &settings.id, &keyspace, since).await;
+    changes.inspect_err(|error| tracing::info!("the newest changes are not known: {error}")).ok()?
+}

@@ -1,0 +1,130 @@
+//! Ends what is left of the leases after a site has become active: first the old site's sessions, and then the new site's copies of
+//! their keys. It runs beside all duties, so each agent that starts finishes it; see [`leases`](crate::switchover::leases).
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use super::config::{ActiveSite, AgentConfig};
+use super::duty::Records;
+use super::engine_settings::{pair, strongest_access};
+use super::run::Agent;
+use super::sites::records;
+use super::status::Problem;
+use crate::config::LeasePolicy;
+use crate::store::checkpoint::FIRST_TERM;
+use crate::switchover::leases::sessions;
+use crate::switchover::steps::{BothSides, SwitchError, client, expire, switch_error};
+
+/// How often the readings are checked for a new term.
+const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause between two looks at the old site's leases grows from the first value to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+/// How long the copies wait for an old site that does not answer.
+const MAX_SILENCE: Duration = Duration::from_secs(10);
+/// How long they wait for one whose leases keep their keys, as when the reverse mirror has stopped.
+const MAX_WAIT: Duration = Duration::from_mins(5);
+
+impl Agent {
+    pub(super) async fn end_former_leases(&self, config: &AgentConfig) -> Infallible {
+        loop {
+            let (active, is_followed) = self.promoted_site(config);
+            let work = async {
+                if let Some(active) = &active
+                    && let Err(problem) = Box::pin(self.end_leases_of_term(config, active)).await
+                {
+                    tracing::warn!(
+                        "keys that had a lease at the other site do not expire: {}",
+                        problem.message
+                    );
+                }
+                std::future::pending::<()>().await;
+            };
+            let is_outdated = || match self.promoted_site(config) {
+                (None, _) => false,
+                (now, is_followed_now) => now != active || (is_followed_now && !is_followed),
+            };
+            let outdated = async {
+                while !is_outdated() {
+                    tokio::time::sleep(TERM_CHECK_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                () = work => {}
+                () = outdated => {}
+            }
+        }
+    }
+
+    /// The active site, if it has followed the other one before; and whether that one follows it now.
+    fn promoted_site(&self, config: &AgentConfig) -> (Option<ActiveSite>, bool) {
+        let known = &self.state().known;
+        let has_followed = |active: &ActiveSite| {
+            let own = known.reading(config, &active.site).sight.records();
+            active.term > FIRST_TERM && own.is_some_and(|own| is_active_in(own, active.term))
+        };
+        (known.situation(config).latest().filter(has_followed), known.direction(config).is_some())
+    }
+
+    async fn end_leases_of_term(&self, config: &AgentConfig, active: &ActiveSite) -> Result<(), Problem> {
+        let old = config.with_active(config.other(&active.site));
+        let pair = pair(&old, &active.site)?;
+        let (begun, mut answered_at) = (Instant::now(), Instant::now());
+        let (mut are_sessions_ended, mut are_copies_expiring) = (false, false);
+        loop {
+            let is_late = begun.elapsed() > MAX_WAIT;
+            let reading = self.reading(&old.active);
+            if let Some(other) = reading.sight.records() {
+                answered_at = Instant::now();
+                if !other.is_active() && other.term() == active.term && !are_sessions_ended {
+                    match end_sessions(&old, &pair, is_late).await {
+                        Ok(are_ended) => are_sessions_ended = are_ended,
+                        Err(error) => tracing::warn!("leases of {} are not revoked yet: {error}", old.active),
+                    }
+                }
+            }
+            let is_silent = answered_at.elapsed() > MAX_SILENCE && reading.sight.records().is_none();
+            if !are_copies_expiring && (are_sessions_ended || is_silent || is_late) {
+                match expire_copies(&pair, active.term).await {
+                    Ok(()) => are_copies_expiring = true,
+                    Err(error) => {
+                        tracing::warn!("keys that had a lease at {} do not expire yet: {error}", old.active);
+                    }
+                }
+            }
+            if are_sessions_ended && are_copies_expiring {
+                return Ok(());
+            }
+            tokio::time::sleep((begun.elapsed() / 4).clamp(PAUSES.0, PAUSES.1)).await;
+        }
+    }
+}
+
+fn is_active_in(records: &Records, term: u64) -> bool {
+    records.is_active() && records.term() == term
+}
+
+/// Revokes the old site's leases that are empty by now, and returns whether none is left to wait for.
+async fn end_sessions(old: &AgentConfig, pair: &BothSides, is_late: bool) -> Result<bool, SwitchError> {
+    let access = strongest_access(old, &old.active);
+    let follower = client(&access).await?;
+    let active = match old.leases {
+        // The leases that are left have clients at the new site.
+        LeasePolicy::Recreate if is_late => {
+            return sessions::forget(&follower, &pair.id).await.map(|()| true).map_err(switch_error(&access));
+        }
+        LeasePolicy::Recreate => Some(client(&strongest_access(old, old.other(&old.active))).await?),
+        LeasePolicy::Strip | LeasePolicy::Skip => None,
+    };
+    sessions::revoke_empty(&follower, active.as_ref(), &pair.id, &pair.keyspace()?)
+        .await
+        .map_err(switch_error(&access))
+}
+
+/// The site is read again first, because the copies at a follower must stay.
+async fn expire_copies(pair: &BothSides, term: u64) -> Result<(), SwitchError> {
+    match records(&pair.new, &pair.id).await {
+        Some(own) if is_active_in(&own, term) => expire(&pair.new, &pair.id, &pair.back).await,
+        Some(_) => Ok(()),
+        None => Err(SwitchError("the active site does not answer".to_owned())),
+    }
+}

@@ -1,0 +1,190 @@
+//! Hands the leases and the order of the locks over to the follower; see [`leases`](crate::switchover::leases).
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use etcd_client::{Client, Error};
+use quorate_client::error::{EtcdError, classify, error_message};
+
+use super::config::AgentConfig;
+use super::drain::changes;
+use super::engine_settings::{pair, strongest_access};
+use super::run::Agent;
+use super::status::Problem;
+use crate::client::connect::{Access, describe_error};
+use crate::config::{LeasePolicy, MirrorId};
+use crate::keyspace::Keyspace;
+use crate::run::RunRequest;
+use crate::switchover::leases::copies::ActiveLeases;
+use crate::switchover::leases::queues::RecordedOrder;
+use crate::switchover::leases::{order, sessions};
+use crate::switchover::permissions::Writers;
+use crate::switchover::steps::{BothSides, SwitchError, client, switch_error};
+
+/// How often the order of the locks is recorded for a failover. That costs the active site a request for each lease.
+const RECORD_INTERVAL: Duration = Duration::from_mins(1);
+/// How often it is looked whether a scan has begun or ended.
+const SCAN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The handover of one switchover with `leases: Recreate`.
+pub(super) struct Handover {
+    sites: Sites,
+    leases: ActiveLeases,
+}
+
+/// Both sites with the strongest credentials of the file, because listing leases needs to read all leased keys.
+struct Sites {
+    id: MirrorId,
+    active: Access,
+    follower: Access,
+    /// With the active site as its source.
+    keyspace: Keyspace,
+}
+
+impl Sites {
+    fn of(config: &AgentConfig, pair: &BothSides) -> Result<Self, SwitchError> {
+        Ok(Self {
+            id: pair.id.clone(),
+            active: strongest_access(config, &config.active),
+            follower: strongest_access(config, config.other(&config.active)),
+            keyspace: pair.back.reversed().keyspace().map_err(|error| SwitchError(error.to_string()))?,
+        })
+    }
+
+    async fn connect(&self) -> Result<(Client, Client), SwitchError> {
+        tokio::try_join!(client(&self.active), client(&self.follower))
+    }
+
+    /// `None` if the user may not list them.
+    async fn read_leases(&self, active: &Client) -> Result<Option<ActiveLeases>, SwitchError> {
+        unless_denied(ActiveLeases::read(active, &self.id, &self.keyspace).await, &self.active)
+    }
+
+    /// Records the order unless it is `last`, and returns it.
+    async fn record_order(&self, last: Option<RecordedOrder>) -> Result<Option<RecordedOrder>, SwitchError> {
+        let Some(leases) = self.read_leases(&client(&self.active).await?).await? else { return Ok(None) };
+        let order = leases.order(&self.keyspace, false);
+        if last.as_ref() != Some(&order) {
+            let recorded = order::record(&client(&self.follower).await?, &self.id, &order).await;
+            recorded.map_err(switch_error(&self.follower))?;
+        }
+        Ok(Some(order))
+    }
+}
+
+/// Does all that can be done while clients still write. `None` if there is nothing to hand over.
+pub(super) async fn prepare(old: &AgentConfig, pair: &BothSides) -> Result<Option<Handover>, Problem> {
+    let sites = Sites::of(old, pair)?;
+    let (active, follower) = sites.connect().await?;
+    if old.leases != LeasePolicy::Recreate {
+        // The follower's sessions from before the last switch could be renewed once it is active again.
+        let revoked = sessions::revoke_empty(&follower, None, &pair.id, &sites.keyspace).await;
+        revoked.map_err(switch_error(&sites.follower))?;
+        return Ok(None);
+    }
+    let Some(mut leases) = sites.read_leases(&active).await? else { return Ok(None) };
+    let copied = leases.copy_missing(&active, &follower, &pair.id).await;
+    if unless_denied(copied, &sites.follower)?.is_none() {
+        return Ok(None);
+    }
+    leases.renew_all(&follower).await.map_err(switch_error(&sites.follower))?;
+    Ok(Some(Handover { sites, leases }))
+}
+
+impl Handover {
+    /// Hands over what has changed since the preparation. Writers are kept out by now.
+    pub(super) async fn complete(
+        &mut self,
+        request: &RunRequest,
+        writers: Option<&Writers>,
+    ) -> Result<(), Problem> {
+        let Self { sites, leases } = self;
+        let (clients, changes) = tokio::join!(sites.connect(), changes(request, writers, leases.revision));
+        let (active, follower) = clients?;
+        match changes {
+            Some(changes) => leases.apply(&changes),
+            None => *leases = sites.read_leases(&active).await?.unwrap_or_default(),
+        }
+        let failed = switch_error(&sites.follower);
+        let order = leases.order(&sites.keyspace, true);
+        let (copied, recorded) = tokio::join!(
+            leases.copy_missing(&active, &follower, &sites.id),
+            order::record(&follower, &sites.id, &order)
+        );
+        copied.and(recorded).map_err(&failed)?;
+        let (here, there) =
+            tokio::join!(leases.renew_contenders(&active), leases.renew_contenders(&follower));
+        here.map_err(switch_error(&sites.active))?;
+        Ok(there.map_err(&failed)?)
+    }
+
+    /// Whether a lock or an election has waiters.
+    pub(super) fn has_queues(&self) -> bool {
+        !self.leases.order(&self.sites.keyspace, true).queues.is_empty()
+    }
+}
+
+/// Renews the copies after the promotion. The switchover goes on if that fails: they were renewed just before it.
+pub(super) async fn outlive_sessions(handover: Option<&Handover>) {
+    let Some(Handover { sites, leases }) = handover else { return };
+    let renewed = async {
+        let (old, promoted) = sites.connect().await?;
+        leases.outlive_sessions(&old, &promoted).await.map_err(|error| SwitchError(error_message(&error)))
+    };
+    if let Err(error) = renewed.await {
+        tracing::warn!("the leases were not renewed after the promotion: {error}");
+    }
+}
+
+/// `None` if the user may not list the leases. The readiness has warned of that, and released mirrors have switched without it.
+pub(super) fn unless_denied<T>(result: Result<T, Error>, site: &Access) -> Result<Option<T>, SwitchError> {
+    match result {
+        Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => {
+            tracing::warn!(
+                "locks are not protected, because the leases cannot be listed: {}",
+                describe_error(site, &error)
+            );
+            Ok(None)
+        }
+        result => result.map(Some).map_err(switch_error(site)),
+    }
+}
+
+impl Agent {
+    /// Renews the copies if the agent that promoted the new site has ended. Only once, or leases without a client would never expire
+    /// while the reversal is retried.
+    pub(super) async fn outlive_sessions_once(&self, old: &AgentConfig, pair: &BothSides, term: u64) {
+        if old.leases != LeasePolicy::Recreate || self.state().renewed_in.replace(term) == Some(term) {
+            return;
+        }
+        let read = async {
+            let sites = Sites::of(old, pair)?;
+            let leases = sites.read_leases(&client(&sites.active).await?).await?;
+            Ok::<_, SwitchError>(leases.map(|leases| Handover { sites, leases }))
+        };
+        outlive_sessions(read.await.ok().flatten().as_ref()).await;
+    }
+
+    /// Records the order of the locks at the follower after each scan, and regularly, while the mirror copies.
+    pub(super) async fn record_queues(&self, config: &AgentConfig) -> Infallible {
+        let sites = pair(config, config.other(&config.active)).and_then(|pair| Ok(Sites::of(config, &pair)?));
+        let (LeasePolicy::Recreate, Ok(sites)) = (config.leases, sites) else {
+            return std::future::pending().await;
+        };
+        let (mut last, mut recorded_at) = (None, None::<Instant>);
+        loop {
+            tokio::time::sleep(SCAN_CHECK_INTERVAL).await;
+            if !self.shared_report.read().view.as_ref().is_some_and(|view| view.exact) {
+                // The keys that a scan creates are newer than the record, so that would not count for them.
+                (last, recorded_at) = (None, None);
+            } else if recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
+                let recorded = sites.record_order(last.take()).await;
+                last = recorded
+                    .inspect_err(|error| tracing::info!("the order of locks was not recorded: {error}"))
+                    .ok()
+                    .flatten();
+                recorded_at = Some(Instant::now());
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Records the steps of a switch for the status.
+
+use jiff::Timestamp;
+
+use super::report::AgentFacts;
+use super::run::Agent;
+use super::status::{Switch, SwitchResult, SwitchStep};
+
+/// Steps kept in the status; older steps of a switch that is retried for long are dropped.
+const STEPS: usize = 24;
+
+impl Agent {
+    /// Records the start of a switch, or its continuation.
+    pub(super) fn begin(&self, from: &str, to: &str) {
+        let switch = self.state().known.switch.clone();
+        match switch {
+            Some(switch) if switch.to == to && switch.result.is_none() => self.state().known.switching = true,
+            Some(_) | None => self.begin_anew(from, to),
+        }
+    }
+
+    pub(super) fn begin_anew(&self, from: &str, to: &str) {
+        let mut state = self.state();
+        (state.known.switching, state.known.notice) = (true, None);
+        let switch = Switch { from: from.to_owned(), to: to.to_owned(), ..Switch::default() };
+        state.known.switch = Some(switch);
+    }
+
+    /// Ends the current step, and begins the next one.
+    pub(super) fn step(&self, name: &str) {
+        tracing::info!(step = name, "a step of the switch begins");
+        let mut state = self.state();
+        let Some(switch) = &mut state.known.switch else { return };
+        let now = Timestamp::now();
+        switch.end_step(now);
+        switch.steps.push(SwitchStep { name: name.to_owned(), started_at: now, finished_at: None });
+        let old = switch.steps.len().saturating_sub(STEPS);
+        switch.steps.drain(..old);
+    }
+
+    pub(super) fn finish(&self, lost: Option<String>) {
+        let mut state = self.state();
+        state.known.switching = false;
+        let Some(switch) = &mut state.known.switch else { return };
+        switch.end(Timestamp::now(), SwitchResult::Done);
+        switch.lost = lost;
+    }
+}
+
+/// Closes a switch in the status that is over: another agent may have finished it, or it was cancelled.
+pub(super) fn settle(known: &mut AgentFacts, active: &str) {
+    known.switching = false;
+    if let Some(switch) = known.switch.as_mut().filter(|switch| switch.result.is_none()) {
+        let done = switch.to == active;
+        let result = if done { SwitchResult::Done } else { SwitchResult::Aborted };
+        switch.end(Timestamp::now(), result);
+    }
+}

@@ -1,0 +1,154 @@
+//! Carries out [`Duty::Realign`](super::duty::Duty::Realign): one plan that makes the site in `active` the source, after a restore
+//! has left records that do not fit.
+
+use std::time::Duration;
+
+use super::config::{AgentConfig, Revisions};
+use super::duty::{Duty, Records};
+use super::engine_settings::{pair, strongest_access};
+use super::opening::welcome;
+use super::problems::refused;
+use super::report::approval;
+use super::reversal::{Unapproved, first_names, reverse};
+use super::run::{Agent, RunOutcome};
+use super::status::{Problem, ProblemReason, SwitchStep};
+use super::withdraw::withdraw;
+use crate::config::{LeasePolicy, MirrorId};
+use crate::keyspace::Side;
+use crate::store::checkpoint::Scan;
+use crate::switchover::leases::order;
+use crate::switchover::lost_writes::Lost;
+use crate::switchover::returned_site::{Baseline, has_keys, plan};
+use crate::switchover::steps::{client, switch_error};
+use crate::switchover::{loss, revisions};
+
+/// How often an empty site is checked for whether it was restored.
+const EMPTY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Agent {
+    /// Offers the plan, and carries it out once it is approved.
+    pub(super) async fn realign(&self, config: &AgentConfig, id: &MirrorId, term: u64) -> RunOutcome {
+        let site = &config.active;
+        // The first readings may have been from before and after a step of the other agent.
+        self.read_sites(config, id).await;
+        if self.state().known.situation(config).duty() != (Duty::Realign { site: site.clone(), term }) {
+            return RunOutcome::Again;
+        }
+        let old = config.with_active(config.other(site));
+        if self.is_empty(&old, site).await {
+            return Box::pin(self.await_restore(config, &old)).await;
+        }
+        self.state().known.recorded = Some(site.clone());
+        self.await_approval(&old, site, Box::pin(self.realign_if_approved(&old, site, term)).await).await
+    }
+
+    /// Whether a site has neither records nor keys. A plan would then delete the only copy.
+    async fn is_empty(&self, old: &AgentConfig, site: &str) -> bool {
+        let Ok(pair) = pair(old, site) else { return false };
+        self.reading(site).sight.records().is_none() && !has_keys(&pair).await.unwrap_or(false)
+    }
+
+    /// Reports an empty site like any other loss, until it has keys.
+    async fn await_restore(&self, config: &AgentConfig, old: &AgentConfig) -> RunOutcome {
+        let restored = async {
+            while self.is_empty(old, &config.active).await {
+                tokio::time::sleep(EMPTY_CHECK_INTERVAL).await;
+            }
+        };
+        let reported = async {
+            if config.site.is_none() {
+                return Box::pin(self.act(config)).await;
+            }
+            self.state().known.problem = None;
+            match self.observe(config).await {}
+        };
+        tokio::select! {
+            () = restored => RunOutcome::Again,
+            outcome = reported => outcome,
+        }
+    }
+
+    /// `old` has the site that is to follow as its active one. `None` once it does.
+    async fn realign_if_approved(
+        &self,
+        old: &AgentConfig,
+        site: &str,
+        term: u64,
+    ) -> Result<Option<Unapproved>, Problem> {
+        let (pair, other) = (pair(old, site)?, &old.active);
+        let (own, others) = (self.reading(site), self.reading(other));
+        let (own_records, other_records) = (own.sight.records(), others.sight.records());
+        let above = others.revision.saturating_add(revisions::MARGIN);
+        let rises = old.revisions == Revisions::Rising;
+        if rises && let Some(why) = revisions::too_large(site, own.revision, above) {
+            return Err(refused(format!(
+                "The records of {site} and {other} do not fit, as after a restore, and {why}."
+            )));
+        }
+        let mut is_fenced = false;
+        // The plan is checked again behind the fence, because a write may have come before it.
+        let found = loop {
+            let (found, counts) = plan(&pair, other, term, Baseline::None).await?;
+            if !self.is_approved(old, &found, counts) {
+                let problem = misfit(old, own_records, other_records, &found);
+                return Ok(Some(Unapproved { problem, revision: found.revision }));
+            }
+            if is_fenced {
+                break found;
+            }
+            self.begin_anew(other, site);
+            self.step("Fence");
+            withdraw(old, &pair.id, other).await?;
+            is_fenced = true;
+        };
+        self.step("Promote");
+        // Both come before the record: while an opening waits for them, the other site would be published.
+        let access = strongest_access(old, site);
+        let connection = client(&access).await?;
+        if old.leases == LeasePolicy::Recreate && own_records.is_some_and(|own| !own.is_active()) {
+            let ordered = order::restore(&connection, &pair.id, &pair.keyspace()?, Side::Source).await;
+            ordered.map_err(switch_error(&access))?;
+        }
+        if rises {
+            let raised = revisions::raise_and_compact(&connection, &pair.id, own.revision, above).await;
+            raised.map_err(switch_error(&access))?;
+        }
+        loss::realign(&pair.new, &pair.id, own_records.map(|own| &own.keys.site), term).await?;
+        self.step(SwitchStep::REVERSE);
+        // The result does not matter here: the records say what is left to do.
+        drop(welcome(old, &pair, site).await);
+        let begins = Scan { approved: true, ..Scan::new(0) };
+        reverse(old, &pair, other_records.map(Records::term), term, begins).await?;
+        self.finish(Some(describe_loss(&found, site)));
+        Ok(None)
+    }
+}
+
+/// What a user must know before the approval.
+fn misfit(old: &AgentConfig, own: Option<&Records>, others: Option<&Records>, lost: &Lost) -> Problem {
+    let (other, site) = (&old.active, old.other(&old.active));
+    let role = |records: Option<&Records>| match records {
+        None => "has no record".to_owned(),
+        Some(records) if records.is_active() => format!("is active in term {}", records.term()),
+        Some(records) => format!("follows in term {}", records.term()),
+    };
+    let message = format!(
+        "The sites' records do not fit, as after a restore: {site} {}, and {other} {}. Nothing is copied. If {site} \
+         becomes the source, {}. To keep the data of {other} instead, set active: {other}. To let {site} overwrite it: {}.",
+        role(own),
+        role(others),
+        describe_loss(lost, site),
+        approval(old)
+    );
+    Problem { reason: ProblemReason::SourceRewound, message }
+}
+
+fn describe_loss(lost: &Lost, source: &str) -> String {
+    let keys = if lost.put_count == 1 { "key" } else { "keys" };
+    format!(
+        "{} loses its values of {} {keys}{}; quorate mirror lost shows the list that is stored at {source}",
+        lost.site,
+        lost.put_count,
+        first_names(lost)
+    )
+}

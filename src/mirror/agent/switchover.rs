@@ -1,0 +1,346 @@
+//! Carries out a switchover up to the promotion, and its cancellation.
+//!
+//! Each step changes state in etcd that the next agent must find: see [`steps`](crate::switchover::steps) and
+//! [`fence`](crate::switchover::fence). Nothing depends on this process's memory: after a failure the agent reads the sites'
+//! records again, and they say what comes next.
+
+use std::time::{Duration, Instant};
+
+use super::config::{AgentConfig, Fence, Revisions};
+use super::drain::{Copied, DRAIN_LIMIT, changes, last, undrained};
+use super::engine_settings::{self, pair, writers};
+use super::handover::{self, Handover};
+use super::next_action::kept_out;
+use super::opening::{let_in, raise, welcome};
+use super::problems::refused;
+use super::progress::settle;
+use super::reversal::{late_writes, reverse};
+use super::run::{Agent, RECORDS_AGAIN, RunOutcome, SWITCH_AGAIN};
+use super::sites::records;
+use super::status::{Problem, ProblemReason, SwitchStep};
+use crate::run::RunRequest;
+use crate::store::checkpoint::Scan;
+use crate::switchover::permissions::Writers;
+use crate::switchover::steps::{BothSides, KEPT_OUT, attempt, promote_above, put_since, take_back};
+use crate::switchover::{permissions, revisions, steps};
+use crate::text::shown;
+use crate::verify::VerifyResult;
+
+/// Pause after a failed switch that has kept writers out for longer than [`SHORT`]: they are let in for most of the time.
+const SWITCH_LATER: Duration = Duration::from_mins(5);
+/// For so long applications hardly notice that they are kept out.
+const SHORT: Duration = Duration::from_secs(3);
+/// How long writers wait for the follower to say whether a user has promoted it.
+pub(super) const ASK_FOLLOWER: Duration = Duration::from_secs(3);
+/// How often it is looked whether the follower's revision is raised.
+const GAP_AGAIN: Duration = Duration::from_millis(100);
+/// How often a promotion is tried.
+const PROMOTIONS: u32 = 3;
+/// Revisions that may be left to add to the new site when the comparison begins.
+const SMALL_GAP: i64 = 2_000;
+/// The same when writers are to be fenced: they would wait for several seconds.
+const LARGE_GAP: i64 = 10_000;
+
+impl Agent {
+    /// Switches the sites. On failure it reports why, and copies in the old direction until the next attempt.
+    pub(super) async fn switch(&self, old: &AgentConfig, to: &str) -> RunOutcome {
+        let mut closed = None;
+        let Err(mut problem) = Box::pin(self.steps(old, to, &mut closed)).await else {
+            return RunOutcome::Again;
+        };
+        let long = |closed: Instant| closed.elapsed() > SHORT;
+        let mut pause = SWITCH_AGAIN;
+        match self.let_in_again(old, to).await {
+            Ok(true) if closed.is_some_and(long) => pause = SWITCH_LATER,
+            Ok(true) => {}
+            Ok(false) => {
+                // The promotion took effect after all, or another agent switched the sites.
+                tracing::warn!("{to} is active, although a step of the switch failed: {}", problem.message);
+                return RunOutcome::Again;
+            }
+            // Nothing was taken from them, so there is nothing to give back.
+            Err(_) if !is_fenced(old).await => {}
+            Err(more) => {
+                let message = format!(
+                    "{}; and writers of {} are still kept out: {}",
+                    problem.message, old.active, more.message
+                );
+                problem = Problem { reason: ProblemReason::WritersKeptOut, message };
+                pause = RECORDS_AGAIN;
+            }
+        }
+        let (from, seconds) = (&old.active, pause.as_secs());
+        problem.message = format!(
+            "The switch from {from} to {to} has failed: {}. The mirror still copies from {from}, and retries the \
+             switch every {seconds} s: keep stopped writers stopped until then. Solve the problem, or set active: \
+             {from}.",
+            problem.message
+        );
+        self.copy_for_a_while(old, problem, pause).await
+    }
+
+    /// Cancels a switch that is no longer wanted, and gives the writers of the active site their permissions back.
+    pub(super) async fn take_back(&self, old: &AgentConfig, to: &str) -> RunOutcome {
+        let Err(problem) = self.let_in_again(old, to).await else { return RunOutcome::Again };
+        self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCH_AGAIN).await
+    }
+
+    /// Copies in the old direction while the problem waits for a user.
+    async fn copy_for_a_while(&self, old: &AgentConfig, problem: Problem, pause: Duration) -> RunOutcome {
+        tracing::error!(reason = %problem.reason, "{}", problem.message);
+        {
+            let mut state = self.state();
+            (state.known.switching, state.known.notice) = (false, Some(problem));
+        }
+        tokio::select! {
+            outcome = Box::pin(self.copy(old)) => outcome,
+            () = tokio::time::sleep(pause) => RunOutcome::Again,
+        }
+    }
+
+    /// Returns `false` if the other site is active already, so that nothing can be taken back.
+    async fn let_in_again(&self, old: &AgentConfig, to: &str) -> Result<bool, Problem> {
+        let pair = pair(old, to)?;
+        if self.state().known.switch.as_ref().is_some_and(|switch| switch.result.is_none()) {
+            self.step("Abort");
+        }
+        // First of all: a promotion still under way would otherwise take effect after writers were let in. The other site
+        // need not answer if the old one knows that none was sent.
+        let own = self.state().attempt.clone();
+        let unsent = match (writers(old, &old.active), own) {
+            (Ok(Some(writers)), Some(own)) => {
+                steps::is_unsent(&writers.root, &pair.id, &own).await.unwrap_or(false)
+            }
+            (Ok(_) | Err(_), _) => false,
+        };
+        let follows = if unsent {
+            // It is asked all the same, because a user may have promoted it.
+            tokio::time::timeout(ASK_FOLLOWER, take_back(&pair)).await.ok().and_then(Result::ok)
+        } else {
+            Some(take_back(&pair).await?)
+        };
+        if follows == Some(false) {
+            return Ok(false);
+        }
+        let_in(old, &pair, &old.active).await?;
+        // The attempt's word at a silent site is void then, but asks for this again as long as it is there.
+        Ok(follows.is_some() || take_back(&pair).await.unwrap_or(true))
+    }
+
+    /// Lets writers into the active site when a new file cannot continue a switch. Uses the file with which the switch
+    /// began. Returns `false` if writers are still kept out.
+    pub(super) async fn leave_switch(&self) -> bool {
+        let open = self.state().open_switch.clone();
+        let Some((old, to)) = open else { return true };
+        let problem = match (self.let_in_again(&old, &to).await, pair(&old, &to)) {
+            (Ok(true), _) => {
+                settle(&mut self.state().known, &old.active);
+                None
+            }
+            (Ok(false), Ok(pair)) => match raise(&old, &pair, &to).await {
+                Ok(()) => welcome(&old, &pair, &to).await,
+                Err(problem) => Some(problem),
+            },
+            (Err(problem), _) | (Ok(false), Err(problem)) => {
+                tracing::warn!("the switch to {to} was not cancelled: {}", problem.message);
+                is_fenced(&old).await.then(|| kept_out(&old.active, &problem.message))
+            }
+        };
+        let mut state = self.state();
+        if problem.is_none() {
+            state.open_switch = None;
+        }
+        state.known.notice = problem;
+        state.open_switch.is_none()
+    }
+
+    /// Runs all steps, until the new site is active and the old one follows it. `closed` is set when the agent begins to
+    /// keep writers out.
+    async fn steps(&self, old: &AgentConfig, to: &str, closed: &mut Option<Instant>) -> Result<(), Problem> {
+        let request = engine_settings::run_request(old, false)?;
+        let (pair, writers) = (pair(old, to)?, writers(old, &old.active)?);
+        self.begin_anew(&old.active, to);
+        self.step("Verify");
+        self.may_switch(old, to).await?;
+        let attempt = attempt(&pair).await?;
+        if let Some(writers) = &writers {
+            steps::note_unsent(&writers.root, &pair, &attempt).await?;
+            self.state().attempt = Some(attempt.clone());
+            // An agent that has ended may have kept them out. They do not wait for the comparison of all keys.
+            permissions::give_back(&writers.root, &pair.id).await?;
+        }
+        // A resync may be what the switch needs.
+        let copying = self.run_request(old)?;
+        // The mirror runs on during the fence: one that starts anew would keep writers waiting.
+        let (copied, handover) = tokio::select! {
+            ended = self.mirror(copying) => return Err(refused(format!("the mirror ended: {ended:?}"))),
+            never = self.keep_ahead(old, &pair.id, true) => match never {},
+            copied = Box::pin(self.keep_out(old, &pair, &request, writers.as_ref(), closed)) => copied?,
+        };
+        let closed = *closed;
+        if copied.is_none() {
+            tokio::time::timeout(DRAIN_LIMIT, self.drain(&request)).await.map_err(|_| undrained())??;
+        }
+        self.step("Compare");
+        let again = || self.compared(&request, writers.as_ref(), copied.as_ref());
+        let compared = async {
+            if let (None, Some(copied)) = (&writers, &copied) {
+                // Their writes would also look like differences.
+                stand_still(&pair, &request, copied.changes.through, &old.active).await?;
+            }
+            let compared = again().await?;
+            match &writers {
+                Some(writers) => {
+                    let sends = steps::sends(&writers.root, &pair.id, &attempt);
+                    let (holds, sends) = tokio::join!(permissions::holds(writers), sends);
+                    holds?;
+                    sends?;
+                }
+                None if copied.is_some() => {}
+                None => stand_still(&pair, &request, compared.revision, &old.active).await?,
+            }
+            Ok::<VerifyResult, Problem>(compared)
+        };
+        let (mut tries, mut compared) = (1, self.in_time(closed, Box::pin(compared)).await?);
+        self.step("Promote");
+        let has_queues = handover.as_ref().is_some_and(Handover::has_queues);
+        let (term, above) = loop {
+            let head = copied.as_ref().map_or(0, |copied| copied.changes.through);
+            let head = head.max(compared.revision).max(self.reading(&old.active).revision);
+            let above = match old.revisions {
+                Revisions::Rising => Some(head.saturating_add(revisions::MARGIN)),
+                // No agent publishes a site while its opening has a revision, and its queues must be put in order first.
+                Revisions::Independent => has_queues.then_some(0),
+            };
+            match promote_above(&pair, &attempt, &compared, to, above).await {
+                Ok(term) => break (term, above),
+                // The last transaction of the mirror may have come after the comparison.
+                Err(error) if tries == PROMOTIONS || copied.is_none() => return Err(error.into()),
+                Err(_) => compared = self.in_time(closed, Box::pin(again())).await?,
+            }
+            tries += 1;
+        };
+        if above.is_some() {
+            raise(old, &pair, to).await?;
+        }
+        self.state().known.recorded = Some(to.to_owned());
+        self.step(SwitchStep::REVERSE);
+        // The result does not matter here: the records say what is left to do.
+        drop(welcome(old, &pair, to).await);
+        let (lost, ()) = tokio::join!(
+            late_writes(&pair, &request, writers.as_ref(), compared.revision, &old.active),
+            handover::outlive_sessions(handover.as_ref()),
+        );
+        if lost.is_some() && old.site.is_some() {
+            // The records now ask for `end_switch`, which lists them.
+            return Ok(());
+        }
+        reverse(old, &pair, term.checked_sub(1), term, Scan::new(0)).await?;
+        self.finish(lost);
+        Ok(())
+    }
+
+    /// Keeps writers out of the active side, and waits until the other one has all that they have written. The first
+    /// result is `None` if it is not known what that is.
+    async fn keep_out(
+        &self,
+        old: &AgentConfig,
+        pair: &BothSides,
+        request: &RunRequest,
+        writers: Option<&Writers>,
+        closed: &mut Option<Instant>,
+    ) -> Result<(Option<Copied>, Option<Handover>), Problem> {
+        let is_ahead =
+            || old.revisions != Revisions::Rising || self.gap(old).is_some_and(|gap| gap < SMALL_GAP);
+        let too_slow =
+            || refused("the follower's revision is not raised as fast as clients write".to_owned());
+        let raised = async {
+            while !is_ahead() {
+                tokio::time::sleep(GAP_AGAIN).await;
+            }
+        };
+        tokio::time::timeout(DRAIN_LIMIT, raised).await.map_err(|_| too_slow())?;
+        let equal = self.equal(request).await?.revision;
+        let mut handover = Box::pin(handover::prepare(old, pair)).await?;
+        let equal = self.approach(request, writers, equal).await?;
+        if old.revisions == Revisions::Rising && self.gap(old).is_some_and(|gap| gap > LARGE_GAP) {
+            return Err(too_slow());
+        }
+        self.step("Fence");
+        let removed = match (&old.fence, writers) {
+            (Some(Fence::Roles { .. }), Some(writers)) => {
+                *closed = Some(Instant::now());
+                Some(self.in_time(*closed, async { Ok(permissions::remove(writers).await?) }).await?)
+            }
+            // The user has confirmed that the writers are stopped.
+            (Some(Fence::Manual | Fence::Stopped { .. }), None) => None,
+            (_, _) => return Err(refused("there is no fence".to_owned())),
+        };
+        self.step("Drain");
+        let confirmed = async {
+            let Some((writers, removed)) = writers.zip(removed.as_ref()) else { return Ok(()) };
+            permissions::confirm(writers, removed).await
+        };
+        let handed_over = async {
+            let Some(handover) = &mut handover else { return Ok(()) };
+            handover.complete(request, writers).await
+        };
+        let drained = async {
+            // At the same time, because writers wait for every round trip.
+            let (confirmed, handed_over, changes) =
+                tokio::join!(confirmed, Box::pin(handed_over), changes(request, writers, equal));
+            confirmed?;
+            handed_over?;
+            let Some(changes) = changes else { return Ok(None) };
+            let last = last(&changes);
+            self.copied(last).await?;
+            Ok::<_, Problem>(Some(Copied { equal, last, changes }))
+        };
+        let drained =
+            async { tokio::time::timeout(DRAIN_LIMIT, Box::pin(drained)).await.map_err(|_| undrained())? };
+        match self.in_time(*closed, Box::pin(drained)).await? {
+            // To compare all keys takes too long for writers to wait.
+            None if writers.is_some() => Err(refused("it is not known what was written last".to_owned())),
+            copied => Ok((copied, handover)),
+        }
+    }
+
+    /// Does what is left to do before the promotion, and gives up when roles have been fenced for too long. A user who has
+    /// stopped the writers decides how long they wait.
+    async fn in_time<T>(
+        &self,
+        closed: Option<Instant>,
+        step: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        let Some(closed) = closed else { return step.await };
+        if let Ok(done) = tokio::time::timeout_at((closed + KEPT_OUT).into(), step).await {
+            return done;
+        }
+        let trouble = self.shared_report.read().trouble().map(|trouble| format!(" ({})", trouble.text));
+        Err(refused(format!(
+            "the last writes were not copied and compared within {} s{}, and writers wait no longer",
+            KEPT_OUT.as_secs(),
+            trouble.unwrap_or_default()
+        )))
+    }
+}
+
+/// Whether roles of the active site's writers may be fenced.
+async fn is_fenced(old: &AgentConfig) -> bool {
+    let (Some(Fence::Roles { .. }), Ok(request)) = (&old.fence, engine_settings::run_request(old, false))
+    else {
+        return false;
+    };
+    records(&request.source, &request.settings.id).await.is_none_or(|records| records.keys.fenced)
+}
+
+/// A user's word that writers are stopped is no fence: if one still writes, its next writes would be lost.
+async fn stand_still(pair: &BothSides, request: &RunRequest, since: i64, old: &str) -> Result<(), Problem> {
+    match put_since(pair, &request.settings.config, since).await? {
+        None => Ok(()),
+        Some(key) => Err(refused(format!(
+            "clients still write to {old}, although its writers were reported as stopped, for example {}",
+            shown(&key)
+        ))),
+    }
+}

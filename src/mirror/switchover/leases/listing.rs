@@ -1,0 +1,88 @@
+//! Reads the leases of a site with their keys. That costs a request for each lease, but does not depend on the number of keys.
+
+use etcd_client::{Client, Error, LeaseStatus, LeaseTimeToLiveOptions};
+use futures::{StreamExt, TryStreamExt};
+use quorate_client::error::{EtcdError, classify};
+
+use crate::client::target::within;
+use crate::config::MirrorId;
+use crate::keyspace::{Fate, Keyspace, Side};
+
+/// Requests at the same time: 10,000 take about a second at a distance of 30 ms.
+pub(super) const CONCURRENT_REQUESTS: usize = 256;
+
+/// A lease that exists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeaseInfo {
+    pub id: i64,
+    /// The TTL in seconds that it gets with each renewal.
+    pub granted_ttl: i64,
+    pub keys: AttachedKeys,
+}
+
+/// The keys of a lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AttachedKeys {
+    Listed(Vec<Vec<u8>>),
+    /// They do not fit into an answer.
+    TooMany,
+    /// The user may not read one of them, which is therefore not mirrored.
+    Denied,
+}
+
+impl LeaseInfo {
+    /// Its keys, as far as they are known.
+    pub fn listed_keys(&self) -> &[Vec<u8>] {
+        match &self.keys {
+            AttachedKeys::Listed(keys) => keys,
+            AttachedKeys::TooMany | AttachedKeys::Denied => &[],
+        }
+    }
+
+    /// Those of them that the mirror copies, if the lease is at this side.
+    pub fn mirrored_keys<'a>(&'a self, keyspace: &'a Keyspace, side: Side) -> impl Iterator<Item = &'a [u8]> {
+        self.listed_keys().iter().map(Vec::as_slice).filter(move |key| {
+            let fate = if side == Side::Source { keyspace.of_source(key) } else { keyspace.of_target(key) };
+            matches!(fate, Fate::Mirrored(_))
+        })
+    }
+}
+
+/// The IDs of all leases except the mirror's holding leases. With auth, the user must be allowed to read all leased keys.
+pub(crate) async fn list_ids(client: &Client, id: &MirrorId) -> Result<Vec<i64>, Error> {
+    let holding = id.parking();
+    let listed = within(client.lease_client().leases()).await?;
+    Ok(listed.leases().iter().map(LeaseStatus::id).filter(|lease| !holding.has(*lease)).collect())
+}
+
+/// Those of the leases that still exist, in any order.
+pub(crate) async fn describe(client: &Client, ids: Vec<i64>) -> Result<Vec<LeaseInfo>, Error> {
+    let described = futures::stream::iter(ids).map(|id| describe_one(client, id));
+    let described: Vec<_> = described.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
+    Ok(described.into_iter().flatten().collect())
+}
+
+/// All leases except the mirror's holding leases.
+pub(crate) async fn describe_all(client: &Client, id: &MirrorId) -> Result<Vec<LeaseInfo>, Error> {
+    describe(client, list_ids(client, id).await?).await
+}
+
+async fn describe_one(client: &Client, id: i64) -> Result<Option<LeaseInfo>, Error> {
+    let mut leases = client.lease_client();
+    let (answer, keys) =
+        match within(leases.time_to_live(id, Some(LeaseTimeToLiveOptions::new().with_keys()))).await {
+            Ok(answer) => {
+                let keys = AttachedKeys::Listed(answer.keys().to_vec());
+                (answer, keys)
+            }
+            Err(error) if classify(&error) == Some(EtcdError::ResponseTooLarge) => {
+                (within(leases.time_to_live(id, None)).await?, AttachedKeys::TooMany)
+            }
+            Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => {
+                (within(leases.time_to_live(id, None)).await?, AttachedKeys::Denied)
+            }
+            Err(error) => return Err(error),
+        };
+    let exists = answer.granted_ttl() > 0;
+    Ok(exists.then(|| LeaseInfo { id, granted_ttl: answer.granted_ttl(), keys }))
+}

@@ -1,0 +1,109 @@
+//! Ends the sessions of the clients that have stayed at the old site.
+//!
+//! Revoking their leases at once would delete their keys, and etcd's `Campaign` takes the delete of its predecessor for its
+//! election. So the leases are only listed, in the transaction that makes the old site a follower. The reverse mirror then moves or
+//! deletes their keys, as it does in any case, and each lease is revoked once it is empty.
+
+use std::collections::BTreeSet;
+
+use etcd_client::{Client, Compare, CompareOp, Error, Txn, TxnOp};
+use futures::{StreamExt, TryStreamExt};
+use quorate_client::error::{EtcdError, classify};
+
+use super::listing::{AttachedKeys, CONCURRENT_REQUESTS, LeaseInfo, describe, describe_all, list_ids};
+use super::queues::queue_of;
+use crate::client::target::{HOLDING_SECONDS, within};
+use crate::config::MirrorId;
+use crate::keyspace::{Keyspace, Side};
+
+/// Name of the key with the list.
+const LIST: &str = "sessions";
+/// Leases in the list, which is stored in one key.
+const MAX_LISTED: usize = 50_000;
+
+/// What to do about a listed lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Revoke,
+    /// It still has mirrored keys.
+    Wait,
+    /// It has keys outside the mirror, which must stay.
+    Keep,
+}
+
+/// `keyspace` is that of the reverse mirror, whose target has the lease.
+pub fn ending_of(lease: &LeaseInfo, keyspace: &Keyspace) -> Ending {
+    match &lease.keys {
+        AttachedKeys::Listed(keys) if keys.is_empty() => Ending::Revoke,
+        AttachedKeys::Listed(_) if lease.mirrored_keys(keyspace, Side::Target).next().is_some() => {
+            Ending::Wait
+        }
+        AttachedKeys::TooMany => Ending::Wait,
+        AttachedKeys::Listed(_) | AttachedKeys::Denied => Ending::Keep,
+    }
+}
+
+/// The old site's leases that have mirrored keys, those of locks first. Another mirror's holding leases are no sessions.
+pub(crate) async fn list(old: &Client, id: &MirrorId, keyspace: &Keyspace) -> Result<Vec<i64>, Error> {
+    let mut leases = describe_all(old, id).await?;
+    leases.retain(|lease| lease.granted_ttl < HOLDING_SECONDS && ending_of(lease, keyspace) == Ending::Wait);
+    leases
+        .sort_by_cached_key(|lease| !lease.listed_keys().iter().any(|key| queue_of(key, lease.id).is_some()));
+    Ok(leases.iter().take(MAX_LISTED).map(|lease| lease.id).collect())
+}
+
+/// The operation that stores a list; an empty one is deleted.
+pub(crate) fn store(id: &MirrorId, leases: &[i64]) -> TxnOp {
+    if leases.is_empty() {
+        return TxnOp::delete(id.key(LIST), None);
+    }
+    // Numbers can always be written as JSON.
+    TxnOp::put(id.key(LIST), serde_json::to_vec(leases).unwrap_or_default(), None)
+}
+
+/// Revokes the listed leases of a follower that are empty, and returns whether the list is finished.
+///
+/// With `leases: Recreate`, `active` is the other site. A lease that exists there is left alone: the mirror uses it for the copies.
+pub(crate) async fn revoke_empty(
+    follower: &Client,
+    active: Option<&Client>,
+    id: &MirrorId,
+    keyspace: &Keyspace,
+) -> Result<bool, Error> {
+    let read = within(follower.kv_client().get(id.key(LIST), None)).await?;
+    let Some(stored) = read.kvs().first() else { return Ok(true) };
+    let listed: Vec<i64> = serde_json::from_slice(stored.value()).unwrap_or_default();
+    let in_use = match active {
+        Some(active) => BTreeSet::from_iter(list_ids(active, id).await?),
+        None => BTreeSet::new(),
+    };
+    let (mut waiting, others): (Vec<i64>, Vec<i64>) = listed.iter().partition(|lease| in_use.contains(lease));
+    let endings = futures::stream::iter(others).map(|lease| end(follower, lease, keyspace));
+    let unfinished: Vec<_> = endings.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
+    waiting.extend(unfinished.into_iter().flatten());
+    // A list of leases in use shrinks slowly, and each version of it would stay in etcd's history.
+    if waiting.len() * 2 <= listed.len() {
+        let unchanged = Compare::mod_revision(id.key(LIST), CompareOp::Equal, stored.mod_revision());
+        within(follower.kv_client().txn(Txn::new().when([unchanged]).and_then([store(id, &waiting)])))
+            .await?;
+    }
+    Ok(waiting.is_empty())
+}
+
+/// Returns the lease if it must be looked at again. etcd cannot revoke on a condition, so that follows the look at once.
+async fn end(follower: &Client, lease: i64, keyspace: &Keyspace) -> Result<Option<i64>, Error> {
+    let Some(found) = describe(follower, vec![lease]).await?.pop() else { return Ok(None) };
+    match ending_of(&found, keyspace) {
+        Ending::Wait => Ok(Some(lease)),
+        Ending::Keep => Ok(None),
+        Ending::Revoke => match within(follower.lease_client().revoke(lease)).await {
+            Err(error) if classify(&error) != Some(EtcdError::LeaseNotFound) => Err(error),
+            Ok(_) | Err(_) => Ok(None),
+        },
+    }
+}
+
+/// Deletes the list.
+pub(crate) async fn forget(follower: &Client, id: &MirrorId) -> Result<(), Error> {
+    within(follower.kv_client().delete(id.key(LIST), None)).await.map(drop)
+}

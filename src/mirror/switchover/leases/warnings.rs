@@ -1,0 +1,147 @@
+//! Says beforehand what a switchover does to leased keys, and which locks it cannot protect. Pure.
+
+use std::collections::BTreeMap;
+
+use quorate_report::grouped;
+
+use super::listing::LeaseInfo;
+use super::queues::{MAX_QUEUE_LENGTH, queue_of};
+use crate::config::LeasePolicy;
+use crate::keyspace::{Keyspace, Side};
+use crate::switchover::promote::GRACE_SECONDS;
+use crate::text::shown;
+
+/// What keeps the old site's clients from renewing their leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Renewals {
+    /// The fence of roles does.
+    Denied,
+    /// Nothing, because there is no such fence.
+    Unfenced,
+    /// Nothing, because this release of etcd does not check them.
+    Unchecked,
+}
+
+/// The warnings about some of the active site's leases.
+pub fn warnings(
+    policy: LeasePolicy,
+    renewals: Renewals,
+    leases: &[LeaseInfo],
+    keyspace: &Keyspace,
+) -> Vec<String> {
+    let mut warnings = Vec::from_iter(early_expiry(policy, leases, keyspace));
+    let mut locks = BTreeMap::<&[u8], Vec<&LeaseInfo>>::new();
+    for lease in leases {
+        for prefix in lease.mirrored_keys(keyspace, Side::Source).filter_map(|key| queue_of(key, lease.id)) {
+            locks.entry(prefix).or_default().push(lease);
+        }
+    }
+    let unprotected = locks.iter().find_map(|(prefix, contenders)| {
+        let why = why_unprotected(policy, renewals, contenders, keyspace)?;
+        Some(format!(
+            "The lock or election {} can have two holders after a switchover: {why}.",
+            shown(prefix)
+        ))
+    });
+    warnings.extend(unprotected);
+    warnings
+}
+
+fn early_expiry(policy: LeasePolicy, leases: &[LeaseInfo], keyspace: &Keyspace) -> Option<String> {
+    let (longest_kept, fate) = match policy {
+        LeasePolicy::Strip => (GRACE_SECONDS, "with a longer TTL would expire a minute after a switchover"),
+        LeasePolicy::Skip => (0, "with a lease would be missing after a switchover"),
+        LeasePolicy::Recreate => return None,
+    };
+    let cut_short = leases.iter().filter(|lease| lease.granted_ttl > longest_kept);
+    let count: usize = cut_short.map(|lease| lease.mirrored_keys(keyspace, Side::Source).count()).sum();
+    // Only the first digit, so that the status does not change with every check.
+    let count = count - count % 10_usize.pow(count.checked_ilog10()?);
+    let keys = if count == 1 { "key" } else { "keys" };
+    Some(format!("At least {} {keys} {fate}; leases: Recreate keeps the TTLs.", grouped(count)))
+}
+
+fn why_unprotected(
+    policy: LeasePolicy,
+    renewals: Renewals,
+    contenders: &[&LeaseInfo],
+    keyspace: &Keyspace,
+) -> Option<&'static str> {
+    let has_other_keys =
+        |lease: &&LeaseInfo| lease.mirrored_keys(keyspace, Side::Source).count() < lease.listed_keys().len();
+    match (policy, renewals) {
+        (LeasePolicy::Skip, _) => Some("with leases: Skip it is free at once. Use Strip or Recreate"),
+        (LeasePolicy::Strip, _) if contenders.iter().any(|lease| lease.granted_ttl > GRACE_SECONDS) => Some(
+            "its TTL is above the minute after which Strip frees it. Shorten the TTL, or use leases: Recreate",
+        ),
+        (LeasePolicy::Strip, _) if contenders.iter().any(has_other_keys) => Some(
+            "its lease also has keys outside the mirror, so it is not revoked. Give the lock a lease of its own",
+        ),
+        (LeasePolicy::Recreate, Renewals::Unfenced) => Some(
+            "clients that stay at the old site can renew their leases. Stop them, or use a fence of roles",
+        ),
+        (LeasePolicy::Recreate, Renewals::Unchecked) => {
+            Some("this etcd lets fenced clients renew their leases. Upgrade it to 3.5.28, 3.6.9 or newer")
+        }
+        (LeasePolicy::Recreate, Renewals::Denied) if contenders.len() > MAX_QUEUE_LENGTH => {
+            Some("it has too many waiters to keep their order. Stop its clients for the switchover")
+        }
+        (LeasePolicy::Strip, _) | (LeasePolicy::Recreate, Renewals::Denied) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+    use crate::config::Config;
+    use crate::switchover::leases::listing::AttachedKeys;
+
+    fn lease(ttl: i64, keys: &[&str]) -> LeaseInfo {
+        let keys = AttachedKeys::Listed(keys.iter().map(|key| key.as_bytes().to_vec()).collect());
+        LeaseInfo { id: 10, granted_ttl: ttl, keys }
+    }
+
+    fn said(policy: LeasePolicy, renewals: Renewals, leases: &[LeaseInfo]) -> String {
+        let keyspace = Config { ignore: vec!["/local".to_owned()], ..Config::whole() }.keyspace().unwrap();
+        warnings(policy, renewals, leases, &keyspace).join("\n")
+    }
+
+    #[test]
+    fn ordinary_locks_get_no_warning() {
+        let leases = [lease(60, &["/lock/a"]), lease(3600, &["/local"]), lease(3600, &[])];
+        assert_eq!(said(LeasePolicy::Strip, Renewals::Unfenced, &leases), "");
+        assert_eq!(said(LeasePolicy::Recreate, Renewals::Denied, &leases), "");
+    }
+
+    #[test]
+    fn keys_that_expire_early_are_counted() {
+        let leases = vec![lease(604_800, &["/token", "/event", "/local"]); 617];
+        expect!["At least 1,000 keys with a longer TTL would expire a minute after a switchover; leases: Recreate keeps the TTLs."]
+            .assert_eq(&said(LeasePolicy::Strip, Renewals::Denied, &leases));
+        expect!["At least 1 key with a lease would be missing after a switchover; leases: Recreate keeps the TTLs."]
+            .assert_eq(&said(LeasePolicy::Skip, Renewals::Denied, &[lease(5, &["/service"])]));
+    }
+
+    #[test]
+    fn each_limit_of_the_protection_of_locks_is_named() {
+        let lock = || vec![lease(10, &["/lock/a"])];
+        for (policy, renewals, leases, why) in [
+            (LeasePolicy::Skip, Renewals::Denied, lock(), "free at once"),
+            (LeasePolicy::Strip, Renewals::Denied, vec![lease(61, &["/lock/a"])], "Shorten the TTL"),
+            (
+                LeasePolicy::Strip,
+                Renewals::Denied,
+                vec![lease(10, &["/lock/a", "/local"])],
+                "outside the mirror",
+            ),
+            (LeasePolicy::Recreate, Renewals::Unfenced, lock(), "fence of roles"),
+            (LeasePolicy::Recreate, Renewals::Unchecked, lock(), "3.6.9"),
+            (LeasePolicy::Recreate, Renewals::Denied, vec![lease(10, &["/lock/a"]); 257], "too many waiters"),
+        ] {
+            let said = said(policy, renewals, &leases);
+            assert!(said.contains("/lock/ can have two holders") && said.contains(why), "{said}");
+        }
+    }
+}
