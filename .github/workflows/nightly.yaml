@@ -48,6 +48,7 @@ jobs:
           - schedules
           - arbitrary-pictures
           - mirror-cases
+          - mirror-locks
     runs-on: ubuntu-24.04
     # The longest part may take 100 minutes, after an hour of builds with empty caches.
     timeout-minutes: 350

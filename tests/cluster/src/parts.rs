@@ -263,6 +263,14 @@ pub(crate) const PARTS: &[Part] = &[
         variables: &[],
         minutes: 100,
     },
+    Part {
+        name: "mirror-locks",
+        shows: "ten clients of etcd's Go package contend for a lock and an election through 20 switchovers with each lease policy, \
+                while agents are killed: never two holders; how long writers pause with 10,000 leases",
+        run: Run::Tests("it", &["mirror::locks::"]),
+        variables: &[],
+        minutes: 60,
+    },
 ];
 
 pub(crate) struct Part {

@@ -46,7 +46,7 @@ pub(crate) enum Extent {
     Tests,
     /// Those, kind, and what its nodes need besides Kubernetes.
     Kind,
-    /// What tests need that run without a cluster: every etcd, Helm, promtool, kube-apiserver and an informer.
+    /// What tests need that run without a cluster: every etcd, Helm, promtool, kube-apiserver, an informer and clients.
     WithoutCluster,
 }
 
@@ -138,10 +138,10 @@ const MODULES: &[Module] = &[
     Module {
         name: "clients",
         apart: false,
-        packages: &["."],
+        packages: &[".", "./contenders"],
         flags: SMALL,
         c: false,
-        extents: &[Extent::Verify, Extent::Tests, Extent::Kind],
+        extents: &[Extent::Verify, Extent::Tests, Extent::Kind, Extent::WithoutCluster],
     },
     Module {
         name: "helm",

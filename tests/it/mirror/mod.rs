@@ -20,6 +20,7 @@
 //! | 24, 25 | half-open connections, long silence, members that are gone | `links` |
 //! | 27 | leases that are the same on both sides | `leases` |
 //! | 28, 29 | switches and promotions; two agents, and the loss of a site | `agent`, `switch`, `sites` |
+//! | 27, 28 | locks and leases in a switchover; restores across one | `locks`, `realignments` |
 //! | 31 | both directions, a chain, a circle | `directions`; of EtcdMirrors: `mirror_plan` |
 //! | 34 | releases that do something differently | `releases` |
 //! | 37 | seeded schedules against a model | `model` |
@@ -29,6 +30,7 @@
 
 #![expect(clippy::print_stdout, reason = "what a case measured is told with its result")]
 
+mod abandoned;
 mod access;
 mod agent;
 mod copies;
@@ -43,6 +45,9 @@ mod kills;
 mod leases;
 mod limits;
 mod links;
+mod locks;
+mod realignments;
+mod patterns;
 mod releases;
 mod restored;
 mod scans;
@@ -112,7 +117,9 @@ impl Mirror {
     /// Starts an agent with a file, as a unit of systemd.
     fn by_file_with(file: &Path, flags: &[&str]) -> Self {
         let listen = own_addresses()[0];
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        // To see that a test fails with an earlier release.
+        let program = std::env::var_os("QUORATE_AGENT").unwrap_or(env!("CARGO_BIN_EXE_quorate").into());
+        let mut command = Command::new(program);
         command.arg("mirror").arg("--config").arg(file).args(["--listen", &listen.to_string()]).args(flags);
         Self::spawn(command, listen)
     }

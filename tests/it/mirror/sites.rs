@@ -16,7 +16,7 @@ use super::agent::{File, problem, status, until_it_says};
 use super::switch::{Application, follows, guard, guarded, has_all, may_write, mirror, own};
 use super::{Mirror, alike, held, level, pass};
 
-const NAMES: [&str; 2] = ["a", "b"];
+pub(super) const NAMES: [&str; 2] = ["a", "b"];
 /// A failover that is permitted has happened within this time.
 const FAILOVER: Duration = Duration::from_secs(12);
 
@@ -24,7 +24,7 @@ pub(super) struct Sites {
     pair: Pair,
     /// Owns the credential files.
     _secrets: File,
-    files: [File; 2],
+    pub(super) files: [File; 2],
     agents: [Option<Mirror>; 2],
 }
 
@@ -33,7 +33,8 @@ fn file_at(pair: &Pair, common: &AgentConfig, site: usize, direct: usize) -> Fil
     let (mut file, etcd) = (File::of(pair), &[&pair.source, &pair.target][direct].etcd);
     file.change(|config| {
         *config = AgentConfig { site: Some(NAMES[site].to_owned()), ..common.clone() };
-        config.sites[direct].endpoints = vec![etcd.url(etcd.address(0))];
+        config.sites[direct].endpoints =
+            (0..etcd.size()).map(|member| etcd.url(etcd.address(member))).collect();
     });
     file
 }
@@ -59,11 +60,11 @@ impl Sites {
         [&self.pair.source, &self.pair.target][site]
     }
 
-    fn side_mut(&mut self, site: usize) -> &mut Side {
+    pub(super) fn side_mut(&mut self, site: usize) -> &mut Side {
         if site == 0 { &mut self.pair.source } else { &mut self.pair.target }
     }
 
-    fn agent(&self, site: usize) -> &Mirror {
+    pub(super) fn agent(&self, site: usize) -> &Mirror {
         self.agents[site].as_ref().unwrap()
     }
 
@@ -88,7 +89,7 @@ impl Sites {
     }
 
     /// The same, and a write reaches the follower.
-    async fn settled(&self, active: usize) {
+    pub(super) async fn settled(&self, active: usize) {
         self.agreed(active).await;
         assert!(may_write(self.side(active), "/k/settled").await);
         level(self.side(active), self.side(1 - active)).await;
@@ -104,6 +105,13 @@ impl Sites {
         self.files[site].change(|config| {
             (config.active, config.gives_up) = (NAMES[active].to_owned(), gives_up.cloned());
         });
+    }
+
+    /// Kills the agent at a site, and starts another one after this time.
+    pub(super) async fn restart_agent(&mut self, site: usize, after: Duration) {
+        self.agents[site].take().unwrap().kill();
+        pass(after).await;
+        self.agents[site] = Some(Mirror::by_file(&self.files[site].path()));
     }
 
     fn distance(&self, milliseconds: u64) {
@@ -151,7 +159,7 @@ impl Sites {
     }
 
     /// The same, and waits until it takes a write.
-    async fn fail_over(&mut self, to: usize) -> Duration {
+    pub(super) async fn fail_over(&mut self, to: usize) -> Duration {
         let begun = self.give_up(to).await;
         until("writers are let in", async || may_write(self.side(to), "/k/after the failover").await).await;
         begun.elapsed()

@@ -15,6 +15,7 @@ use quorate_mirror::store::checkpoint::{Opening, Scan, SiteRecord};
 use quorate_mirror::switchover::fence::{FenceRecord, PermissionKind, RevokedPermission};
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::permissions::{FenceError, Writers, fence, give_back, holds};
+use quorate_mirror::switchover::steps::Reversal;
 use quorate_mirror::switchover::{loss, steps};
 use quorate_mirror::verify::{stand, verify, verify_changed};
 use quorate_pair::programs::until;
@@ -29,13 +30,13 @@ use super::{Mirror, alike, held, level, pass};
 /// Pause between two writes of an application: some hundred writes a second.
 const PACE: Duration = Duration::from_millis(3);
 /// How long a switch may keep writers out, on a machine that is busy with other tests.
-const MOST_KEPT_OUT: Duration = Duration::from_secs(8);
+pub(super) const MOST_KEPT_OUT: Duration = Duration::from_secs(8);
 /// Writes that a limited mirror copies in minutes.
 const BACKLOG: usize = 3000;
 /// How often a request is retried that etcd refuses because permissions are changing.
 const TRIES: usize = 100;
 /// Role and user name of the applications.
-const WRITERS: &str = "writers";
+pub(super) const WRITERS: &str = "writers";
 
 /// Turns auth on at a side: applications may write below /k/, and the mirror everywhere.
 pub(super) async fn guard(side: &mut Side) {
@@ -47,7 +48,10 @@ pub(super) async fn guard(side: &mut Side) {
 
 /// Both sides with auth, and an agent's file with a fence of roles.
 pub(super) async fn guarded() -> (Pair, File) {
-    let settings = || Settings::of("3.6");
+    guarded_with(|| Settings::of("3.6")).await
+}
+
+pub(super) async fn guarded_with(settings: impl Fn() -> Settings) -> (Pair, File) {
     let mut pair = Pair::start(settings(), settings()).await;
     pair.source.etcd.fill("/k/", 200, 10).await;
     guard(&mut pair.source).await;
@@ -432,7 +436,7 @@ async fn a_switch_can_be_cancelled_at_every_step() {
 }
 
 /// Access to a site without a user.
-fn access(side: &Side) -> Access {
+pub(super) fn access(side: &Side) -> Access {
     let endpoints = side.endpoints().split(',').map(str::to_owned).collect();
     Access { endpoints, ..Access::default() }
 }
@@ -496,7 +500,8 @@ async fn the_opening_of_a_site_excludes_a_switch_and_ends_with_its_return() {
         loss::retire(&sites.old, &sites.id, later_term).await.unwrap();
         assert_eq!(loss::begin_opening(&sites.old, &sites.id).await.unwrap(), opens);
     }
-    steps::reverse_from(&sites, Some(7), 8, "b", Scan::new(0)).await.unwrap();
+    let reversal = Reversal { from: Some(7), term: 8, to: "b", begins: Scan::new(0), sessions: Vec::new() };
+    steps::reverse_from(&sites, reversal).await.unwrap();
     assert_eq!(own(&pair.source, "switch").await, None);
 }
 
