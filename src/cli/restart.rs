@@ -82,11 +82,19 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if cluster.spec.disruption.surge && cluster.spec.repair.mode == RepairMode::Auto {
         terminal::print("A member that must leave its node, as after a cordon, is replaced instead.\n")?;
     }
+    let named = format!("{} {}", arguments.cluster, arguments.connection.arguments(&host));
     let Some(longest) = arguments.wait else {
-        terminal::print(&format!("Watch it with: kubectl get ec {} --watch\n", arguments.cluster))?;
+        terminal::print(&format!("Watch it with: kubectl get ec {named} --watch\n"))?;
         return Ok(Exit::Done);
     };
-    follow(&host, &arguments.cluster, meant, longest).await
+    let exit = follow(&host, &arguments.cluster, meant, longest).await?;
+    if matches!(exit, Exit::Timeout) {
+        let seconds = longest.as_secs_f64();
+        terminal::print_error(&format!(
+            "not done in {seconds} s; it continues: kubectl quorate status {named}"
+        ));
+    }
+    Ok(exit)
 }
 
 /// UIDs of the members' Pods, by name.
@@ -126,21 +134,20 @@ async fn follow(
             terminal::print("all members are healthy\n")?;
             return Ok(Exit::Done);
         }
-        let reconciling = conditions.iter().find(|one| one.type_ == RECONCILING && one.status == "True");
+        let find_true =
+            |type_: &str| conditions.iter().find(|one| one.type_ == type_ && one.status == "True");
+        let reconciling = find_true(RECONCILING);
         if let Some(message) =
             work.take_if_lasting(reconciling.map(|one| one.message.as_str()), Instant::now())
         {
             terminal::print(&format!("{cluster} waits: {message}\n"))?;
         }
-        let stalled = conditions.into_iter().find(|one| one.type_ == STALLED && one.status == "True");
-        if let Some(new) = stalled.as_ref().filter(|one| reported.as_ref() != Some(&one.reason)) {
+        let stalled = find_true(STALLED);
+        if let Some(new) = stalled.filter(|one| reported.as_ref() != Some(&one.reason)) {
             terminal::print(&format!("{cluster} is Stalled ({}): {}\n", new.reason, new.message))?;
         }
-        reported = stalled.map(|one| one.reason);
+        reported = stalled.map(|one| one.reason.clone());
     }
-    let more =
-        format!("not done in {} s; it continues: kubectl quorate status {cluster}", longest.as_secs_f64());
-    terminal::print_error(&more);
     Ok(Exit::Timeout)
 }
 

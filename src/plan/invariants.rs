@@ -279,11 +279,9 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
     let expands =
         observed.volumes.get(&precondition.name).is_some_and(|volume| volume.resize_pending.is_some());
     let files = &observed.internal().files;
-    let has_older_files = files
-        .loaded
-        .get(&precondition.name)
-        .zip(files.in_secrets.as_ref())
-        .is_some_and(|(note, in_secrets)| note.files(Some(in_secrets), pod.running_since) != in_secrets);
+    let has_older_cas = files.loaded.get(&precondition.name).zip(files.in_secrets.as_ref()).is_some_and(
+        |(note, in_secrets)| !note.files(Some(in_secrets), pod.running_since).has_same_cas(in_secrets),
+    );
     let wanted = desired.version.minor;
     let runs_higher = |(_, answer): (_, &Answer)| Minor::of(&answer.version) > Some(wanted);
     let is_newer = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
@@ -293,7 +291,7 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
         .or_else(|| when(leads && listed.len() > 1, Violation::LeaderRestarted))
         .or_else(|| {
             let causes =
-                [edited, pod.restart_requested, retiring, has_older_files, defragments, is_slow, expands];
+                [edited, pod.restart_requested, retiring, has_older_cas, defragments, is_slow, expands];
             when(!causes.contains(&true), Violation::RestartWithoutCause)
         })
 }

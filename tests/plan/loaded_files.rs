@@ -11,6 +11,7 @@ use quorate_fixtures::healthy;
 use quorate_plan::actions::{Ensure, Step};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::facts::loaded_files::chain_ends;
+use quorate_plan::invariants::allowed;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::{Inputs, Observed};
@@ -401,6 +402,11 @@ fn a_changed_token_key_is_reported_and_not_rolled_out() {
     cluster.assert_certificates("SecretDamaged", "since the start of main-0, main-1, main-2.");
     assert_eq!(cluster.restarts(), NONE);
     assert!(!matches!(plan(&cluster.desired, &cluster.observed).step, Some(Step::Restart(_))));
+    let mut restart = plan(&cluster.desired, &cluster.observed);
+    let pod = &cluster.observed.pods["main-1"];
+    restart.step = Some(Step::Restart(crate::plan::precondition("main-1", &pod.uid, &pod.resource_version)));
+    let refused = allowed(&cluster.desired, &cluster.observed, restart);
+    assert!(refused.findings.iter().any(|one| one.message.contains("without a reason")), "{refused:?}");
 
     cluster.restart_container("main-1", day(2));
     cluster.token_key = "first";

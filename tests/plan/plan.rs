@@ -408,7 +408,7 @@ fn no_observation_makes_the_planner_break_an_invariant() {
 type Bug = fn(&Desired, &Observed, Plan) -> Plan;
 
 /// The Pod or volume that a wrong step deletes.
-fn precondition(name: &str, uid: &str, resource_version: &str) -> Precondition {
+pub(crate) fn precondition(name: &str, uid: &str, resource_version: &str) -> Precondition {
     let (name, uid) = (name.to_owned(), uid.to_owned());
     Precondition { name, uid, resource_version: resource_version.to_owned(), why: String::new() }
 }

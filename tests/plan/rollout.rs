@@ -16,6 +16,7 @@ use quorate_plan::manifests::pod::template_hash;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::guard_report::GuardReport;
 use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::next_pod::{Missing, NeededKind};
 use quorate_plan::observed::record::Record;
 use quorate_plan::rules::{Planner, plan};
 use quorate_plan::status::{differs, status};
@@ -755,4 +756,23 @@ fn no_member_restarts_for_an_untried_edit_or_is_resized_beside_another() {
 fn a_planner_that_breaks_a_rule_of_roll_outs_is_found() {
     assert_eq!(first_broken_rule(takes_every_edit_for_tried), Some(UNTRIED));
     assert_eq!(first_broken_rule(overlooks_pending_resizes), Some(TWO_RESIZES));
+}
+
+#[test]
+fn a_missing_object_is_awaited_only_after_an_edit_that_restarts_members() {
+    let is_stalled = |spec: &Value, change: fn(&mut MemberPod)| {
+        let mut observed = running();
+        observed.roll_out = Some(RollOutStatus::default());
+        observed.examination.next_pods.missing =
+            vec![Missing::Object { kind: NeededKind::Secret, name: "extra".to_owned() }];
+        observed.pods.values_mut().for_each(change);
+        let findings = plan(&edited(spec), &observed).findings;
+        findings.iter().find(|finding| finding.message.starts_with("No new Pod")).unwrap().stalled
+    };
+    let edit = json!({"logLevel": "Debug"});
+    assert!(!is_stalled(&edit, |_| {}));
+    assert!(!is_stalled(&edit, |pod| pod.restart_requested = true));
+    assert!(is_stalled(&json!({}), |_| {}));
+    // The Pods of an earlier release have no hash.
+    assert!(is_stalled(&json!({}), |pod| pod.settings = None));
 }

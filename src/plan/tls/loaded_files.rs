@@ -74,6 +74,10 @@ impl Files {
         if bundle.is_empty() { None } else { Some(bundle) }
     }
 
+    pub(crate) fn has_same_cas(&self, other: &Self) -> bool {
+        self.client_cas == other.client_cas && self.peer_cas == other.peer_cas
+    }
+
     fn version(&self) -> String {
         digest_of_bytes(json!(self).to_string().as_bytes())
     }

@@ -15,12 +15,13 @@ use self::roll_out::roll_out;
 use crate::actions::Draft;
 use crate::actions::finding::Finding;
 use crate::cluster::Cluster;
+use crate::desired::Desired;
 use crate::desired::quota::{largest_database, smallest_volume};
-use crate::desired::{Desired, settings};
 use crate::facts::foreign;
 use crate::facts::restore::finds_members_running;
 use crate::mode::Work;
 use crate::observed::Inputs;
+use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 
@@ -81,8 +82,10 @@ fn missing_objects(Inputs { desired, observed }: Inputs) -> Option<Finding> {
         "No new Pod of a member can run, because {all}. The operator restarts no member, but one that is evicted would stay down. Restore what is missing, or remove it from the spec."
     );
     // An object that an edit has just named may follow in a moment.
-    let wanted = settings::hash(desired);
-    let is_edited = observed.pods.values().any(|pod| pod.settings.as_ref() != Some(&wanted));
+    let is_edited = observed.pods.values().any(|pod| {
+        // A requested restart would hide the edit.
+        Drift::of(desired, &MemberPod { restart_requested: false, ..pod.clone() }) == Some(Drift::Edited)
+    });
     Some(if is_edited && observed.roll_out.is_some() {
         Finding::waiting(Reason::RollingOut, message)
     } else {
