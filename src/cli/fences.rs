@@ -1,7 +1,9 @@
-//! Finds the EtcdMirrors to which the fences of a cluster belong.
+//! Finds the EtcdMirrors to which the fences and the holding leases of a cluster belong.
 
 use quorate_api::EtcdMirror;
+use quorate_client::error::error_message;
 use quorate_client::reached::Reached;
+use quorate_mirror::release::{AbandonedCopies, abandoned_copies};
 use quorate_mirror::switchover::fenced_keys::fenced_by;
 use quorate_plan::mirror::observed::using;
 
@@ -29,7 +31,24 @@ pub(crate) async fn read_orphans(
     Ok(orphans(host, cluster, &fenced_by(&client).await?).await?)
 }
 
-/// Of the IDs of mirrors that have fenced an EtcdCluster, those of which no EtcdMirror is found.
+/// The copies of leased keys whose mirror has no running agent, and in an EtcdCluster no EtcdMirror either.
+pub(crate) async fn read_abandoned_copies(
+    cluster: Option<(&Host, &str)>,
+    members: &Reached,
+) -> anyhow::Result<Vec<AbandonedCopies>> {
+    let Ok((_, address)) = members.best() else { return Ok(Vec::new()) };
+    let client = members.dialer.connect(address).await?;
+    let mut found =
+        abandoned_copies(&client).await.map_err(|error| anyhow::anyhow!(error_message(&error)))?;
+    if let Some((host, cluster)) = cluster {
+        let ids: Vec<String> = found.iter().map(|copies| copies.id.clone()).collect();
+        let orphans = orphans(host, cluster, &ids).await?;
+        found.retain(|copies| orphans.contains(&copies.id));
+    }
+    Ok(found)
+}
+
+/// Of the IDs of mirrors that have written to an EtcdCluster, those of which no EtcdMirror is found.
 pub(crate) async fn orphans(host: &Host, cluster: &str, ids: &[String]) -> Result<Vec<String>, Problem> {
     let mut orphans = Vec::new();
     for id in ids {

@@ -1,17 +1,39 @@
-//! Removes the claim of a deleted mirror from its target: no other mirror can know that it is deleted.
+//! What a deleted mirror leaves in its target: its claim, and copies of leased keys on its holding leases. No other mirror
+//! can know that it is deleted, so a user removes them.
 
-use etcd_client::{Compare, CompareOp, Error, Txn, TxnOp};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::fmt;
+use std::time::Duration;
+
+use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, Txn, TxnOp};
 
 use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{read_own, within};
 use crate::config::{MirrorId, claims_key};
+use crate::engine::machine::Own;
+use crate::engine::resync::owned_after;
 use crate::engine::transaction::OwnKey;
-use crate::store::checkpoint::{Claim, Owner, Role, claims_text, parse_claims};
+use crate::keyspace::{OWN_KEYS, Side};
+use crate::store::checkpoint::{
+    Area, Checkpoint, Claim, Owner, Position, Role, Scan, claims_text, parse_claims,
+};
+use crate::switchover::leases::listing::{AttachedKeys, LeaseInfo, describe};
+use crate::switchover::promote::expire;
+use crate::text::shown;
 
+/// How often an agent renews a holding lease.
+const RENEW_AGAIN: Duration = Duration::from_secs(5);
+/// Seconds without a renewal after which no agent is taken to run.
+const ABANDONED_SECONDS: i64 = 20;
+/// Keys that a message names.
+const NAMED_KEYS: usize = 3;
+/// A mirror has about ten keys.
+const MOST_OWN_KEYS: i64 = 1000;
 /// Attempts, since other mirrors write the same key when they start.
 const TRIES: u32 = 10;
 
-/// Why the claim was not removed.
+/// Why the claim was not removed, or the copies do not expire.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ReleaseError(pub String);
@@ -28,15 +50,11 @@ pub async fn release(target: &Access, id: &MirrorId) -> Result<Option<Claim>, Re
         let mut claims = parse_claims(&stored.value)
             .map_err(|problem| ReleaseError(format!("the key `claims` of the target: {problem}")))?;
         let Some(claim) = claims.remove(id.as_str()) else { return Ok(None) };
-        let unchanged = |key: Vec<u8>, stored: &Option<OwnKey>| {
-            let modified = stored.as_ref().map_or(0, |stored| stored.modified);
-            Compare::mod_revision(key, CompareOp::Equal, modified)
-        };
-        let when = [unchanged(claims_key(), &own.claims), unchanged(id.key("owner"), &own.owner)];
+        let when =
+            [unchanged(claims_key(), own.claims.as_ref()), unchanged(id.key("owner"), own.owner.as_ref())];
         let mut then = vec![TxnOp::put(claims_key(), claims_text(&claims), None)];
         if own.owner.as_ref().is_some_and(writes) {
-            let no_agent = Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Agent };
-            then.push(TxnOp::put(id.key("owner"), no_agent.text(), None));
+            then.push(TxnOp::put(id.key("owner"), no_agent(), None));
         }
         let transaction = Txn::new().when(when).and_then(then);
         let answer = within(client.kv_client().txn(transaction)).await.map_err(failed)?;
@@ -50,4 +68,160 @@ pub async fn release(target: &Access, id: &MirrorId) -> Result<Option<Claim>, Re
 /// Whether an agent may own the target; a promoted target stays promoted.
 fn writes(owner: &OwnKey) -> bool {
     Owner::parse(&owner.value).is_ok_and(|owner| owner.role == Role::Agent)
+}
+
+fn unchanged(key: Vec<u8>, stored: Option<&OwnKey>) -> Compare {
+    Compare::mod_revision(key, CompareOp::Equal, stored.map_or(0, |stored| stored.modified))
+}
+
+/// A value of `owner` that is no agent's.
+fn no_agent() -> Vec<u8> {
+    Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Agent }.text()
+}
+
+/// Lets the copies of leased keys expire in a minute, and returns their number. Without such keys nothing is written.
+///
+/// **Invariant:** (L4) no key expires before the checkpoint asks for a scan. A mirror that is created again would otherwise
+/// continue its stream, and the keys would stay missing.
+pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, ReleaseError> {
+    let again = |why: String| ReleaseError(format!("they may not expire yet: {why}; repeat the command"));
+    let failed = |error: Error| again(describe_error(target, &error));
+    let client = reach(target).await.map_err(|error| again(error.to_string()))?;
+    if copies(&client, id).await.map_err(failed)?.is_none() {
+        return Ok(0);
+    }
+    for _ in 0..TRIES {
+        let Own { owner, checkpoint: stored, .. } = within(read_own(&client, id)).await.map_err(failed)?;
+        let checkpoint = stored.as_ref().map(|stored| Checkpoint::parse(&stored.value)).transpose();
+        let checkpoint = checkpoint.map_err(|problem| {
+            again(format!(
+                "the key {} is invalid ({problem}), so restore or delete it",
+                shown(&id.key("checkpoint"))
+            ))
+        })?;
+        let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
+        let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
+        let mut expected_owner = owner.as_ref().map(|owner| owner.value.clone());
+        // No mirror continues from the checkpoint of a promoted target.
+        if let (Some(checkpoint), true) = (checkpoint, owner.as_ref().is_none_or(writes)) {
+            let when = [
+                unchanged(id.key("owner"), owner.as_ref()),
+                unchanged(id.key("checkpoint"), stored.as_ref()),
+            ];
+            let then = [
+                TxnOp::put(id.key("owner"), expected_owner.insert(no_agent()).clone(), None),
+                TxnOp::put(id.key("checkpoint"), with_new_scan(checkpoint).text(), None),
+            ];
+            let answer = within(client.kv_client().txn(Txn::new().when(when).and_then(then))).await;
+            if !answer.map_err(failed)?.succeeded() {
+                continue;
+            }
+        }
+        let expiring = expire(&client, id, &spans).await.map_err(failed)?;
+        let owner = within(read_own(&client, id)).await.map_err(failed)?.owner;
+        if owner.map(|owner| owner.value) != expected_owner {
+            return Err(ReleaseError(format!(
+                "{expiring} expire in 60 s, but an agent of the mirror has started meanwhile, and its scan may have \
+                 passed them; if the mirror is to continue, request a resync"
+            )));
+        }
+        return Ok(expiring);
+    }
+    Err(again("an agent of the mirror still writes, so stop it".to_owned()))
+}
+
+/// The checkpoint at the beginning of a scan, as the engine's `scan_anew` makes it.
+fn with_new_scan(checkpoint: Checkpoint) -> Checkpoint {
+    let (counter, config) = (checkpoint.counter + 1, &checkpoint.config);
+    let again = |scan: &Scan| Scan {
+        owned: owned_after(scan, config),
+        cursor: None,
+        revision: 0,
+        approved: false,
+        ..scan.clone()
+    };
+    let position = match &checkpoint.position {
+        Position::Stream { .. } => {
+            let owned = vec![Area { config: config.clone(), below: None }];
+            Position::Resync(Scan { owned, ..Scan::new(counter) })
+        }
+        Position::First(scan) => Position::First(again(scan)),
+        Position::Resync(scan) => Position::Resync(again(scan)),
+    };
+    // Without `looked` the next agent does not report the expiry as another client's writes.
+    Checkpoint { counter, position, looked: 0, ..checkpoint }
+}
+
+/// A mirror's keys on its holding leases.
+#[derive(Debug)]
+pub struct AbandonedCopies {
+    /// ID of the mirror.
+    pub id: String,
+    keys: usize,
+    /// Whether the keys of a lease cannot be listed: they are too many, or the user may not read them.
+    has_more: bool,
+    named: Vec<String>,
+}
+
+impl fmt::Display for AbandonedCopies {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, keys, has_more, named } = self;
+        write!(to, "No agent of the mirror {id:?} runs, so its copies of keys with a lease never expire: ")?;
+        if *has_more { write!(to, "an unknown number") } else { write!(to, "{keys}") }?;
+        if named.is_empty() { write!(to, ".") } else { write!(to, ", such as {}.", named.join(", ")) }
+    }
+}
+
+/// `None` if no holding lease has a key.
+async fn copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
+    let leases = describe(client, id.parking().all().collect()).await?;
+    let keys: BTreeSet<&Vec<u8>> = leases.iter().flat_map(LeaseInfo::listed_keys).collect();
+    let found = AbandonedCopies {
+        id: id.as_str().to_owned(),
+        keys: keys.len(),
+        has_more: leases.iter().any(|lease| !matches!(lease.keys, AttachedKeys::Listed(_))),
+        named: keys.into_iter().take(NAMED_KEYS).map(|key| shown(key)).collect(),
+    };
+    Ok((found.keys > 0 || found.has_more).then_some(found))
+}
+
+/// The copies of leased keys of all mirrors into this etcd that have no running agent.
+pub async fn abandoned_copies(client: &Client) -> Result<Vec<AbandonedCopies>, Error> {
+    let options = GetOptions::new().with_prefix().with_keys_only().with_limit(MOST_OWN_KEYS);
+    let names = within(client.kv_client().get(OWN_KEYS, Some(options))).await?;
+    let id_of = |key: &[u8]| {
+        MirrorId::new(str::from_utf8(key.strip_prefix(OWN_KEYS)?.strip_suffix(b"/checkpoint")?).ok()?).ok()
+    };
+    let ids: Vec<MirrorId> = names.kvs().iter().filter_map(|kv| id_of(kv.key())).collect();
+    let mut abandoned = Vec::new();
+    for id in ids {
+        let lease = within(client.lease_client().time_to_live(id.parking().ids().start, None)).await?;
+        let is_renewed = lease.ttl() > 0 && lease.granted_ttl() - lease.ttl() < ABANDONED_SECONDS;
+        if !is_renewed {
+            abandoned.extend(copies(client, &id).await?);
+        }
+    }
+    Ok(abandoned)
+}
+
+/// Renews the first holding lease, which shows [`abandoned_copies`] that an agent runs: a mirror of an idle source leaves no
+/// other trace in its target. A renewal makes no revision.
+pub async fn renew_holding_lease(id: &MirrorId, target: impl Fn() -> Access) -> Infallible {
+    let mut connection: Option<(Access, Client)> = None;
+    loop {
+        tokio::time::sleep(RENEW_AGAIN).await;
+        let target = target();
+        let client = match connection.take() {
+            Some((known, client)) if known == target => Ok(client),
+            Some(_) | None => reach(&target).await,
+        };
+        // The engine reports a target that does not answer.
+        let Ok(client) = client else { continue };
+        let renewed = within(client.lease_client().keep_alive(id.parking().ids().start)).await;
+        match renewed {
+            // The lease exists only once a leased key was copied.
+            Ok(_) | Err(Error::LeaseKeepAliveError(_)) => connection = Some((target, client)),
+            Err(error) => tracing::debug!("a holding lease was not renewed: {error}"),
+        }
+    }
 }

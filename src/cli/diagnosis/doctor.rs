@@ -25,7 +25,7 @@ use super::screen::paragraph;
 use super::source::{leases, metrics, parsed, quota_in_status, require_status};
 use crate::comparison::{compare, settled, stored_hashes};
 use crate::exit::Exit;
-use crate::fences::read_orphans;
+use crate::fences::{read_abandoned_copies, read_orphans};
 use crate::output::Output;
 use crate::reach::{Members, MetricsUrls, Target};
 use crate::style::{Ink, Style, printable};
@@ -81,6 +81,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         (facts.cluster, kubernetes) = (Some(cluster), Some((host, name)));
     }
     let (mut unreached, mut fences, mut advice) = (None, Vec::new(), None);
+    let mut abandoned = Vec::new();
     match arguments.metrics.open(target, name.as_deref()).await {
         Ok(members) => {
             facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?;
@@ -98,6 +99,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                     Err(error) => unchecked.push(format!("the mirrors' fences: {error:#}")),
                 }
             }
+            let cluster = kubernetes.as_ref().map(|(host, name)| (host, name.as_str()));
+            match Box::pin(read_abandoned_copies(cluster, &members)).await {
+                Ok(found) => abandoned = found,
+                Err(error) => unchecked.push(format!("keys that a deleted mirror has left: {error:#}")),
+            }
         }
         // The status and the bundle matter most when no member runs.
         Err(error) if name.is_some() => {
@@ -114,6 +120,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let evidence =
             format!("the mirror {id:?} has removed permissions to write, and no EtcdMirror of it is found");
         report.add(Check::Status(Reason::Fenced), evidence);
+    }
+    for copies in abandoned {
+        report.add(Check::AbandonedCopies, copies.to_string());
     }
     let named =
         kubernetes.as_ref().map(|(host, name)| format!("{name} {}", target.connection.arguments(host)));

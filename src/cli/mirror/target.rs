@@ -1,7 +1,8 @@
 //! Commands that need only the target: show its checkpoint or its list of lost changes, promote it, or remove a claim.
 
-use quorate_mirror::client::connect::reach;
+use quorate_mirror::client::connect::{Access, reach};
 use quorate_mirror::client::target::read_own;
+use quorate_mirror::config::MirrorId;
 use quorate_mirror::release;
 use quorate_mirror::store::checkpoint::{Checkpoint, Position};
 use quorate_mirror::switchover::lost_writes::Lost;
@@ -60,6 +61,21 @@ pub(super) async fn release(of: OfTarget) -> anyhow::Result<Exit> {
         None => format!("the mirror {:?} has no claim in this target\n", id.as_str()),
     };
     terminal::print(&text)?;
+    expire_copies(&access, &id).await
+}
+
+/// Lets a deleted mirror's copies of leased keys expire, and prints their number.
+pub(super) async fn expire_copies(target: &Access, id: &MirrorId) -> anyhow::Result<Exit> {
+    match release::expire_copies(target, id).await {
+        Ok(0) => {}
+        Ok(keys) => terminal::print(&format!(
+            "keys that had a lease in the source, and expire in 60 s unless their owners write them again: {keys}\n"
+        ))?,
+        Err(why) => {
+            terminal::print_error(&format!("copies of keys with a lease: {why}"));
+            return Ok(Exit::Degraded);
+        }
+    }
     Ok(Exit::Done)
 }
 

@@ -1,4 +1,5 @@
-//! `mirror unfence`: lifts a fence whose mirror is gone. It outlives the EtcdMirror, and comes back with a backup.
+//! `mirror unfence`: lifts a fence whose mirror is gone, and lets its copies of leased keys expire. Both outlive the
+//! EtcdMirror, and come back with a backup.
 
 use std::io::Write as _;
 
@@ -8,6 +9,7 @@ use quorate_mirror::switchover::permissions::give_back;
 use tempfile::NamedTempFile;
 
 use super::arguments::{Unfence, mirror_id};
+use super::target::expire_copies;
 use crate::exit::Exit;
 use crate::fences::mirrors;
 use crate::problem::Problem;
@@ -24,25 +26,37 @@ pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> any
         .into());
     }
     let members = reach::forward(&connection.open().await?, &cluster).await?;
-    let reached = members.best().ok().zip(members.dialer.identity.as_ref());
-    let ((_, address), identity) =
-        reached.with_context(|| format!("no member of {cluster} answers with quorum and TLS"))?;
+    let (_, address) = members.best().with_context(|| format!("{cluster} does not answer"))?;
     // Only this user can read the files, and they are deleted at the end.
     let file =
         |content: &[u8]| NamedTempFile::new().and_then(|mut file| file.write_all(content).map(|()| file));
-    let (authority, certificate, key) =
-        (file(&identity.authority)?, file(&identity.certificate)?, file(&identity.key)?);
-    let root = Access {
-        endpoints: vec![format!("https://{}", address.dial)],
-        authority: Some(authority.path().to_owned()),
-        certificate: Some((certificate.path().to_owned(), key.path().to_owned())),
-        server_name: Some(address.name.clone()),
-        user: None,
+    let files = match &members.dialer.identity {
+        Some(identity) => {
+            Some([file(&identity.authority)?, file(&identity.certificate)?, file(&identity.key)?])
+        }
+        None => None,
+    };
+    let paths = files.as_ref().map(|files| files.each_ref().map(|file| file.path().to_owned()));
+    let root = match paths {
+        Some([authority, certificate, key]) => Access {
+            endpoints: vec![format!("https://{}", address.dial)],
+            authority: Some(authority),
+            certificate: Some((certificate, key)),
+            server_name: Some(address.name.clone()),
+            user: None,
+        },
+        None => Access {
+            endpoints: vec![format!("http://{}", address.dial)],
+            authority: None,
+            certificate: None,
+            server_name: None,
+            user: None,
+        },
     };
     terminal::print(&if give_back(&root, &id).await? {
         format!("the writers of {cluster} have their permissions again\n")
     } else {
         format!("{cluster} has no fence of the mirror {:?}\n", id.as_str())
     })?;
-    Ok(Exit::Done)
+    expire_copies(&root, &id).await
 }

@@ -16,6 +16,7 @@ pub enum Check {
     SlowWatchers,
     HeavyReads,
     UnusedLeases,
+    AbandonedCopies,
     LeaderChanges,
     NearQuota,
     FastGrowth,
@@ -112,6 +113,10 @@ impl Check {
             Self::LowMemory => format!("Give etcd more memory{}. Beside its database it holds the last entries of its log, which large values make large, and its answers to reads. {top} shows both.", setting(" (spec.resources)", "")),
             Self::HeavyReads => format!("Clients list large ranges again and again, or many watch large values. Let them read in pages, or watch instead of listing. {du} shows the large prefixes."),
             Self::UnusedLeases => "A client grants leases and neither uses nor revokes them. `etcdctl lease list` and `etcdctl lease timetolive` show their TTL, which hints at the client.".to_owned(),
+            Self::AbandonedCopies => format!(
+                "Unless that mirror is to continue, let them expire in a minute: run {}, with --id for another ID than default.",
+                if cluster.is_some() { command("mirror unfence") } else { "`quorate mirror release` with the same --endpoints and credentials".to_owned() }
+            ),
             Self::NoMetrics if cluster.is_some() => "Check that the members' port 2381 can be forwarded, as by `kubectl port-forward`.".to_owned(),
             Self::NoMetrics => "If etcd serves its metrics at another address (--listen-metrics-urls), give one URL for each endpoint with --metrics.".to_owned(),
             Self::OldRelease if cluster.is_some() => format!("Set spec.version to that patch; {} shows how.", command("status")),
