@@ -6,6 +6,7 @@
 //! **Invariant:** (I7) a key that is [`Fate::Mirrored`] lies inside a mapping, matches no ignore pattern, is not empty,
 //! and is not a mirror's own key on either side.
 
+use quorate_report::mirror::config::likely_mistake;
 use regex::bytes::{RegexSet, RegexSetBuilder};
 use serde::{Deserialize, Serialize};
 
@@ -152,7 +153,7 @@ impl Keyspace {
             return Vec::new();
         }
         let renamed = self.mappings.iter().find_map(|mapping| renamed(key, mapping, Side::Source));
-        let judged = renamed.as_deref().filter(|_| self.ignore_at == Side::Target).unwrap_or(key);
+        let judged = if self.ignore_at == Side::Target { renamed.as_deref().unwrap_or(key) } else { key };
         self.patterns.matches(judged).into_iter().collect()
     }
 
@@ -311,7 +312,8 @@ fn compiled(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
 fn unusable(pattern: &str, error: &regex::Error) -> InvalidKeyspace {
     let text = error.to_string();
     // The last line of the parser's message says what is wrong; the lines before it point to the place.
-    let problem = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
+    let mut problem = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
+    problem.extend(likely_mistake(pattern).map(|mistake| format!(". It {mistake}")));
     InvalidKeyspace::Pattern { pattern: pattern.to_owned(), problem }
 }
 
@@ -359,6 +361,30 @@ mod tests {
         }
         for kept in [&b"/inventory/locks/etcds"[..], b"/a/inventory/locks/etcd", b"xx", b"\xff"] {
             assert_eq!(keyspace.of_source(kept), Fate::Mirrored(kept.to_vec()));
+        }
+    }
+
+    #[test]
+    fn the_advised_correction_matches_a_character_of_two_bytes() {
+        let ignores = |pattern: &str| {
+            keyspace(&[("", "")], &[pattern])
+                .map(|keyspace| keyspace.of_source("Müller".as_bytes()) == Fate::Ignored)
+        };
+        for (pattern, advice, corrected) in [
+            (r"\w+", r"(?u:\w)", r"(?u:\w)+"),
+            (r"[\w-]+", r"(?u:[\w-])", r"(?u:[\w-])+"),
+            ("M[üu]ller", "(?u:[üu])", "M(?u:[üu])ller"),
+            ("M.ller", "(?u:.)", "M(?u:.)ller"),
+        ] {
+            assert_ne!(ignores(pattern), Ok(true), "{pattern}");
+            assert!(likely_mistake(pattern).unwrap().contains(advice), "{pattern}");
+            assert_eq!((ignores(corrected), likely_mistake(corrected)), (Ok(true), None), "{corrected}");
+        }
+        for pattern in ["Müller", "M(ü|u)ller", "M.+", "M[^/]*"] {
+            assert_eq!((ignores(pattern), likely_mistake(pattern)), (Ok(true), None), "{pattern}");
+        }
+        for (invalid, advice) in [("M[üu]ller", "write (?u:[üu])"), ("*.lock", r"write .*\.lock")] {
+            assert!(ignores(invalid).unwrap_err().to_string().contains(advice), "{invalid}");
         }
     }
 

@@ -7,7 +7,7 @@ pub mod agent {
         next_action, next_action as heeded, unknown}; }
     pub mod lost { pub use quorate_mirror::switchover::lost_writes::{Lost, Put, Search}; }
     pub mod order { pub use quorate_mirror::agent::engine_settings::{run_request, run_request as order, sites, writers}; }
-    pub mod run { pub use quorate_mirror::agent::run::{Agent, InvalidFile, read}; }
+    pub mod run { pub use quorate_mirror::agent::{file::{InvalidFile, read}, run::Agent}; }
     pub mod status { pub use quorate_mirror::agent::status::{AgentPhase, AgentStatus, Counters, Problem, ProblemReason, Resync,
         ScanProgress, ScanProgress as Scan, SiteSeen, Switch, SwitchResult, SwitchStep, Verification, WaitingPlan}; }
     pub mod survey { pub use quorate_mirror::switchover::returned_site::{keep, survey}; }

@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::{etcdmirror, logging};
 
 /// Arguments that an agent's configuration file replaces.
-const IN_THE_FILE: [&str; 28] = [
+const IN_THE_FILE: [&str; 27] = [
     "source",
     "source_ca",
     "source_cert",
@@ -40,7 +40,6 @@ const IN_THE_FILE: [&str; 28] = [
     "initial_sync",
     "prune",
     "once",
-    "dry_run",
     "verify",
     "resync",
     "keys_per_second",
@@ -69,9 +68,11 @@ pub(super) enum Action {
     Checkpoint(OfTarget),
     /// List the changes that only the old site has, if it came back after this target was promoted.
     Lost(OfTarget),
-    /// Remove the claim of a deleted mirror on keys of the target. An agent of that mirror that still runs ends.
+    /// Remove the claim of a deleted mirror on keys of the target. An agent of that mirror that still runs ends. Its copies
+    /// of keys with a lease expire in a minute.
     Release(OfTarget),
     /// Give an EtcdCluster's writers the permissions back that a fence has removed, if no mirror copies into it any more.
+    /// The mirror's copies of keys with a lease expire in a minute.
     Unfence(Unfence),
     #[command(flatten)]
     EtcdMirror(etcdmirror::Verb),
@@ -188,7 +189,7 @@ pub(super) struct Follow {
     /// repeated.
     #[arg(long, value_name = "PREFIX=PREFIX")]
     map: Vec<String>,
-    /// Neither copy nor delete keys whose whole name matches this regular expression; may be repeated.
+    /// Neither copy nor delete keys whose whole name matches this regular expression, which matches bytes; may be repeated.
     #[arg(long, value_name = "REGEX")]
     ignore: Vec<String>,
     /// Side whose key names the --ignore patterns apply to.
@@ -213,9 +214,10 @@ pub(super) struct Follow {
     /// Stop when the target has everything that the source had at the start.
     #[arg(long, conflicts_with = "dry_run")]
     once: bool,
-    /// Only count the changes that a scan of both sides would make.
+    /// Only count the changes that a scan of both sides would make, and the keys that each ignore pattern matches. With
+    /// --config, also check the file.
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Only compare both sides at the checkpoint; the mirror may run meanwhile.
     #[arg(long, conflicts_with_all = ["once", "dry_run", "resync"])]
     pub(super) verify: bool,
@@ -315,7 +317,18 @@ pub(super) struct Resolved {
     pub(super) pace: Pace,
 }
 
+/// The flags that also apply beside a file.
+pub(super) struct Process {
+    pub(super) listen: Option<SocketAddr>,
+    pub(super) log_format: logging::Format,
+    pub(super) give_up_after: Option<Duration>,
+}
+
 impl Follow {
+    pub(super) fn process(&self) -> Process {
+        Process { listen: self.listen, log_format: self.log_format, give_up_after: self.give_up_after }
+    }
+
     pub(super) fn resolved(self) -> Result<Resolved, Problem> {
         let config = Config {
             mappings: mappings(self.prefix, self.target_prefix, &self.map),
@@ -458,6 +471,7 @@ mod tests {
         let line = parsed("mirror --config a.yaml --listen 127.0.0.1:1").unwrap().mirror;
         assert_eq!(line.config, Some(PathBuf::from("a.yaml")));
         assert!(line.follow.listen.is_some());
+        assert!(parsed("mirror --config a.yaml --dry-run").unwrap().mirror.follow.dry_run);
         for both in ["--source http://a:1 --target http://b:1", "--prune", "--ignore a", "--source-ca x"] {
             assert!(parsed(&format!("mirror --config a.yaml {both}")).is_err(), "{both}");
         }

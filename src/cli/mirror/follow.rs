@@ -6,12 +6,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use quorate_mirror::agent::run as agent;
+use quorate_mirror::agent::report::stop_message;
 use quorate_mirror::agent::run::Agent;
 use quorate_mirror::agent::status::ProblemReason;
+use quorate_mirror::agent::{file, ignored};
 use quorate_mirror::client::connect::check_certificates;
 use quorate_mirror::engine::machine::{Mode, Phase, View};
 use quorate_mirror::engine::resync::Difference;
+use quorate_mirror::release::renew_holding_lease;
 use quorate_mirror::run::{Ended, Report, RunRequest, SharedReport, Trouble, run};
 use quorate_mirror::serve::serve;
 use quorate_mirror::stop::Stop;
@@ -20,7 +22,7 @@ use quorate_mirror::verify::verify;
 use quorate_operator::listen::listen;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::arguments::{Follow, Resolved};
+use super::arguments::{Follow, Process, Resolved};
 use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::{logging, terminal};
@@ -32,7 +34,17 @@ const REDRAW: Duration = Duration::from_millis(200);
 
 /// Runs the agent of a configuration file, until it gets a signal or another agent takes over.
 pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<Exit> {
-    let config = agent::read(file).map_err(|error| Problem::Usage(error.to_string()))?;
+    let config = file::read(file).map_err(|error| Problem::Usage(error.to_string()))?;
+    if arguments.dry_run {
+        let (request, notes) = file::dry_run(&config)
+            .await
+            .map_err(|problem| Problem::Usage(format!("{}: {}", file.display(), problem.message)))?;
+        for note in notes {
+            terminal::print_error(&note);
+        }
+        let config = config.with_active(request.settings.active.as_deref().unwrap_or(&config.active));
+        return mirror(request, &arguments.process(), |stop| stop_message(&config, stop)).await;
+    }
     logging::start(arguments.log_format)?;
     let shared_report = SharedReport::default();
     let agent = Agent::new(config, shared_report.clone());
@@ -43,7 +55,7 @@ pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<E
     };
     match ended {
         Ended::Told => Ok(Exit::Done),
-        Ended::Stopped(stop) => Ok(stopped(&stop)),
+        Ended::Stopped(stop) => Ok(stopped(&stop, &stop.to_string())),
     }
 }
 
@@ -91,42 +103,78 @@ async fn answer(
 }
 
 pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
-    let (address, format, compare) = (arguments.listen, arguments.log_format, arguments.verify);
-    let patience = arguments.give_up_after;
-    let resolved = arguments.resolved()?;
+    let (process, compare) = (arguments.process(), arguments.verify);
+    let Resolved { settings, source, target, pace } = arguments.resolved()?;
     if compare {
-        let verdict = verify(&resolved.source, &resolved.target, &resolved.settings.id).await?;
-        return print_result(&verdict);
+        return print_result(&verify(&source, &target, &settings.id).await?);
     }
+    mirror(RunRequest { settings, source, target, pace }, &process, Stop::to_string).await
+}
+
+/// Runs the engine without an agent. `message` describes a stop in terms of the flags or of the file.
+async fn mirror(
+    request: RunRequest,
+    process: &Process,
+    message: impl Fn(&Stop) -> String,
+) -> anyhow::Result<Exit> {
+    let (mode, patience) = (request.settings.mode, process.give_up_after);
+    let ends = mode != Mode::Follow;
     // Only a service waits for better files.
-    if resolved.settings.mode != Mode::Follow {
-        for access in [&resolved.source, &resolved.target] {
+    if ends {
+        for access in [&request.source, &request.target] {
             if let Err(error) = check_certificates(access).await {
-                return Ok(stopped(&Stop::Denied(error.to_string(), None)));
+                let stop = Stop::Denied(error.to_string(), None);
+                return Ok(stopped(&stop, &message(&stop)));
             }
         }
     }
-    logging::start(format)?;
+    logging::start(process.log_format)?;
+    for warning in ignored::warnings(&request.settings.config.ignore) {
+        if mode == Mode::DryRun { terminal::print_error(&warning) } else { tracing::warn!("{warning}") }
+    }
     let shared_report = SharedReport::default();
-    if address.is_some() {
-        answer(address, shared_report.clone(), None).await?;
+    if process.listen.is_some() {
+        answer(process.listen, shared_report.clone(), None).await?;
     }
     let line = std::io::stderr().is_terminal().then(|| tokio::spawn(draw(shared_report.clone())));
-    let Resolved { settings, source, target, pace } = resolved;
-    let ends = settings.mode != Mode::Follow;
-    let request = RunRequest { settings, source, target, pace };
+    let streams = || shared_report.read().view.as_ref().is_some_and(|view| view.phase == Phase::Stream);
+    let count = ignored::count_daily(|| streams().then(|| request.clone()), drop);
+    let renew = renew_holding_lease(&request.settings.id, || request.target.clone());
     let ended = tokio::select! {
-        ended = run(request, shared_report.clone(), asked_to_end()?) => ended,
+        ended = run(request.clone(), shared_report.clone(), asked_to_end()?) => ended,
         stop = given_up(patience, || shared_report.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
         stop = stuck(&shared_report, patience.unwrap_or(STUCK)), if ends => Ok(Ended::Stopped(stop)),
+        never = Box::pin(count), if !ends => match never {},
+        never = Box::pin(renew), if !ends => match never {},
     };
     if let Some(line) = line {
         line.abort();
         terminal::print_error("");
     }
-    match ended.map_err(|error| Problem::Usage(error.to_string()))? {
-        Ended::Told => Ok(Exit::Done),
-        Ended::Stopped(stop) => Ok(stopped(&stop)),
+    let Ended::Stopped(stop) = ended.map_err(|error| Problem::Usage(error.to_string()))? else {
+        return Ok(Exit::Done);
+    };
+    if matches!(stop, Stop::Done | Stop::Counted { .. }) {
+        tokio::select! {
+            () = Box::pin(report_ignored(&request)) => {}
+            () = asked_to_end()? => {}
+        }
+    }
+    Ok(stopped(&stop, &message(&stop)))
+}
+
+/// Reports what each pattern matches, at the end of a run. A dry run prints its results, and any other run logs them.
+async fn report_ignored(request: &RunRequest) {
+    let lines = match ignored::count(request).await {
+        Ok(counts) => ignored::lines(&counts),
+        Err(why) => vec![format!("ignored keys were not counted: {why}")],
+    };
+    for line in lines {
+        if request.settings.mode == Mode::DryRun {
+            terminal::print_error(&line);
+        } else {
+            tracing::info!("{line}");
+        }
     }
 }
 
@@ -229,12 +277,12 @@ fn print_result(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Resul
 }
 
 /// Prints in one line why the mirror has stopped, and returns the exit code.
-fn stopped(stop: &Stop) -> Exit {
+fn stopped(stop: &Stop, message: &str) -> Exit {
     let code = match stop {
         Stop::Done => return Exit::Done,
         Stop::Counted { counts, .. } => {
             let alike = counts.missing + counts.differing + counts.extra == 0;
-            terminal::print_error(&stop.to_string());
+            terminal::print_error(message);
             return if alike { Exit::Done } else { Exit::Degraded };
         }
         Stop::SameCluster(_) | Stop::Strays(_) => 3,
@@ -250,12 +298,15 @@ fn stopped(stop: &Stop) -> Exit {
         }
         Stop::Denied(..) | Stop::Apart(_) => 18,
         Stop::Agent(problem) => {
-            terminal::print_error(&format!("{}: {stop}", problem.reason));
+            terminal::print_error(&format!("{}: {message}", problem.reason));
+            if problem.reason == ProblemReason::SourceRewound {
+                return Exit::Program(11);
+            }
             let is_of_sites =
                 matches!(problem.reason, ProblemReason::SiteReturned | ProblemReason::FenceRefused);
             return Exit::Program(if is_of_sites { 14 } else { 3 });
         }
     };
-    terminal::print_error(&format!("{}: {stop}", stop.reason()));
+    terminal::print_error(&format!("{}: {message}", stop.reason()));
     Exit::Program(code)
 }

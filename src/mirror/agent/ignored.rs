@@ -1,68 +1,240 @@
-//! Counts the keys that each `ignore` pattern matches, so that a pattern which matches nothing is seen.
+//! Counts the keys that each `ignore` pattern matches, so that a pattern which matches nothing is seen, and the keys that
+//! are mirrored.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use etcd_client::{Client, Error};
 
 use super::config::{AgentConfig, likely_mistake};
-use super::engine_settings::run_request;
-use super::run::{Agent, RECORDS_AGAIN};
+use super::engine_settings::{run_request, site_access};
+use super::run::Agent;
 use super::status::AgentPhase;
 use crate::client::connect::{describe_error, reach};
-use crate::client::target::within;
+use crate::client::target::{counted, within};
 use crate::client::wire::{PAGE_BYTES, page_of, range};
-use crate::keyspace::{Side, next_key};
+use crate::config::MirrorId;
+use crate::keyspace::{Fate, Keyspace, OWN_KEYS, Side, Span, next_key};
+use crate::release::renew_holding_lease;
 use crate::run::RunRequest;
 
-/// A count reads the names of all keys.
+/// How often it is checked whether a count is due.
+const CHECK_AGAIN: Duration = Duration::from_millis(500);
+/// A count by patterns reads the names of all keys.
 const COUNT_AGAIN: Duration = Duration::from_hours(24);
 /// Pause after a count that has failed.
 const RETRY: Duration = Duration::from_mins(1);
 /// Names in one answer.
 const PAGE_KEYS: usize = 10_000;
+/// The shortest pause between two counts of the mirrored keys.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(5);
+/// etcd counts by a walk through its index, so the pause grows by a second for each so many keys.
+const KEYS_PER_SECOND: u64 = 20_000;
+/// The target's names are read again after so many times as long as that has taken.
+const NAMES_PAUSE_FACTOR: u32 = 1000;
+
+/// A message for each pattern that probably does not mean what its author thinks.
+pub fn warnings(patterns: &[String]) -> Vec<String> {
+    let warning =
+        |pattern: &String| Some(format!("the ignore pattern '{pattern}' {}", likely_mistake(pattern)?));
+    patterns.iter().filter_map(warning).collect()
+}
+
+/// A message for each result of [`count`].
+pub fn lines(counts: &BTreeMap<String, u64>) -> Vec<String> {
+    let line = |(pattern, keys): (&String, &u64)| match keys {
+        0 => format!("the ignore pattern '{pattern}' matches no key"),
+        1 => format!("the ignore pattern '{pattern}' matches 1 key"),
+        _ => format!("the ignore pattern '{pattern}' matches {keys} keys"),
+    };
+    counts.iter().map(line).collect()
+}
+
+/// Counts and logs as soon as `streaming` returns the settings of a mirror that streams, and then once a day.
+pub async fn count_daily(
+    streaming: impl Fn() -> Option<RunRequest>,
+    keep: impl Fn(BTreeMap<String, u64>),
+) -> Infallible {
+    loop {
+        tokio::time::sleep(CHECK_AGAIN).await;
+        let Some(request) = streaming() else { continue };
+        let pause = match count(&request).await {
+            Ok(counts) => {
+                for line in lines(&counts) {
+                    tracing::info!("{line}");
+                }
+                keep(counts);
+                COUNT_AGAIN
+            }
+            Err(why) => {
+                tracing::info!("ignored keys were not counted: {why}");
+                RETRY
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// The number of the source's keys that each pattern matches.
+pub async fn count(request: &RunRequest) -> Result<BTreeMap<String, u64>, String> {
+    let config = &request.settings.config;
+    if config.ignore.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let keyspace = config.keyspace().map_err(|error| error.to_string())?;
+    let client = reach(&request.source).await.map_err(|error| error.to_string())?;
+    let mut counts = vec![0; config.ignore.len()];
+    let read = visit_names(&client, keyspace.spans(Side::Source), |key| {
+        for index in keyspace.patterns_of(key) {
+            counts.get_mut(index).into_iter().for_each(|count| *count += 1);
+        }
+    });
+    read.await.map_err(|error| describe_error(&request.source, &error))?;
+    Ok(config.ignore.iter().cloned().zip(counts).collect())
+}
+
+async fn visit_names(client: &Client, spans: Vec<Span>, mut visit: impl FnMut(&[u8])) -> Result<(), Error> {
+    let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
+    for mut span in spans {
+        loop {
+            let options = range(&span, PAGE_KEYS).with_keys_only();
+            let page = page_of(within(kv.get(span.start.clone(), Some(options))).await?);
+            for entry in &page.entries {
+                visit(&entry.key);
+            }
+            let (Some(last), true) = (page.entries.last(), page.more) else { break };
+            span = span.from(Some(&next_key(&last.key)));
+        }
+    }
+    Ok(())
+}
 
 impl Agent {
-    /// Counts when the mirror streams, after each edit and once a day.
+    /// Keeps the counts in the status current for one version of the file, and shows `doctor` that an agent runs.
     pub(super) async fn count_ignored(&self, config: &AgentConfig) -> Infallible {
         self.state().known.ignored.retain(|pattern, _| config.ignore.contains(pattern));
-        for (pattern, mistake) in config.ignore.iter().filter_map(|one| Some((one, likely_mistake(one)?))) {
-            tracing::warn!("the ignore pattern {pattern:?} {mistake}");
+        for warning in warnings(&config.ignore) {
+            tracing::warn!("{warning}");
         }
+        // It was checked before.
+        let Ok(id) = MirrorId::new(&config.id) else { return std::future::pending().await };
+        let streaming = || run_request(&self.streaming(config)?, false).ok();
+        let follower = || site_access(config, config.other(&self.state().known.carried_out(config).active));
+        tokio::select! {
+            never = count_daily(streaming, |counts| self.state().known.ignored = counts) => never,
+            never = self.count_mirrored(config) => never,
+            never = renew_holding_lease(&id, follower) => never,
+        }
+    }
+
+    /// The configuration in effect, while the mirror streams.
+    fn streaming(&self, config: &AgentConfig) -> Option<AgentConfig> {
+        (self.status().phase == AgentPhase::Streaming).then(|| self.state().known.carried_out(config))
+    }
+
+    /// Counts the mirrored keys whenever the follower has changed. No application waits for the follower, and it lacks the
+    /// keys that `leases: Skip` leaves out.
+    async fn count_mirrored(&self, config: &AgentConfig) -> Infallible {
+        let mut last: Option<(String, FollowerCounter)> = None;
         loop {
-            tokio::time::sleep(RECORDS_AGAIN).await;
-            if config.ignore.is_empty() || self.status().phase != AgentPhase::Streaming {
+            tokio::time::sleep(CHECK_AGAIN).await;
+            let Some(current) = self.streaming(config) else { continue };
+            let follower = current.other(&current.active);
+            let revision = self.reading(follower).revision;
+            last.take_if(|(site, _)| site != follower);
+            if last
+                .as_ref()
+                .is_some_and(|(_, counter)| counter.revision == revision && !counter.has_names_due())
+            {
                 continue;
             }
-            let Ok(request) = run_request(&self.state().known.carried_out(config), false) else { continue };
-            let counted = count(&request).await;
-            let pause = if counted.is_ok() { COUNT_AGAIN } else { RETRY };
-            match counted {
-                Ok(counts) => self.state().known.ignored = counts,
-                Err(why) => tracing::info!("ignored keys were not counted: {why}"),
-            }
+            let Ok(request) = run_request(&current, false) else { continue };
+            let known = last.take().map(|(_, counter)| counter);
+            // A connection that has worked may only need a new token.
+            let retry = if known.is_some() { SHORTEST_PAUSE } else { RETRY };
+            let pause = match FollowerCounter::count(known, &request, revision).await {
+                Ok((counter, keys)) => {
+                    for (site, reading) in config.sites.iter().zip(&mut self.state().known.readings) {
+                        reading.mirrored_keys = (site.name == follower).then_some(keys);
+                    }
+                    let pause = Duration::from_secs((keys + counter.ignored_keys()) / KEYS_PER_SECOND);
+                    last = Some((follower.to_owned(), counter));
+                    pause.max(SHORTEST_PAUSE)
+                }
+                Err(why) => {
+                    tracing::info!("the mirrored keys were not counted: {why}");
+                    retry
+                }
+            };
             tokio::time::sleep(pause).await;
         }
     }
 }
 
-async fn count(request: &RunRequest) -> Result<BTreeMap<String, u64>, String> {
-    let config = &request.settings.config;
-    let keyspace = config.keyspace().map_err(|error| error.to_string())?;
-    let client = reach(&request.source).await.map_err(|error| error.to_string())?;
-    let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
-    let mut counts = vec![0; config.ignore.len()];
-    for span in keyspace.spans(Side::Source) {
-        let mut rest = Some(span);
-        while let Some(span) = rest.take() {
-            let read =
-                within(kv.get(span.start.clone(), Some(range(&span, PAGE_KEYS).with_keys_only()))).await;
-            let page = page_of(read.map_err(|error| describe_error(&request.source, &error))?);
-            rest =
-                page.entries.last().filter(|_| page.more).map(|last| span.from(Some(&next_key(&last.key))));
-            for index in page.entries.iter().flat_map(|entry| keyspace.patterns_of(&entry.key)) {
-                counts.get_mut(index).into_iter().for_each(|count| *count += 1);
-            }
+/// What is kept from one count of the follower's keys to the next.
+struct FollowerCounter {
+    client: Client,
+    keyspace: Keyspace,
+    /// The follower's revision before the last count.
+    revision: i64,
+    /// `None` without patterns.
+    ignored: Option<IgnoredAtFollower>,
+}
+
+/// The follower's own keys that a pattern matches. etcd cannot count those, so all names are read, which costs far more.
+struct IgnoredAtFollower {
+    keys: u64,
+    revision: i64,
+    read_again_at: Instant,
+}
+
+impl FollowerCounter {
+    /// Returns the number of mirrored keys.
+    async fn count(known: Option<Self>, request: &RunRequest, revision: i64) -> Result<(Self, u64), String> {
+        let (config, failed) = (&request.settings.config, |error| describe_error(&request.target, &error));
+        let mut counter = match known {
+            Some(known) => Self { revision, ..known },
+            None => Self {
+                client: reach(&request.target).await.map_err(|error| error.to_string())?,
+                keyspace: config.keyspace().map_err(|error| error.to_string())?,
+                revision,
+                ignored: None,
+            },
+        };
+        if !config.ignore.is_empty() && (counter.ignored.is_none() || counter.has_names_due()) {
+            counter.ignored = Some(counter.read_names().await.map_err(failed)?);
         }
+        let keys = counter.count_ranges().await.map_err(failed)?.saturating_sub(counter.ignored_keys());
+        Ok((counter, keys))
     }
-    Ok(config.ignore.iter().cloned().zip(counts).collect())
+
+    fn ignored_keys(&self) -> u64 {
+        self.ignored.as_ref().map_or(0, |ignored| ignored.keys)
+    }
+
+    fn has_names_due(&self) -> bool {
+        let is_due =
+            |last: &IgnoredAtFollower| last.revision != self.revision && Instant::now() >= last.read_again_at;
+        self.ignored.as_ref().is_some_and(is_due)
+    }
+
+    async fn read_names(&self) -> Result<IgnoredAtFollower, Error> {
+        let (begun, mut keys) = (Instant::now(), 0);
+        let visit = |key: &[u8]| keys += u64::from(self.keyspace.of_target(key) == Fate::Ignored);
+        visit_names(&self.client, self.keyspace.spans(Side::Target), visit).await?;
+        let pause = (begun.elapsed() * NAMES_PAUSE_FACTOR).min(COUNT_AGAIN);
+        Ok(IgnoredAtFollower { keys, revision: self.revision, read_again_at: Instant::now() + pause })
+    }
+
+    /// The keys in the mapped ranges, without the mirrors' own.
+    async fn count_ranges(&self) -> Result<u64, Error> {
+        let (own, mut keys) = (Span::of_prefix(OWN_KEYS), 0);
+        for span in self.keyspace.spans(Side::Target) {
+            // A mapping contains all of them or none.
+            let own = if span.contains(OWN_KEYS) { counted(&self.client, own.clone()).await? } else { 0 };
+            keys += counted(&self.client, span).await?.saturating_sub(own);
+        }
+        Ok(keys)
+    }
 }

@@ -141,8 +141,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         .clone()
         .or_else(|| refusal(&situation).filter(|_| is_read && !known.switching))
         .or(urgent);
-    // The source's keys are the target's only after the first sync.
-    let copied = report.source_keys.filter(|_| known.synced);
+    let counted = known.readings.iter().find_map(|reading| reading.mirrored_keys);
     let mut status = AgentStatus {
         fingerprint: config.fingerprint.clone(),
         started_at: known.started_at,
@@ -169,7 +168,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         revision_gap,
         ignored: known.ignored.clone(),
         file_error: known.file_error.clone(),
-        keys: known.verification.as_ref().map(|verification| verification.keys).or(copied),
+        keys: counted.or(known.verification.as_ref().map(|verification| verification.keys)),
         ..AgentStatus::default()
     };
     if let Some(view) = &report.view {
@@ -431,7 +430,7 @@ pub(super) fn approval(config: &AgentConfig) -> String {
 }
 
 /// Message for a stop, in terms of the file: the engine's own messages speak of flags.
-fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
+pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
     let follows = follower(config);
     match stop {
         Stop::TargetDiffers(Counts { missing, differing, extra, .. }) => format!(

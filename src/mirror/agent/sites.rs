@@ -43,6 +43,8 @@ pub struct Reading {
     pub replaced: Option<Instant>,
     /// When the agent learnt that the site has records.
     pub recorded: Option<Instant>,
+    /// Number of mirrored keys, at the site at which they were last counted.
+    pub mirrored_keys: Option<u64>,
 }
 
 impl Reading {
@@ -61,7 +63,7 @@ impl Reading {
         }
         let Some(trouble) = next.trouble else {
             let recorded = next.recorded.map(|now| self.recorded.unwrap_or(now));
-            return *self = Self { recorded, ..next };
+            return *self = Self { recorded, mirrored_keys: self.mirrored_keys, ..next };
         };
         let since = self.trouble.as_ref().map_or(trouble.since, |earlier| earlier.since);
         (self.at, self.sight, self.trouble) = (next.at, next.sight, Some(Trouble { since, ..trouble }));
@@ -164,6 +166,7 @@ fn parsed(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, String> {
         revision: keys.revision,
         checkpoint,
         replaced: None,
+        mirrored_keys: None,
     })
 }
 

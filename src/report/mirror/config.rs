@@ -188,13 +188,14 @@ pub enum RunState {
     #[default]
     Running,
     /// Writes nothing.
+    #[serde(alias = "Stopped")]
     Paused,
 }
 
 /// The file spells a lease policy like the API, `Strip`; the checkpoint spells it `strip`.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "LeasePolicy")]
-enum CapitalizedLeasePolicy {
+pub enum CapitalizedLeasePolicy {
     Strip,
     Skip,
     Recreate,
@@ -352,17 +353,81 @@ impl AgentConfig {
     }
 }
 
-/// Why a pattern probably does not mean what its author thinks.
+/// Why a pattern probably does not mean what its author thinks. `deploy/chart/templates/pattern-warnings.yaml` finds the
+/// same patterns.
 pub fn likely_mistake(pattern: &str) -> Option<String> {
-    if let Some(directory) = pattern.strip_suffix("/*").or_else(|| pattern.strip_suffix("/**")) {
-        return Some(format!(
-            "looks like a glob, but is a regular expression: write {directory}/.* for the keys below it"
-        ));
+    let bare_prefix = || {
+        pattern
+            .ends_with('/')
+            .then(|| format!("must match a whole key: write {pattern}.* for the keys below it"))
+    };
+    glob_mistake(pattern).or_else(bare_prefix).or_else(|| byte_mistake(pattern))
+}
+
+fn glob_mistake(pattern: &str) -> Option<String> {
+    let is_of_name = |character: char| character.is_ascii_alphanumeric() || "_:-".contains(character);
+    let repeats_a_letter = |pair: &[&str]| matches!(pair, [letter, "*"] if letter.chars().all(is_of_name));
+    let correction = if let Some(directory) =
+        pattern.strip_suffix("/*").or_else(|| pattern.strip_suffix("/**"))
+    {
+        format!("{directory}/.* for the keys below it")
+    } else if let Some(ending) = pattern.strip_prefix("*.").filter(|ending| ending.chars().all(is_of_name)) {
+        format!(r".*\.{ending} for the keys with this ending")
+    } else if pattern.starts_with('*')
+        || pattern.contains("/*")
+        || tokens(pattern).windows(2).any(repeats_a_letter)
+    {
+        ".* for any text".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!("looks like a glob, but is a regular expression: write {correction}"))
+}
+
+/// Patterns match bytes, and a character such as ü has several.
+fn byte_mistake(pattern: &str) -> Option<String> {
+    let sets_unicode = |group: &str| {
+        group.chars().take_while(|flag| flag.is_ascii_lowercase() || *flag == '-').any(|flag| flag == 'u')
+    };
+    // Its author knows the difference.
+    if pattern.split("(?").skip(1).any(sets_unicode) {
+        return None;
     }
-    if pattern.contains("/*") {
-        return Some("looks like a glob, but is a regular expression: write .* for any text".to_owned());
+    let tokens = tokens(pattern);
+    let problem = tokens.iter().enumerate().find_map(|(index, token)| match *token {
+        class if class.starts_with('[') && !class.is_ascii() => {
+            Some(format!("{class} cannot contain a character such as ü: write (?u:{class})"))
+        }
+        word if word == r"\w" || word.starts_with('[') && word.contains(r"\w") => {
+            Some(format!("{word} leaves out letters such as ü: write (?u:{word})"))
+        }
+        "." if !matches!(tokens.get(index + 1), Some(&("*" | "+"))) => Some(
+            r"a single . matches no character such as ü: write (?u:.) for any character, or \. for a dot"
+                .to_owned(),
+        ),
+        _ => None,
+    })?;
+    Some(format!("matches bytes, so {problem}"))
+}
+
+/// Splits a pattern into escapes such as `\w`, classes such as `[a-z]`, and single characters.
+fn tokens(pattern: &str) -> Vec<&str> {
+    let (mut tokens, mut start, mut is_escaped, mut in_class) = (Vec::new(), 0, false, false);
+    for (at, character) in pattern.char_indices() {
+        match character {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '[' => in_class = true,
+            ']' => in_class = false,
+            _ => {}
+        }
+        if !is_escaped && !in_class {
+            let end = at + character.len_utf8();
+            tokens.extend(pattern.get(start..end));
+            start = end;
+        }
     }
-    pattern.ends_with('/').then(|| format!("must match a whole key: write {pattern}.* for the keys below it"))
+    tokens
 }
 
 fn digest(config: &AgentConfig) -> String {
@@ -494,12 +559,16 @@ mod tests {
 
     #[test]
     fn globs_and_bare_prefixes_are_named_with_their_correction() {
-        for (pattern, correction) in
-            [("/locks/*", "/locks/.*"), ("/tmp/", "/tmp/.*"), ("/a/*/lock", "write .*")]
-        {
+        for (pattern, correction) in [
+            ("/locks/*", "/locks/.*"),
+            ("/tmp/", "/tmp/.*"),
+            ("/a/*/lock", "write .*"),
+            ("*.lock", r"write .*\.lock"),
+            ("/lock-*", "write .*"),
+        ] {
             assert!(likely_mistake(pattern).unwrap().contains(correction), "{pattern}");
         }
-        for pattern in ["/locks/.*", "/locks(/.*)?", "/one-key", "/a/[^/]*"] {
+        for pattern in ["/locks/.*", "/locks(/.*)?", "/one-key", "/a/[^/]*", r"/a\d*", "/[a*]"] {
             assert_eq!(likely_mistake(pattern), None, "{pattern}");
         }
     }
