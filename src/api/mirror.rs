@@ -564,8 +564,7 @@ pub struct EtcdMirrorStatus {
     /// How far the target is behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<LagStatus>,
-    /// Number of mirrored keys at the last comparison, such as "1,204,331 keys". Before any comparison it includes ignored keys. During a
-    /// scan, its progress, such as "88 %".
+    /// Number of mirrored keys in the target, such as "1,204,331 keys". During a scan, its progress, such as "88 %".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced: Option<String>,
     /// The last scan that wrote differences.

@@ -12,12 +12,9 @@ use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{read_own, within};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::Own;
-use crate::engine::resync::owned_after;
 use crate::engine::transaction::OwnKey;
 use crate::keyspace::{OWN_KEYS, Side};
-use crate::store::checkpoint::{
-    Area, Checkpoint, Claim, Owner, Position, Role, Scan, claims_text, parse_claims,
-};
+use crate::store::checkpoint::{Checkpoint, Claim, Owner, Position, Role, Scan, claims_text, parse_claims};
 use crate::switchover::leases::listing::{AttachedKeys, LeaseInfo, describe};
 use crate::switchover::promote::expire;
 use crate::text::shown;
@@ -130,23 +127,13 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
     Err(again("an agent of the mirror still writes, so stop it".to_owned()))
 }
 
-/// The checkpoint at the beginning of a scan, as the engine's `scan_anew` makes it.
+/// The checkpoint at the beginning of a scan that owns no key. Clients may write here from now on, so the next agent only adds
+/// what is missing, and stops at any other difference as a first sync does.
 fn with_new_scan(checkpoint: Checkpoint) -> Checkpoint {
-    let (counter, config) = (checkpoint.counter + 1, &checkpoint.config);
-    let again = |scan: &Scan| Scan {
-        owned: owned_after(scan, config),
-        cursor: None,
-        revision: 0,
-        approved: false,
-        ..scan.clone()
-    };
-    let position = match &checkpoint.position {
-        Position::Stream { .. } => {
-            let owned = vec![Area { config: config.clone(), below: None }];
-            Position::Resync(Scan { owned, ..Scan::new(counter) })
-        }
-        Position::First(scan) => Position::First(again(scan)),
-        Position::Resync(scan) => Position::Resync(again(scan)),
+    let counter = checkpoint.counter + 1;
+    let position = match checkpoint.position {
+        Position::First(_) => Position::First(Scan::new(counter)),
+        Position::Stream { .. } | Position::Resync(_) => Position::Resync(Scan::new(counter)),
     };
     // Without `looked` the next agent does not report the expiry as another client's writes.
     Checkpoint { counter, position, looked: 0, ..checkpoint }

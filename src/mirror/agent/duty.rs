@@ -312,6 +312,10 @@ impl<'a> Situation<'a> {
         if other.is_some_and(Records::is_active) {
             return None;
         }
+        // The other agent fences this site for a realignment.
+        if self.config.active != name && self.realignment_term().is_some() {
+            return None;
+        }
         let can_cancel = own.unsent.is_some() || other.is_some();
         let is_left = own.keys.fenced && can_cancel && !self.acts();
         (is_left || own.unsent == Some(Unsent::Lifting))

@@ -105,19 +105,19 @@ fn is_active_in(records: &Records, term: u64) -> bool {
 
 /// Revokes the old site's leases that are empty by now, and returns whether none is left to wait for.
 async fn end_sessions(old: &AgentConfig, pair: &BothSides, is_late: bool) -> Result<bool, SwitchError> {
-    let access = strongest_access(old, &old.active);
-    let follower = client(&access).await?;
+    let access = &pair.old;
+    let follower = client(access).await?;
     let active = match old.leases {
         // The leases that are left have clients at the new site.
         LeasePolicy::Recreate if is_late => {
-            return sessions::forget(&follower, &pair.id).await.map(|()| true).map_err(switch_error(&access));
+            return sessions::forget(&follower, &pair.id).await.map(|()| true).map_err(switch_error(access));
         }
         LeasePolicy::Recreate => Some(client(&strongest_access(old, old.other(&old.active))).await?),
         LeasePolicy::Strip | LeasePolicy::Skip => None,
     };
     sessions::revoke_empty(&follower, active.as_ref(), &pair.id, &pair.keyspace()?)
         .await
-        .map_err(switch_error(&access))
+        .map_err(switch_error(access))
 }
 
 /// The site is read again first, because the copies at a follower must stay.

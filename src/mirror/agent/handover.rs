@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Error};
-use quorate_client::error::{EtcdError, classify, error_message};
+use quorate_client::error::error_message;
 
 use super::config::AgentConfig;
 use super::drain::changes;
@@ -16,6 +16,7 @@ use crate::config::{LeasePolicy, MirrorId};
 use crate::keyspace::Keyspace;
 use crate::run::RunRequest;
 use crate::switchover::leases::copies::ActiveLeases;
+use crate::switchover::leases::listing::is_unlistable;
 use crate::switchover::leases::queues::RecordedOrder;
 use crate::switchover::leases::{order, sessions};
 use crate::switchover::permissions::Writers;
@@ -55,9 +56,9 @@ impl Sites {
         tokio::try_join!(client(&self.active), client(&self.follower))
     }
 
-    /// `None` if the user may not list them.
+    /// `None` if they cannot be listed.
     async fn read_leases(&self, active: &Client) -> Result<Option<ActiveLeases>, SwitchError> {
-        unless_denied(ActiveLeases::read(active, &self.id, &self.keyspace).await, &self.active)
+        unless_unlistable(ActiveLeases::read(active, &self.id, &self.keyspace).await, &self.active)
     }
 
     /// Records the order unless it is `last`, and returns it.
@@ -75,16 +76,17 @@ impl Sites {
 /// Does all that can be done while clients still write. `None` if there is nothing to hand over.
 pub(super) async fn prepare(old: &AgentConfig, pair: &BothSides) -> Result<Option<Handover>, Problem> {
     let sites = Sites::of(old, pair)?;
-    let (active, follower) = sites.connect().await?;
     if old.leases != LeasePolicy::Recreate {
         // The follower's sessions from before the last switch could be renewed once it is active again.
-        let revoked = sessions::revoke_empty(&follower, None, &pair.id, &sites.keyspace).await;
-        revoked.map_err(switch_error(&sites.follower))?;
+        let revoked =
+            sessions::revoke_empty(&client(&pair.new).await?, None, &pair.id, &sites.keyspace).await;
+        revoked.map_err(switch_error(&pair.new))?;
         return Ok(None);
     }
+    let (active, follower) = sites.connect().await?;
     let Some(mut leases) = sites.read_leases(&active).await? else { return Ok(None) };
     let copied = leases.copy_missing(&active, &follower, &pair.id).await;
-    if unless_denied(copied, &sites.follower)?.is_none() {
+    if unless_unlistable(copied, &sites.follower)?.is_none() {
         return Ok(None);
     }
     leases.renew_all(&follower).await.map_err(switch_error(&sites.follower))?;
@@ -136,10 +138,13 @@ pub(super) async fn outlive_sessions(handover: Option<&Handover>) {
     }
 }
 
-/// `None` if the user may not list the leases. The readiness has warned of that, and released mirrors have switched without it.
-pub(super) fn unless_denied<T>(result: Result<T, Error>, site: &Access) -> Result<Option<T>, SwitchError> {
+/// `None` if the leases cannot be listed. The readiness has warned of that, and released mirrors have switched without it.
+pub(super) fn unless_unlistable<T>(
+    result: Result<T, Error>,
+    site: &Access,
+) -> Result<Option<T>, SwitchError> {
     match result {
-        Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => {
+        Err(error) if is_unlistable(&error) => {
             tracing::warn!(
                 "locks are not protected, because the leases cannot be listed: {}",
                 describe_error(site, &error)

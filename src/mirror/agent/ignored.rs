@@ -112,7 +112,7 @@ async fn visit_names(client: &Client, spans: Vec<Span>, mut visit: impl FnMut(&[
 
 impl Agent {
     /// Keeps the counts in the status current for one version of the file, and shows `doctor` that an agent runs.
-    pub(super) async fn count_ignored(&self, config: &AgentConfig) -> Infallible {
+    pub(super) async fn keep_counts_current(&self, config: &AgentConfig) -> Infallible {
         self.state().known.ignored.retain(|pattern, _| config.ignore.contains(pattern));
         for warning in warnings(&config.ignore) {
             tracing::warn!("{warning}");

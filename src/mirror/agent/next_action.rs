@@ -171,9 +171,9 @@ fn promoted(
     // other agent already sends users here, whatever this file says.
     let is_fenced =
         config.gives_up.is_some() || [before.term, now.term].into_iter().any(|term| has_fence(config, term));
-    // After a restore of the follower from an earlier term, the fence of the last switch may be gone from the file.
-    let was_switched = now.handled_active == to;
-    if config.site.is_some() || (config.active == to && (is_fenced || was_switched)) {
+    // After a restore of the follower, or a realignment that was interrupted, the file need not have a fence.
+    let is_by_an_agent = now.handled_active == to || now.handled_active.is_empty();
+    if config.site.is_some() || (config.active == to && (is_fenced || is_by_an_agent)) {
         return NextAction::Return { old, to: to.to_owned(), term: now.term };
     }
     NextAction::Follow(Box::new(config.clone()))

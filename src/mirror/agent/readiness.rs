@@ -21,7 +21,6 @@ use crate::switchover::leases::listing::{describe, list_ids};
 use crate::switchover::leases::warnings::{Renewals, warnings};
 use crate::switchover::permissions;
 use crate::switchover::revisions::{self, LARGEST_GAP, MARGIN, may_compact, too_large};
-use crate::switchover::steps::{client, switch_error};
 use crate::text::shown;
 
 /// How often the fence is checked. A check reads all users and roles, and etcd logs its question whether auth is on.
@@ -111,7 +110,7 @@ impl Agent {
     /// Checks both sites' alarms, and that the revision can rise.
     async fn check_sites(&self, old: &AgentConfig, to: &str) -> Result<(), Problem> {
         let from = &old.active;
-        let (own_alarm, other_alarm) = tokio::try_join!(read_alarm(old, from), read_alarm(old, to))?;
+        let (own_alarm, other_alarm) = tokio::join!(read_alarm(old, from), read_alarm(old, to));
         if let Some(alarm) = other_alarm {
             return Err(refused(format!("{to} takes no writes, because it has {}", alarm.with_remedy())));
         }
@@ -179,15 +178,12 @@ async fn list_writable(config: &AgentConfig, site: &str) -> Result<Vec<(String, 
 }
 
 /// A member's status has the alarms of all members. Asking for them directly would go through etcd's log.
-async fn read_alarm(config: &AgentConfig, site: &str) -> Result<Option<Alarm>, Problem> {
-    let access = strongest_access(config, site);
-    let status = within(status(&client(&access).await?)).await.map_err(switch_error(&access))?;
-    let has =
-        |name| status.iter().flat_map(etcd_client::StatusResponse::errors).any(|error| error.contains(name));
-    Ok([("CORRUPT", Alarm::Corrupt), ("NOSPACE", Alarm::NoSpace)]
-        .into_iter()
-        .find(|(name, _)| has(*name))
-        .map(|(_, alarm)| alarm))
+/// A site that does not answer, or refuses the credentials, is reported by the other checks.
+async fn read_alarm(config: &AgentConfig, site: &str) -> Option<Alarm> {
+    let client = reach(&strongest_access(config, site)).await.ok()?;
+    let status = within(status(&client)).await.ok()??;
+    let has = |name: &str| status.errors().iter().any(|error| error.contains(name));
+    if has("CORRUPT") { Some(Alarm::Corrupt) } else { has("NOSPACE").then_some(Alarm::NoSpace) }
 }
 
 /// What a switch would do to the active site's leased keys and locks.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::config::{AgentConfig, Revisions};
 use super::duty::{Duty, Records};
-use super::engine_settings::{pair, strongest_access};
+use super::engine_settings::{pair, run_request, strongest_access, writers};
 use super::opening::welcome;
 use super::problems::refused;
 use super::report::approval;
-use super::reversal::{Unapproved, first_names, reverse};
+use super::reversal::{Unapproved, first_names, late_writes, reverse};
 use super::run::{Agent, RunOutcome};
 use super::status::{Problem, ProblemReason, SwitchStep};
 use super::withdraw::withdraw;
@@ -112,6 +112,15 @@ impl Agent {
         if rises {
             let raised = revisions::raise_and_compact(&connection, &pair.id, own.revision, above).await;
             raised.map_err(switch_error(&access))?;
+        }
+        // The other agent may have lifted the fence meanwhile, if its file still names its own site.
+        withdraw(old, &pair.id, other).await?;
+        let (request, writers) = (run_request(old, false)?, writers(old, other)?);
+        if late_writes(&pair, &request, writers.as_ref(), found.revision, other).await.is_some() {
+            return Err(refused(format!(
+                "Clients may have written to {other} since the plan was made, so it is not carried out. Stop them, and \
+                 approve the next plan."
+            )));
         }
         loss::realign(&pair.new, &pair.id, own_records.map(|own| &own.keys.site), term).await?;
         self.step(SwitchStep::REVERSE);

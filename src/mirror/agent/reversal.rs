@@ -175,7 +175,7 @@ pub(super) async fn reverse(
 ) -> Result<(), SwitchError> {
     let access = strongest_access(old, &old.active);
     let listed = sessions::list(&client(&access).await?, &pair.id, &pair.keyspace()?).await;
-    let sessions = handover::unless_denied(listed, &access)?.unwrap_or_default();
+    let sessions = handover::unless_unlistable(listed, &access)?.unwrap_or_default();
     reverse_from(pair, Reversal { from, term, to: old.other(&old.active), begins, sessions }).await
 }
 

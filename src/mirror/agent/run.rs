@@ -338,7 +338,7 @@ impl Agent {
             never = self.watch_sites(config, &id) => match never {},
             never = Box::pin(self.check_readiness(config)) => match never {},
             never = Box::pin(self.end_former_leases(config)) => match never {},
-            never = Box::pin(self.count_ignored(config)) => match never {},
+            never = Box::pin(self.keep_counts_current(config)) => match never {},
         }
     }
 

@@ -163,6 +163,10 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
         return sorted(plan);
     }
     let (Ok([first, second]), Some(fence)) = (<[Input; 2]>::try_from(inputs), fence) else {
+        // The agent would keep its old file, and with it the site that was given up and has withdrawn its consent.
+        if observed.clusters.values().any(|seen| *seen == ClusterSeen::NoConsent) {
+            stop(desired, observed, &mut plan);
+        }
         return sorted(plan);
     };
     run(desired, observed, &mut plan, [first, second], fence);

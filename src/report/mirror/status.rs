@@ -54,7 +54,7 @@ pub struct AgentStatus {
     /// The current scan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scan: Option<ScanProgress>,
-    /// Number of mirrored keys at the last scan or comparison.
+    /// Number of mirrored keys, as counted at the follower.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
     /// Counters since the agent started.

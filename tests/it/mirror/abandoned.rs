@@ -4,13 +4,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use etcd_client::PutOptions;
-use quorate_mirror::agent::status::AgentPhase;
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::config::MirrorId;
 use quorate_mirror::store::checkpoint::Position;
 use quorate_pair::programs::until;
 use quorate_pair::{Pair, Side};
 
-use super::agent::{File, status, until_it_says};
+use super::agent::{File, problem, status, until_it_says};
 use super::{Mirror, alike, checkpoint, ended, held, level, pass};
 
 /// A source with two leased keys and one other.
@@ -47,7 +47,7 @@ async fn released_copies_expire_and_a_recreated_mirror_brings_them_back() {
     let (code, printed) = quorate(&pair.target, &["mirror", "release"]).await;
     assert!(code == Some(0) && printed.contains("write them again: 2\n"), "{printed}");
     assert!(matches!(checkpoint(&pair.target).await.unwrap().position, Position::Resync(_)));
-    pair.source.etcd.put("/plain", "2").await;
+    pair.source.etcd.put("/later", "1").await;
     assert_eq!(mirror.ended().await.code, Some(13));
 
     let mut target = pair.target.client().await;
@@ -58,8 +58,13 @@ async fn released_copies_expire_and_a_recreated_mirror_brings_them_back() {
     }
     assert_eq!(held(&pair.target, "").await.len(), 1);
 
-    let file = File::of(&pair);
+    pair.target.etcd.put("/of a client", "1").await;
+    let mut file = File::of(&pair);
     let agent = Mirror::by_file(&file.path());
+    let has_stopped = |said: &AgentStatus| problem(said) == Some(ProblemReason::TargetDiffers);
+    until_it_says(&agent, "that a client has written", has_stopped).await;
+    assert_eq!(held(&pair.target, "/of a client").await.len(), 1);
+    file.change(|config| config.prune = true);
     level(&pair.source, &pair.target).await;
     alike(&pair.source, "", &pair.target, "").await;
     let holding = MirrorId::new("default").unwrap().parking();

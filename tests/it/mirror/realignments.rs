@@ -49,7 +49,7 @@ async fn follow_advice(sites: &mut Sites) -> u64 {
     let (mut deletes, mut followed) = (0, Vec::new());
     until_within(patience() * 3, "the pair streams", async || {
         let mut is_streaming = true;
-        for site in 0..2 {
+        for (site, name) in NAMES.into_iter().enumerate() {
             let said = status(sites.agent(site)).await.unwrap_or_default();
             let is_current = said.fingerprint == sites.files[site].fingerprint();
             is_streaming &= is_current && follows(NAMES[0])(&said) && said.lag_revisions == Some(0);
@@ -66,7 +66,7 @@ async fn follow_advice(sites: &mut Sites) -> u64 {
             } else {
                 continue;
             }
-            println!("at {}: {}", NAMES[site], problem.message);
+            println!("at {name}: {}", problem.message);
             followed.push(problem.reason);
         }
         is_streaming && keys(sites.side(0)).await == keys(sites.side(1)).await

@@ -55,6 +55,11 @@ pub(crate) async fn list_ids(client: &Client, id: &MirrorId) -> Result<Vec<i64>,
     Ok(listed.leases().iter().map(LeaseStatus::id).filter(|lease| !holding.has(*lease)).collect())
 }
 
+/// Whether a retry cannot list the leases: the user may not, or there are more than about 350,000.
+pub(crate) fn is_unlistable(error: &Error) -> bool {
+    matches!(classify(error), Some(EtcdError::PermissionDenied | EtcdError::ResponseTooLarge))
+}
+
 /// Those of the leases that still exist, in any order.
 pub(crate) async fn describe(client: &Client, ids: Vec<i64>) -> Result<Vec<LeaseInfo>, Error> {
     let described = futures::stream::iter(ids).map(|id| describe_one(client, id));

@@ -5,9 +5,8 @@
 
 use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, KeyValue, PutOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
-use quorate_client::error::{EtcdError, classify};
 
-use super::listing::{CONCURRENT_REQUESTS, LeaseInfo, describe_all};
+use super::listing::{CONCURRENT_REQUESTS, LeaseInfo, describe_all, is_unlistable};
 use super::queues::{Contender, Contenders, RecordedOrder, queue_of};
 use crate::client::target::within;
 use crate::config::MirrorId;
@@ -70,7 +69,7 @@ pub(crate) async fn restore(
     let stored = stored.kvs().first();
     let order: RecordedOrder =
         stored.and_then(|stored| serde_json::from_slice(stored.value()).ok()).unwrap_or_default();
-    let leases = if order.is_final { None } else { describe_if_allowed(client, id).await? };
+    let leases = if order.is_final { None } else { describe_if_listable(client, id).await? };
     let contenders = match leases {
         Some(leases) => read_contenders(client, &leases, keyspace, side).await?,
         None => read_keys(client, order.keys()).await?,
@@ -82,9 +81,9 @@ pub(crate) async fn restore(
 }
 
 /// A failover must not wait for a permission that the mirror does not need otherwise.
-async fn describe_if_allowed(client: &Client, id: &MirrorId) -> Result<Option<Vec<LeaseInfo>>, Error> {
+async fn describe_if_listable(client: &Client, id: &MirrorId) -> Result<Option<Vec<LeaseInfo>>, Error> {
     match describe_all(client, id).await {
-        Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
+        Err(error) if is_unlistable(&error) => Ok(None),
         leases => leases.map(Some),
     }
 }
