@@ -272,12 +272,12 @@ spec:
                     type: string
                 type: object
               fence:
-                description: "How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --writers-stopped."
+                description: "How writers of the old site are kept out while the sites are switched. Without it a switch is refused, unless you confirm for this one switch that the writers are stopped: kubectl quorate mirror switch --to SITE --writers-stopped."
                 nullable: true
                 properties:
                   mode:
                     default: Roles
-                    description: "Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are copied, and get them back when the site is active again; a switch is refused if auth is off or another role may still write) or Manual (you promise to stop the writers before every change of active). To promise it for one switch only, leave fence out and use kubectl quorate mirror switch --writers-stopped. Default: Roles."
+                    description: "Roles (at the old site the writers' roles lose their permissions to write mirrored keys before the last changes are copied, and get them back when the site is active again; a switch is refused if auth is off or another role may still write) or Manual (you promise to stop the writers before every change of active). To promise it for one switch only, leave fence out and use kubectl quorate mirror switch --to SITE --writers-stopped. Default: Roles."
                     enum:
                     - Roles
                     - Manual
@@ -292,7 +292,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   root:
-                    description: "Credentials of etcd's user root, in mode Roles: one entry for each site. At a site with clusterRef the agent then always connects as root, because the user of the applications, which it uses otherwise, may be kept out. Default: none."
+                    description: "Credentials of etcd's user root, in mode Roles: at most one entry for each site. At a site with clusterRef the agent always connects as root in this mode, because the user of the applications, which it uses otherwise, may be kept out. Default: an external site's own Secrets, and the Secret NAME-operator of an EtcdCluster in this namespace whose certificates the operator issues. Any other site needs an entry."
                     items:
                       description: Credentials of etcd's user root at a site.
                       properties:
@@ -330,8 +330,8 @@ spec:
                       type: object
                       x-kubernetes-validations:
                       - message: >-
-                          fence.root needs a Secret of etcd's user root at each site. Use tlsSecretRef or
-                          authSecretRef.
+                          fence.root needs a Secret of etcd's user root in each entry. Use tlsSecretRef
+                          or authSecretRef.
                         rule: has(self.tlsSecretRef) || has(self.authSecretRef)
                     maxItems: 4
                     type: array
@@ -438,7 +438,7 @@ spec:
                 type: object
               leases:
                 default: Strip
-                description: "What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target; when the target becomes active, their owners have a minute to renew them), Skip (they are not copied) or Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the active site; when the target becomes active, their owners must keep them alive there). After an edit both sides are compared. Default: Strip."
+                description: "What happens to keys with a lease: Strip (they are copied without the lease and do not expire in the target; when the target becomes active, their owners have a minute to write them again), Skip (they are not copied) or Recreate (they are copied with leases of the same IDs, which the agent keeps alive as long as those of the active site; when the target becomes active, their owners must keep them alive there). After an edit both sides are compared. Default: Strip."
                 enum:
                 - Strip
                 - Skip
@@ -675,8 +675,10 @@ spec:
               rule: "!has(self.mappings) || self.sites.size() != 2 || self.mappings.all(mapping, mapping.prefixes.size() == 2 && self.sites.all(site, site.name in mapping.prefixes))"
             - message: "mappings overlap: at one of the sites a prefix begins with another one, so a key would be mirrored twice. Use prefixes of which none begins with another."
               rule: "!has(self.mappings) || self.mappings.exists(mapping, self.sites.exists(site, !(site.name in mapping.prefixes))) || self.sites.all(site, self.mappings.all(one, self.mappings.exists_one(other, one.prefixes[site.name].startsWith(other.prefixes[site.name]))))"
-            - messageExpression: "'fence.root must have one entry for each site: roles are changed at the old one and at the new one. Use ' + self.sites[0].name + ' and ' + self.sites[1].name + '.'"
-              rule: "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || (has(self.fence.root) && self.fence.root.size() == 2 && self.sites.all(site, self.fence.root.exists(root, root.site == site.name)))"
+            - message: "fence.root must have one entry for each site that is external and has no Secret: roles are changed as root at both sites. Use an entry with authSecretRef."
+              rule: "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || self.sites.all(site, !has(site.external) || has(site.external.tlsSecretRef) || has(site.external.authSecretRef) || (has(self.fence.root) && self.fence.root.exists(root, root.site == site.name)))"
+            - messageExpression: "'fence.root has a site that is no name in sites. Use ' + self.sites[0].name + ' or ' + self.sites[1].name + '.'"
+              rule: "!has(self.fence) || self.fence.mode != 'Roles' || !has(self.fence.root) || self.sites.size() != 2 || self.fence.root.all(root, self.sites.exists(site, site.name == root.site))"
             - message: >-
                 agent.site must name the site of this Kubernetes cluster. Use the name of the
                 site with clusterRef.
@@ -940,7 +942,7 @@ spec:
                     type: boolean
                 type: object
               revisionGap:
-                description: "By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add."
+                description: "By how much the revision would go back in a switch. With revisions: Rising, how many revisions the agent has yet to add. While a site does not answer, it is the last value."
                 format: int64
                 nullable: true
                 type: integer
@@ -1032,9 +1034,8 @@ spec:
                 type: object
               synced:
                 description: >-
-                  Number of mirrored keys at the last comparison, such as "1,204,331 keys".
-                  Before any comparison it includes ignored keys. During a scan, its progress, such as
-                  "88 %".
+                  Number of mirrored keys in the target, such as "1,204,331 keys". During a scan,
+                  its progress, such as "88 %".
                 nullable: true
                 type: string
               target:
