@@ -227,9 +227,11 @@ impl Agent {
         self.step(SwitchStep::REVERSE);
         // The result does not matter here: the records say what is left to do.
         drop(welcome(old, &pair, to).await);
-        let (lost, ()) = tokio::join!(
+        let (lost, (), ()) = tokio::join!(
             late_writes(&pair, &request, writers.as_ref(), compared.revision, &old.active),
             handover::outlive_sessions(handover.as_ref()),
+            // Applications learn of the new site from a reading.
+            self.read_sites(old, &pair.id),
         );
         if lost.is_some() && old.site.is_some() {
             // The records now ask for `end_switch`, which lists them.
