@@ -20,7 +20,10 @@ pub(crate) fn start(format: Format) -> anyhow::Result<()> {
     let filter = EnvFilter::builder().with_default_directive(tracing::Level::INFO.into());
     let filter =
         filter.parse(with_current_targets(&std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default()))?;
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let mut log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    if !std::io::stderr().is_terminal() {
+        log = log.with_ansi(false);
+    }
     let json = match format {
         Format::Auto => !std::io::stderr().is_terminal(),
         Format::Text => false,

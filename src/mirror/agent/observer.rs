@@ -98,6 +98,7 @@ impl Agent {
         };
         let finding =
             finding(&situation, &active, target, own.as_ref()).or_else(idle).filter(|_| known.is_read());
+        let has_stopped = situation.realignment_term().is_some() && known.is_read();
         let (problem, is_certain, switches) = match finding {
             Some(Finding::Certain(problem)) => (Some(problem), true, false),
             Some(Finding::Switching(problem)) => (Some(problem), false, true),
@@ -107,6 +108,12 @@ impl Agent {
         found.take_if(|(earlier, _)| Some(&*earlier) != problem.as_ref());
         let since = problem.as_ref().map(|problem| found.get_or_insert((problem.clone(), Instant::now())).1);
         let is_due = is_certain || since.is_some_and(|since| since.elapsed() >= PATIENCE);
+        // The follower's checkpoint would otherwise be reported as that of a mirror that streams.
+        if has_stopped {
+            known.problem.clone_from(&problem);
+        } else {
+            known.problem.take_if(|problem| problem.reason == ProblemReason::PairIncomplete);
+        }
         known.notice = problem.filter(|_| is_due);
         known.observes = Some(if switches && !is_due { Observation::Switch } else { Observation::Copy });
         // Requests are for the agent that copies. This one must not carry them out when that is its turn.

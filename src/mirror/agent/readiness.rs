@@ -59,6 +59,9 @@ impl Agent {
         let mut last: Option<(u64, Instant)> = None;
         loop {
             tokio::time::sleep(PAD_AGAIN).await;
+            if self.state().known.situation(config).realignment_term().is_some() {
+                (self.state().known.readiness, last) = (None, None);
+            }
             let direction = self.state().known.direction(config);
             let Some(ActiveSite { site: active, term }) = direction.filter(|_| !self.state().known.switching)
             else {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::config::{AgentConfig, Revisions};
+use super::config::{AgentConfig, GivesUp, Revisions};
 use super::duty::{Duty, Records};
 use super::engine_settings::{pair, run_request, strongest_access, writers};
 use super::opening::welcome;
@@ -90,7 +90,8 @@ impl Agent {
         let found = loop {
             let (found, counts) = plan(&pair, other, term, Baseline::None).await?;
             if !self.is_approved(old, &found, counts) {
-                let problem = misfit(old, own_records, other_records, &found);
+                let gives_up = self.state().known.situation(old).failover(other);
+                let problem = misfit(old, own_records, other_records, &found, gives_up.as_ref());
                 return Ok(Some(Unapproved { problem, revision: found.revision }));
             }
             if is_fenced {
@@ -134,16 +135,28 @@ impl Agent {
 }
 
 /// What a user must know before the approval.
-fn misfit(old: &AgentConfig, own: Option<&Records>, others: Option<&Records>, lost: &Lost) -> Problem {
+fn misfit(
+    old: &AgentConfig,
+    own: Option<&Records>,
+    others: Option<&Records>,
+    lost: &Lost,
+    gives_up: Option<&GivesUp>,
+) -> Problem {
     let (other, site) = (&old.active, old.other(&old.active));
     let role = |records: Option<&Records>| match records {
         None => "has no record".to_owned(),
         Some(records) if records.is_active() => format!("is active in term {}", records.term()),
         Some(records) => format!("follows in term {}", records.term()),
     };
+    // The other site gets no plan against one without records, which counts as lost.
+    let and_give_up = match (own, gives_up) {
+        (None, Some(gives_up)) => format!(" and {gives_up}"),
+        (_, _) => String::new(),
+    };
     let message = format!(
         "The sites' records do not fit, as after a restore: {site} {}, and {other} {}. Nothing is copied. If {site} \
-         becomes the source, {}. To keep the data of {other} instead, set active: {other}. To let {site} overwrite it: {}.",
+         becomes the source, {}. To keep the data of {other} instead, set active: {other}{and_give_up}. \
+         To let {site} overwrite it: {}.",
         role(own),
         role(others),
         describe_loss(lost, site),
@@ -155,7 +168,7 @@ fn misfit(old: &AgentConfig, own: Option<&Records>, others: Option<&Records>, lo
 fn describe_loss(lost: &Lost, source: &str) -> String {
     let keys = if lost.put_count == 1 { "key" } else { "keys" };
     format!(
-        "{} loses its values of {} {keys}{}; quorate mirror lost shows the list that is stored at {source}",
+        "{} loses its values of {} {keys}{}; quorate mirror lost --target URL shows the list, which is stored at {source}",
         lost.site,
         lost.put_count,
         first_names(lost)

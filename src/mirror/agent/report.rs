@@ -28,6 +28,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// that an operator that polls every five seconds learns of it within ten.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
 
+/// What is reported of a site that answers, but has lost its data.
+const OF_A_LOST_SITE: [ProblemReason; 2] = [ProblemReason::PairIncomplete, ProblemReason::ActiveMismatch];
+
 /// What an observer sees the other agent do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Observation {
@@ -191,12 +194,14 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         }
     }
     // In Kubernetes the operator says how.
-    let silence =
-        status.problem.as_mut().filter(|problem| problem.reason.may_pass() && !config.is_in_kubernetes());
-    if let Some((problem, failover)) = silence.zip(status.failover.as_ref()) {
+    if let (Some(problem), Some(failover)) = (&mut status.problem, &status.failover)
+        && !config.is_in_kubernetes()
+        && (problem.reason.may_pass() || OF_A_LOST_SITE.contains(&problem.reason))
+    {
         let (lost, remaining) = (&failover.site, config.other(&failover.site));
-        problem.message +=
-            &format!(". If {lost} is lost for good, write active: {remaining} and {failover}.");
+        let message = problem.message.trim_end_matches('.');
+        problem.message =
+            format!("{message}. If {lost} is lost for good, write active: {remaining} and {failover}.");
     }
     status
 }

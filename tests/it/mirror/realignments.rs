@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_mirror::agent::config::{Fence, GivesUp, Revisions};
-use quorate_mirror::agent::status::{AgentStatus, ProblemReason};
+use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::config::{Config, MirrorId};
 use quorate_mirror::switchover::steps;
 use quorate_mirror::verify::verify;
@@ -133,6 +133,26 @@ async fn the_follower_is_restored_from_before_a_switch_and_back() {
 #[ignore = "needs etcd"]
 async fn the_follower_is_restored_from_when_it_was_active() {
     restore_and_follow_advice(1, BACKUPS[2], Revisions::Independent).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn the_plan_for_a_site_without_records_says_how_to_keep_the_other_sites_data() {
+    let mut sites = after_a_drill(Revisions::Independent).await;
+    let kept = keys(sites.side(1)).await;
+    sites.side_mut(0).etcd.restore(BACKUPS[0], &[]).await;
+    let planned = until_it_says(sites.agent(0), "its plan", |said| said.plan.is_some()).await;
+    let has_stopped =
+        |said: &AgentStatus| said.observes && said.phase == AgentPhase::Stopped && said.readiness.is_none();
+    let gives_up =
+        until_it_says(sites.agent(1), "that nothing is copied", has_stopped).await.failover.unwrap();
+    assert!(planned.problem.unwrap().message.contains(&format!("set active: b and {gives_up}.")));
+    sites.commit(1, Some(&gives_up));
+    let differs = |said: &AgentStatus| problem(said) == Some(ProblemReason::TargetDiffers);
+    until_it_says(sites.agent(0), "that it has other keys", differs).await;
+    sites.files[0].change(|config| config.prune = true);
+    sites.settled(1).await;
+    assert_eq!(keys(sites.side(0)).await, kept);
 }
 
 /// With one agent. The second backup lacks a key that the first plan has not counted.
