@@ -63,10 +63,12 @@ impl Machine {
             return;
         }
         if self.stage == Stage::Running {
+            // First, as at the start: a plan for a source that was restored across a switch could not be carried out.
+            if let Some(problem) = self.site_problem(&sample) {
+                return self.stop(Stop::Site(problem));
+            }
             if let Some(why) = undercut(floor, &sample) {
                 self.count(why);
-            } else if let Some(problem) = self.site_problem(&sample) {
-                return self.stop(Stop::Site(problem));
             }
             let known = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
             if known != sample.claims.as_ref() {
