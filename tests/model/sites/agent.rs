@@ -291,7 +291,8 @@ impl World {
                 let record = records[new].clone().map(|keys| keys.site);
                 let promoted = vec![(new, Step::Realign(record, term))];
                 let reversed = vec![(old, Step::Reverse(seen(NAMES[old]).term, term))];
-                [vec![(old, Step::ListAll(term))], fence(old), promoted, open(new), reversed].concat()
+                let listed = vec![(old, Step::ListAll(term))];
+                [listed.clone(), fence(old), listed, promoted, open(new), reversed].concat()
             }
             Duty::TakeOver { site, term } => {
                 agent.is_switching = true;
