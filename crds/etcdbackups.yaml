@@ -259,7 +259,7 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: "Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven."
+                description: "Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is being made), Paused, Stalled (the user has to act), and StoreTooSmall. With continuous: ChangesKept. With drillEveryDays: BackupProven."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -333,7 +333,7 @@ spec:
                 nullable: true
                 type: string
               last:
-                description: The last verified backup.
+                description: The last verified backup. A schedule forgets it when its store changes.
                 nullable: true
                 properties:
                   encrypted:

@@ -6034,7 +6034,7 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: "Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven."
+                description: "Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is being made), Paused, Stalled (the user has to act), and StoreTooSmall. With continuous: ChangesKept. With drillEveryDays: BackupProven."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -6108,7 +6108,7 @@ spec:
                 nullable: true
                 type: string
               last:
-                description: The last verified backup.
+                description: The last verified backup. A schedule forgets it when its store changes.
                 nullable: true
                 properties:
                   encrypted:
@@ -6269,7 +6269,9 @@ spec:
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
-            description: What to back up, when, and where to. An edit takes effect at the next backup.
+            description: >-
+              What to back up, when, and where to. An edit takes effect at the next backup,
+              which is made at once for another store.
             properties:
               clusterRef:
                 description: The EtcdCluster, in this namespace.
@@ -6546,7 +6548,7 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: "Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven."
+                description: "Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is being made), Paused, Stalled (the user has to act), and StoreTooSmall. With continuous: ChangesKept. With drillEveryDays: BackupProven."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -6620,7 +6622,7 @@ spec:
                 nullable: true
                 type: string
               last:
-                description: The last verified backup.
+                description: The last verified backup. A schedule forgets it when its store changes.
                 nullable: true
                 properties:
                   encrypted:
@@ -7627,6 +7629,10 @@ rules:
   - apiGroups: [batch]
     resources: [jobs, cronjobs]
     verbs: [get, list, watch, create, patch]
+  # To replace a Job of a schedule that has an outdated spec.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [delete]
   # Any Secret by its name; none can be listed. None is deleted: OwnerReferencesPermissionEnforcement asks for that verb when the members' volumes
   # become owners of the CA.
   - apiGroups: [""]

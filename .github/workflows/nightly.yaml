@@ -32,6 +32,7 @@ jobs:
           - many-at-once
           - every-revision
           - roll-outs
+          - undo
           - large-adoption
           - robustness
           - harmless

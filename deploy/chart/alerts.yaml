@@ -144,6 +144,21 @@ groups:
         annotations:
           description: 'The EtcdBackupSchedule {{ $labels.name }} in {{ $labels.namespace }} lacks a backup that was due {{ $value | humanizeDuration }} ago.'
           runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupoverdue
+      # Of the newest backup of all schedules, also paused ones. A schedule that is on time may have a longer interval.
+      - alert: EtcdBackupTooOld
+        expr: >-
+          time() - max by (namespace, etcd_cluster) (quorate_backup_schedule_info * on (namespace, name) group_left ()
+          max by (namespace, name) (quorate_backup_timestamp_seconds or 0 * quorate_backup_ready)) > 86400
+          unless on (namespace, etcd_cluster) (quorate_backup_schedule_info
+          and on (namespace, name) quorate_backup_timestamp_seconds
+          and on (namespace, name) (quorate_backup_due_timestamp_seconds > time() or quorate_backup_changes_kept == 1))
+          and on (namespace, etcd_cluster) label_replace(quorate_cluster_ready == 1, "etcd_cluster", "$1", "name", "(.+)")
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          description: 'The schedules of {{ $labels.etcd_cluster }} in {{ $labels.namespace }} have no backup of the last day.'
+          runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackuptooold
       - alert: EtcdBackupChangesLagging
         expr: >-
           min by (namespace, name) (quorate_backup_changes_kept) == 0

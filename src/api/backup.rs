@@ -107,7 +107,7 @@ pub struct EtcdBackupSpec {
     pub resources: Option<ResourceRequirements>,
 }
 
-/// What to back up, when, and where to. An edit takes effect at the next backup.
+/// What to back up, when, and where to. An edit takes effect at the next backup, which is made at once for another store.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "quorate.dev",
@@ -235,7 +235,7 @@ pub struct BackupStatus {
     /// The generation that the operator has seen; -1 before the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The last verified backup.
+    /// The last verified backup. A schedule forgets it when its store changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<BackupMade>,
     /// When the next backup is due, or was. An hour later the schedule is Stalled.
@@ -256,7 +256,7 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// Conditions: Ready (the last backup was made and verified). Present only while true: Reconciling (a backup waits or is
-    /// being made), Paused, and Stalled (the user has to act). With continuous: ChangesKept. With drillEveryDays: BackupProven.
+    /// being made), Paused, Stalled (the user has to act), and StoreTooSmall. With continuous: ChangesKept. With drillEveryDays: BackupProven.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -35,6 +35,8 @@ pub const HISTORY_RISK: &str = "HistoryRisk";
 pub const BACKUP_PROVEN: &str = "BackupProven";
 /// The last changes are in the store (present only with `spec.continuous`, while the schedule runs).
 pub const CHANGES_KEPT: &str = "ChangesKept";
+/// The volume of a schedule is too small for the backups that it keeps (present only while true).
+pub const STORE_TOO_SMALL: &str = "StoreTooSmall";
 /// Work is in progress (present only while true).
 pub const RECONCILING: &str = "Reconciling";
 /// The user has to act before the work can go on (present only while true).

@@ -50,19 +50,19 @@ pub(crate) struct Leased {
 
 /// The same with its revisions.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Versioned {
+pub(crate) struct Versioned {
     #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     #[prost(int64, tag = "2")]
-    created: i64,
+    pub(crate) created: i64,
     #[prost(int64, tag = "3")]
     modified: i64,
     #[prost(int64, tag = "4")]
     version: i64,
     #[prost(bytes = "vec", tag = "5")]
-    value: Vec<u8>,
+    pub(crate) value: Vec<u8>,
     #[prost(int64, tag = "6")]
-    lease: i64,
+    pub(crate) lease: i64,
 }
 
 /// The revision of a record: that of its transaction, and its place in it.

@@ -1,11 +1,15 @@
 //! Opens a snapshot file, and proves that it is whole.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
+use tempfile::NamedTempFile;
 
 use crate::bolt::{Damage, Database, Pages};
 use crate::contents::Contents;
@@ -14,27 +18,66 @@ use crate::metadata::Metadata;
 /// etcd ends a snapshot with the SHA-256 of all before it. The database is a number of blocks of this size.
 const SUM: usize = 32;
 const BLOCK: u64 = 512;
+/// Time between two reads at the end of a file that still grows.
+const GROWTH_PAUSE: Duration = Duration::from_millis(5);
 
 /// The checksum of a snapshot, from its bytes as they come.
-#[derive(Default)]
 pub struct Sum {
     /// All but the last bytes, which are the checksum itself.
-    before: Sha256,
+    before: Context,
     last: Vec<u8>,
     length: u64,
 }
 
-impl Sum {
-    fn of(mut file: File) -> io::Result<Self> {
-        let (mut sum, mut buffer) = (Self::default(), vec![0; 1 << 20]);
-        loop {
-            match file.read(&mut buffer)? {
-                0 => return Ok(sum),
-                read => sum.add(buffer.get(..read).unwrap_or_default()),
-            }
-        }
+impl Default for Sum {
+    fn default() -> Self {
+        Self { before: Context::new(&SHA256), last: Vec::new(), length: 0 }
+    }
+}
+
+/// A thread that computes the checksum of a file, also while that is still appended to.
+pub(crate) struct RunningSum {
+    /// Is dropped when the file is complete.
+    is_growing: Sender<()>,
+    thread: JoinHandle<io::Result<Sum>>,
+}
+
+impl RunningSum {
+    pub(crate) fn begin(path: &Path) -> io::Result<Self> {
+        Self::of_file(File::open(path)?)
     }
 
+    pub(crate) fn of_file(file: File) -> io::Result<Self> {
+        let (is_growing, end) = channel();
+        let thread = std::thread::Builder::new().spawn(move || {
+            let (mut sum, mut buffer, mut is_complete) = (Sum::default(), vec![0; 1 << 20], false);
+            loop {
+                match file.read_at(&mut buffer, sum.length)? {
+                    0 if is_complete => return Ok(sum),
+                    0 => is_complete = end.recv_timeout(GROWTH_PAUSE) != Err(RecvTimeoutError::Timeout),
+                    read => sum.add(buffer.get(..read).unwrap_or_default()),
+                }
+            }
+        })?;
+        Ok(Self { is_growing, thread })
+    }
+
+    /// The file must be complete.
+    fn finish(self) -> io::Result<Sum> {
+        drop(self.is_growing);
+        self.thread.join().unwrap_or_else(|_| Err(io::Error::other("its checksum was not computed")))
+    }
+
+    /// Ends a complete database with its checksum, as etcd does.
+    pub(crate) fn append_to(self, file: &File) -> io::Result<()> {
+        let Sum { mut before, last, length } = self.finish()?;
+        before.update(&last);
+        file.write_all_at(before.finish().as_ref(), length)?;
+        file.sync_all()
+    }
+}
+
+impl Sum {
     /// Adds the next bytes.
     pub fn add(&mut self, bytes: &[u8]) {
         self.length += bytes.len() as u64;
@@ -50,7 +93,7 @@ impl Sum {
     fn checked(self) -> Result<u64, InvalidSnapshot> {
         let bytes = self.length.checked_sub(SUM as u64).filter(|bytes| bytes % BLOCK == 0);
         let bytes = bytes.ok_or(InvalidSnapshot::NoSum)?;
-        (self.before.finalize().as_slice() == self.last).then_some(bytes).ok_or(InvalidSnapshot::WrongSum)
+        (self.before.finish().as_ref() == self.last).then_some(bytes).ok_or(InvalidSnapshot::WrongSum)
     }
 }
 
@@ -89,22 +132,30 @@ impl Pages for File {
 
 /// Checks the checksum and every bucket, side by side.
 pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
-    let file = File::open(path).map_err(Damage::Read)?;
-    let length = file.metadata().map_err(Damage::Read)?.len();
+    inspect_with(path, RunningSum::begin(path).map_err(Damage::Read)?)
+}
+
+/// The same for a file whose checksum is being computed already.
+pub(crate) fn inspect_with(path: &Path, sum: RunningSum) -> Result<Snapshot, InvalidSnapshot> {
+    let length = std::fs::metadata(path).map_err(Damage::Read)?.len();
     // A file that was cut can still be read if it lost only free pages.
     let has_all_pages = |snapshot: Snapshot| snapshot.database.size() <= length;
-    std::thread::scope(|scope| {
-        let sum = scope.spawn(|| Sum::of(file));
-        let snapshot = read_as_it_is(path, length.saturating_sub(SUM as u64));
-        let sum = sum.join().unwrap_or_else(|_| Err(io::Error::other("its checksum was not computed")));
-        match sum.map_err(Damage::Read)?.checked() {
-            Err(InvalidSnapshot::NoSum) if inspect_member_file(path).is_ok_and(has_all_pages) => {
-                Err(InvalidSnapshot::MemberFile)
-            }
-            Err(invalid) => Err(invalid),
-            Ok(_) => snapshot,
+    let snapshot = read_as_it_is(path, length.saturating_sub(SUM as u64));
+    match sum.finish().map_err(Damage::Read)?.checked() {
+        Err(InvalidSnapshot::NoSum) if inspect_member_file(path).is_ok_and(has_all_pages) => {
+            Err(InvalidSnapshot::MemberFile)
         }
-    })
+        Err(invalid) => Err(invalid),
+        Ok(_) => snapshot,
+    }
+}
+
+/// Ends a database that was just written with its checksum, and meanwhile checks every bucket.
+pub(crate) fn add_checksum(file: &NamedTempFile) -> Result<Snapshot, InvalidSnapshot> {
+    let sum = RunningSum::begin(file.path()).map_err(Damage::Read)?;
+    let snapshot = read_as_it_is(file.path(), file.as_file().metadata().map_err(Damage::Read)?.len());
+    sum.append_to(file.as_file()).map_err(Damage::Read)?;
+    snapshot
 }
 
 /// Reads a file of which this is the checksum.
@@ -132,6 +183,10 @@ fn read(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
+    use sha2::{Digest as _, Sha256};
+
     use super::*;
 
     #[test]
@@ -151,8 +206,21 @@ mod tests {
     }
 
     #[test]
+    fn the_checksum_of_a_growing_file_covers_all_that_was_written() {
+        let mut bytes = vec![7; 4096 * 512];
+        bytes.extend(Sha256::digest(&bytes).as_slice());
+        let mut file = NamedTempFile::new().unwrap();
+        let sum = RunningSum::begin(file.path()).unwrap();
+        for part in bytes.chunks(300_000) {
+            std::thread::sleep(GROWTH_PAUSE * 2);
+            file.write_all(part).unwrap();
+        }
+        assert_eq!(sum.finish().unwrap().checked().unwrap(), 4096 * 512);
+    }
+
+    #[test]
     fn a_damaged_list_of_free_pages_is_found() {
-        let file = tempfile::NamedTempFile::new().unwrap();
+        let file = NamedTempFile::new().unwrap();
         let mut writer = crate::bolt_writer::Writer::new(file.reopen().unwrap()).unwrap();
         for name in [b"key".as_slice(), b"meta"] {
             writer.bucket(name).finish().unwrap();
@@ -182,7 +250,7 @@ mod tests {
     fn a_database_that_lost_only_free_pages_was_cut() {
         use crate::bolt::{self, HEADER};
 
-        let file = tempfile::NamedTempFile::new().unwrap();
+        let file = NamedTempFile::new().unwrap();
         let mut writer = crate::bolt_writer::Writer::new(file.reopen().unwrap()).unwrap();
         for name in [b"key".as_slice(), b"meta"] {
             writer.bucket(name).finish().unwrap();

@@ -7,6 +7,7 @@ pub mod catalog;
 pub mod change_log;
 pub mod choose;
 pub mod contents;
+pub mod deletions;
 pub mod encryption;
 
 pub mod follow;
@@ -27,5 +28,6 @@ pub mod save;
 pub mod series;
 mod sorted_keys;
 pub mod store;
+pub mod stored_changes;
 pub mod timeline;
 pub mod watch_note;

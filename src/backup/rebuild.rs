@@ -6,12 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io;
 use std::pin::pin;
 
 use futures::{Stream, TryStreamExt as _};
 use prost::Message as _;
-use sha2::{Digest as _, Sha256};
 
 use crate::bolt::Damage;
 use crate::bolt_writer::{BucketWriter, Writer};
@@ -19,7 +18,7 @@ use crate::change_log::Damaged;
 use crate::contents::{
     COMPACTED, KEYS, KeyHash, Leased, Living, META, Revision, add, decoded, record_name, records, used_leases,
 };
-use crate::inspect::Snapshot;
+use crate::inspect::{RunningSum, Snapshot};
 use crate::metadata::{ALARMS, Auth, Entries, LEASES, Lease};
 use crate::replay::{Change, Replay};
 pub use crate::replay::{Moment, RebuildError};
@@ -107,6 +106,19 @@ impl<'a> Rebuild<'a> {
         compacted: i64,
         into: &mut File,
     ) -> Result<u32, RebuildError> {
+        let hash = self.write_database(pieces, edits, compacted, into).await?;
+        RunningSum::of_file(into.try_clone()?)?.append_to(into)?;
+        Ok(hash)
+    }
+
+    /// The same without the checksum at the end.
+    pub(crate) async fn write_database(
+        &self,
+        pieces: impl Stream<Item = PieceFile>,
+        edits: &Edits,
+        compacted: i64,
+        into: &File,
+    ) -> Result<u32, RebuildError> {
         let mut writer = Writer::new(into.try_clone()?)?;
         let mut keys = KeyWriter {
             bucket: writer.bucket(KEYS),
@@ -138,7 +150,6 @@ impl<'a> Rebuild<'a> {
         bucket.finish()?;
         self.write_metadata(&mut writer, edits)?;
         drop(writer.finish()?);
-        end(into)?;
         Ok(hash)
     }
 
@@ -209,19 +220,4 @@ pub fn has_all_leases(snapshot: &Snapshot) -> Result<bool, Damage> {
         }
     }
     Ok(true)
-}
-
-/// Ends the file with the checksum of all before, as etcd does.
-fn end(file: &mut File) -> io::Result<()> {
-    file.seek(SeekFrom::Start(0))?;
-    let (mut sum, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
-    loop {
-        let read = file.read(&mut buffer)?;
-        if read == 0 {
-            break;
-        }
-        sum.update(buffer.get(..read).unwrap_or_default());
-    }
-    file.write_all(&sum.finalize())?;
-    file.sync_all()
 }

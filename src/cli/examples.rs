@@ -16,7 +16,10 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("users", &["main"]),
     ("du", &["main", "main --since 1d --prefix /registry/", "--from main.db --depth 5 -o json"]),
     ("top", &["main", "--endpoints http://10.0.0.1:2379 --prefix /app/ --count 1"]),
-    ("history", &["main /app/config --values", "--from s3://backups/etcd /app/config"]),
+    (
+        "history",
+        &["main /app/config --values", "main /app/ --prefix", "--from s3://backups/etcd /app/config"],
+    ),
     ("doctor", &["main", "main --bundle main.zip"]),
     (
         "health",
@@ -43,7 +46,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("diff", &["main --at=-10m --prefix /app/", "main --members", "main --members --values --from main.db"]),
     ("restore", &["main --at latest", "main --from main.db", "main --revision 48211 --gives-up 7c3a1f0e"]),
     ("recover", &["main", "main --survivor main-0 --lost main-1,main-2 --gives-up 7c3a1f0e"]),
-    ("restore-keys", &["main --at=-10m --prefix /app/ --yes"]),
+    ("restore-keys", &["main --prefix /app/ --undo", "main --at=-10m --prefix /app/ --yes"]),
     (
         "mirror",
         &[

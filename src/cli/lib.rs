@@ -73,7 +73,7 @@ enum Command {
     /// Show which prefixes and keys are written now, and each member's disk latency and watchers.
     #[command(after_help = EXIT_CODES)]
     Top(diagnosis::top::Arguments),
-    /// Show the changes of one key, the newest first.
+    /// Show the changes of one key or below a prefix, the newest first.
     #[command(
         after_help = "Exit codes: 0 changes were found, 1 none is kept, 2 failed, 3 wrong usage, 4 forbidden, 5 timed out."
     )]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_etcd::ClusterId;
 use quorate_etcd::address::Address;
 use quorate_etcd::survey::{Answer, Silence, Survey};
 
@@ -41,15 +42,24 @@ impl Reached {
         reading
     }
 
-    /// The name and the address of the first of them.
+    /// The cluster ID, and the highest revision that a member with quorum had when it was reached.
+    pub fn head(&self) -> Result<(ClusterId, i64), NoQuorum> {
+        let answers = self.reading().into_iter().map(|(_, answer)| (answer.cluster_id, answer.revision));
+        answers.max_by_key(|(_, revision)| *revision).ok_or_else(|| self.no_quorum())
+    }
+
+    /// The name and the address of the first member that reads with quorum.
     pub fn best(&self) -> Result<(&String, &Address), NoQuorum> {
-        self.reading().first().and_then(|(name, _)| self.addresses.get_key_value(*name)).ok_or_else(|| {
-            let state = |(name, answer): (&String, &Result<Answer, Silence>)| match answer {
-                Ok(_) if self.discarded.contains(name) => format!("{name} has wrong data"),
-                Ok(_) => format!("{name} has no quorum"),
-                Err(silence) => format!("{name}: {silence}"),
-            };
-            NoQuorum(self.survey.iter().map(state).collect::<Vec<_>>().join("; "))
-        })
+        let first = self.reading().first().and_then(|(name, _)| self.addresses.get_key_value(*name));
+        first.ok_or_else(|| self.no_quorum())
+    }
+
+    fn no_quorum(&self) -> NoQuorum {
+        let state = |(name, answer): (&String, &Result<Answer, Silence>)| match answer {
+            Ok(_) if self.discarded.contains(name) => format!("{name} has wrong data"),
+            Ok(_) => format!("{name} has no quorum"),
+            Err(silence) => format!("{name}: {silence}"),
+        };
+        NoQuorum(self.survey.iter().map(state).collect::<Vec<_>>().join("; "))
     }
 }

@@ -6,6 +6,7 @@
 pub mod activity;
 pub mod doctor;
 pub mod history;
+pub mod prefix_history;
 mod records;
 pub mod redact;
 pub mod text;

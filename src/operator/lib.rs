@@ -15,6 +15,7 @@ mod lock;
 pub mod memory;
 pub mod metrics;
 pub mod mirror;
+mod needs;
 pub mod pace;
 pub mod permit;
 mod queue;

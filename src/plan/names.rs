@@ -123,6 +123,12 @@ pub const BACKUP: &str = "quorate.dev/backup";
 pub const BACKUP_SCHEDULE: &str = "quorate.dev/backup-schedule";
 /// Label on a Pod: hash of the name of the volume with backups that it mounts.
 pub const STORE: &str = "quorate.dev/store";
+/// Annotation on the Jobs and Pods of a schedule: a hash of the store that they use, with its address and its keys for encryption.
+pub const STORE_ID: &str = "quorate.dev/store-id";
+/// Annotation on a Job: the UID and the generation of the EtcdCluster whose hibernation waits for this backup.
+pub const BEFORE_HIBERNATION: &str = "quorate.dev/before-hibernation";
+/// Annotation on an EtcdRestore: etcd's revision when `kubectl quorate restore` began. The time `latest` waits until the store has it.
+pub const AWAIT_REVISION: &str = "quorate.dev/await-revision";
 /// Label: name of the EtcdRestore.
 pub const RESTORE: &str = "quorate.dev/restore";
 /// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON.

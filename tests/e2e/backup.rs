@@ -259,7 +259,10 @@ async fn a_backup_is_made_once_and_says_what_it_lacks() {
         println!("{}", told("one", "ClusterMissing").await);
         story.create(json!({"replicas": 1})).await;
         story.healthy().await;
-        println!("{}", told("one", "BackupRunning").await);
+        eventually("the missing claim is named", async || {
+            told("one", "BackupFailed").await.contains("PersistentVolumeClaim backups does not exist").then_some(())
+        })
+        .await;
         let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
         let claims = Api::<PersistentVolumeClaim>::namespaced(story.client.clone(), &story.namespace);
         claims.create(&PostParams::default(), &serde_json::from_value(claim).unwrap()).await.unwrap();

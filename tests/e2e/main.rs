@@ -54,6 +54,7 @@ mod replace;
 mod robustness;
 mod rollout;
 mod scaling;
+mod schedules;
 mod sites;
 mod sizes;
 mod slow_apiserver;

@@ -26,3 +26,36 @@ tests:
             exp_annotations:
               description: The EtcdBackupSchedule main in a does not keep the last changes.
               runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackupchangeslagging
+  - name: a cluster that serves alerts by the age of what can be restored, unless its schedule is on time
+    interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_ready{namespace="a", name="paused"}', values: 1x1560}
+      - {series: 'quorate_backup_schedule_info{namespace="a", name="paused", etcd_cluster="paused"}', values: 1x1560}
+      - {series: 'quorate_backup_ready{namespace="a", name="paused"}', values: 1x1560}
+      - {series: 'quorate_backup_timestamp_seconds{namespace="a", name="paused"}', values: 0x1560}
+      - {series: 'quorate_cluster_ready{namespace="a", name="empty"}', values: 1x1560}
+      - {series: 'quorate_backup_schedule_info{namespace="a", name="empty", etcd_cluster="empty"}', values: 1x1560}
+      - {series: 'quorate_backup_ready{namespace="a", name="empty"}', values: 1x1560}
+      - {series: 'quorate_backup_due_timestamp_seconds{namespace="a", name="empty"}', values: 900000x1560}
+      - {series: 'quorate_cluster_ready{namespace="a", name="weekly"}', values: 1x1560}
+      - {series: 'quorate_backup_schedule_info{namespace="a", name="weekly", etcd_cluster="weekly"}', values: 1x1560}
+      - {series: 'quorate_backup_ready{namespace="a", name="weekly"}', values: 1x1560}
+      - {series: 'quorate_backup_timestamp_seconds{namespace="a", name="weekly"}', values: 0x1560}
+      - {series: 'quorate_backup_due_timestamp_seconds{namespace="a", name="weekly"}', values: 600000x1560}
+      - {series: 'quorate_cluster_ready{namespace="a", name="asleep"}', values: 0x1560}
+      - {series: 'quorate_backup_schedule_info{namespace="a", name="asleep", etcd_cluster="asleep"}', values: 1x1560}
+      - {series: 'quorate_backup_ready{namespace="a", name="asleep"}', values: 1x1560}
+      - {series: 'quorate_backup_timestamp_seconds{namespace="a", name="asleep"}', values: 0x1560}
+    alert_rule_test:
+      - {eval_time: 23h, alertname: EtcdBackupTooOld, exp_alerts: []}
+      - eval_time: 26h
+        alertname: EtcdBackupTooOld
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: a, etcd_cluster: paused}
+            exp_annotations:
+              description: The schedules of paused in a have no backup of the last day.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackuptooold
+          - exp_labels: {severity: warning, namespace: a, etcd_cluster: empty}
+            exp_annotations:
+              description: The schedules of empty in a have no backup of the last day.
+              runbook_url: https://github.com/quorate/quorate/blob/main/docs/operations.md#etcdbackuptooold

@@ -43,4 +43,5 @@ mod snapshots;
 mod stores;
 mod tidy;
 mod timelines;
+mod undo;
 mod years;

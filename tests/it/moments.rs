@@ -38,7 +38,7 @@ fn numbers() -> (usize, usize) {
 }
 
 /// Starts `quorate backup follow`.
-fn follow(etcd: &Etcd, folder: &Path) -> Running {
+pub(crate) fn follow(etcd: &Etcd, folder: &Path) -> Running {
     Running::start(&mut follower(&etcd.url(etcd.address(0)), folder))
 }
 
@@ -64,7 +64,7 @@ fn manifests(folder: &Path) -> usize {
     files(folder, "json").iter().filter(|file| !file.to_string_lossy().ends_with(".watched.json")).count()
 }
 
-async fn has_a_snapshot(folder: &Path) {
+pub(crate) async fn has_a_snapshot(folder: &Path) {
     until("there is a snapshot", async || manifests(folder) > 0).await;
 }
 

@@ -237,7 +237,7 @@ fn the_table_of_modes_is_current() {
     let when = |mode| match mode {
         Mode::Bootstrap => "the cluster has not formed yet",
         Mode::Serving => {
-            "no other mode applies. With `state: Hibernated` it lasts until a running replacement, scaling or roll-out has ended"
+            "no other mode applies. With `state: Hibernated` it lasts until a running replacement, scaling or roll-out has ended, and a backup is made"
         }
         Mode::HandoverCheck => {
             "the running etcd of `spec.handover` is examined, before [its adoption](../guides/adoption.md)"

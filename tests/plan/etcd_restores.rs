@@ -195,3 +195,23 @@ fn a_recovery_orders_its_survivor_until_quorum_is_back_or_the_members_do_not_sto
         assert_reports(&step(&checked, &with("False"), 11), Phase::Failed, "still there");
     }
 }
+
+#[test]
+fn latest_waits_for_the_last_writes() {
+    let mut asked = restore(&json!({"scheduleRef": {"name": "main"}, "time": "latest"}), &json!({}));
+    asked.metadata.creation_timestamp = serde_json::from_value(json!(at(0))).unwrap();
+    let ready = json!({"type": "Ready", "status": "True", "reason": "Healthy", "message": "", "lastTransitionTime": at(0)});
+    let status = json!({"clusterID": "a1", "members": [{"name": "main-0"}], "conditions": [ready]});
+    let spec = json!({"clusterRef": {"name": "main"}, "store": store(), "continuous": true});
+    let observed = Observed {
+        cluster: Some(object("EtcdCluster", &json!({}), &status)),
+        schedule: Some(object("EtcdBackupSchedule", &spec, &json!({}))),
+        ..usual()
+    };
+    assert_reports(&step(&asked, &observed, 0), Phase::Checking, "the last writes");
+    assert!(matches!(step(&asked, &observed, 1), Next::Check(_)));
+    asked.metadata.annotations =
+        Some([(quorate_plan::names::AWAIT_REVISION.to_owned(), "306".to_owned())].into());
+    let Next::Check([pod, _]) = step(&asked, &observed, 0) else { panic!("no Pod") };
+    assert!(pod.to_string().contains(r#"{"name":"QUORATE_AWAIT_REVISION","value":"306"}"#), "{pod}");
+}

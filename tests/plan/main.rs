@@ -16,6 +16,7 @@ mod plan;
 mod pods;
 mod replacements;
 mod rollout;
+mod schedules;
 mod slots;
 mod spread;
 mod status;

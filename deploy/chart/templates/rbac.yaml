@@ -80,6 +80,10 @@
   - apiGroups: [batch]
     resources: [jobs, cronjobs]
     verbs: [get, list, watch, create, patch]
+  # To replace a Job of a schedule that has an outdated spec.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [delete]
   # Any Secret by its name; none can be listed. None is deleted: OwnerReferencesPermissionEnforcement asks for that verb when the members' volumes
   # become owners of the CA.
   - apiGroups: [""]

@@ -9,10 +9,12 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use super::error::{JobError, failed};
-use super::location::Location;
+use super::location::{Location, Unchecked};
 use crate::catalog::Catalog;
 use crate::choose::{Choice, Refusal, Request, first_revision, highest_revision};
-use crate::inspect::{InvalidSnapshot, Snapshot, inspect, inspect_member_file};
+use crate::inspect::{
+    InvalidSnapshot, RunningSum, Snapshot, add_checksum, inspect_member_file, inspect_with,
+};
 use crate::metadata::Auth;
 use crate::rebuild::Edits;
 use crate::save::while_syncing;
@@ -116,12 +118,13 @@ impl FetchJob<'_> {
         let (base, has_checksum) = if choice.pieces.is_empty() {
             let synced = part.as_file().try_clone().map_err(unwritten())?;
             let copy = async {
-                from.store.copy(&choice.file, part.as_file_mut(), (from.progress)("read")).await?;
-                self.inspect(part.path(), choice)
+                let sum = from.copy(&choice.file, &mut part).await?;
+                self.inspect(part.path(), sum, choice)
             };
             while_syncing(synced, copy).await.map_err(unwritten())??
         } else {
-            self.inspect(&from.fetch(&choice.file).await?.path, choice)?
+            let Unchecked { path, sum, copy: _copy } = from.fetch_unchecked(&choice.file).await?;
+            self.inspect(&path, sum, choice)?
         };
         let (has, revision) = (base.contents.revision, choice.revision.unwrap_or(base.contents.revision));
         if choice.pieces.is_empty() && revision != has {
@@ -134,20 +137,21 @@ impl FetchJob<'_> {
         let is_large = member.is_some_and(|member| base.bytes > member.quota / 5 * 4);
         let mut rebuilt = None;
         if !choice.pieces.is_empty() || !has_checksum || is_large || edits.change(&base) {
-            let mut new = self.directory().begin()?;
+            let new = self.directory().begin()?;
             let synced = new.as_file().try_clone().map_err(unwritten())?;
-            let rebuild =
-                from.rebuild(&base, (&choice.pieces, revision), &edits, revision, new.as_file_mut());
-            while_syncing(synced, rebuild).await.map_err(unwritten())??;
-            rebuilt = Some(inspect(new.path()).map_err(failed("the rebuilt snapshot cannot be used"))?);
+            let rebuild = async {
+                from.rebuild(&base, (&choice.pieces, revision), &edits, revision, &new).await?;
+                add_checksum(&new).map_err(failed("the rebuilt snapshot cannot be used"))
+            };
+            rebuilt = Some(while_syncing(synced, rebuild).await.map_err(unwritten())??);
             part = new;
         }
         Ok((part, Written { base, rebuilt, has_checksum, first_revision: None }))
     }
 
     /// Opens a snapshot, and says whether it has a checksum.
-    fn inspect(&self, path: &Path, choice: &Choice) -> Result<(Snapshot, bool), JobError> {
-        let found = match inspect(path) {
+    fn inspect(&self, path: &Path, sum: RunningSum, choice: &Choice) -> Result<(Snapshot, bool), JobError> {
+        let found = match inspect_with(path, sum) {
             Err(InvalidSnapshot::MemberFile) if self.member_file => {
                 inspect_member_file(path).map(|found| (found, false))
             }

@@ -1,24 +1,30 @@
 //! Finds a state in a store, makes its snapshot, and checks the changes between two snapshots.
 
-use std::fs::File;
-use std::time::Duration;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use tempfile::NamedTempFile;
 
 use super::error::{JobError, failed};
+use crate::bolt::Damage;
 use crate::catalog::Catalog;
 use crate::change_log::Piece;
 use crate::choose::{Choice, Refusal, Request, Target, choose};
 use crate::follow::NOTE_INTERVAL;
-use crate::inspect::{Snapshot, inspect};
+use crate::inspect::{RunningSum, Snapshot, add_checksum, inspect_with};
 use crate::rebuild::{Edits, Moment, Rebuild, has_all_leases};
 use crate::recovery::decisive_unread;
 use crate::series::Series;
 use crate::store::{Local, Store, StoreError};
+use crate::timeline::Timeline;
 
 /// Pause before the store is read again for a follower's next note, and how late that may be.
 const AGAIN: Duration = Duration::from_secs(3);
 const NOTE_DELAY: Duration = Duration::from_secs(10);
+/// The longest wait for a revision that etcd has acknowledged, and the pause between two looks. A follower stores it within ten seconds.
+const REVISION_WAIT: Duration = Duration::from_secs(30);
+const REVISION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Begins to show how much of a file is "read", "saved" or "written". The result takes the bytes that are done, and all.
 pub type Progress = fn(&'static str) -> Box<dyn Fn(u64, u64)>;
@@ -28,6 +34,14 @@ pub struct Location {
     pub store: Store,
     pub name: Option<String>,
     pub progress: Progress,
+}
+
+/// A snapshot of the store that can be read here, and that is not checked yet.
+pub(super) struct Unchecked {
+    pub(super) path: PathBuf,
+    pub(super) sum: RunningSum,
+    /// It is deleted when this is dropped.
+    pub(super) copy: Option<NamedTempFile>,
 }
 
 impl Location {
@@ -60,10 +74,7 @@ impl Location {
             let mut choice = choose(&self.store, &catalog, request, now).await;
             // The follower of an idle etcd notes only once a minute that nothing has happened.
             let is_noted = catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
-            let is_fresh = |until: i64| {
-                u128::try_from(now - until).is_ok_and(|age| age < (NOTE_INTERVAL + NOTE_DELAY).as_millis())
-            };
-            if matches!(choice, Err(Refusal::AfterEnd { until, .. }) if is_noted && is_fresh(until)) {
+            if matches!(choice, Err(Refusal::AfterEnd { until, .. }) if is_noted && is_fresh(until, now)) {
                 tokio::time::sleep(AGAIN).await;
                 continue;
             }
@@ -76,6 +87,29 @@ impl Location {
                 None => Ok((catalog, choice)),
             };
         }
+    }
+
+    /// Waits until the store has a revision of a cluster ID, but only while a follower stores the changes of that ID.
+    pub async fn wait_for_revision(
+        &self,
+        request: &Request,
+        cluster_id: &str,
+        revision: i64,
+    ) -> Result<(), StoreError> {
+        let begun = Instant::now();
+        while begun.elapsed() < REVISION_WAIT {
+            let catalog = Catalog::read_recent(&self.store, |cluster| request.concerns(cluster)).await?;
+            let now = Timestamp::now().as_millisecond();
+            let is_catching_up = |timeline: &Timeline| {
+                let is_followed = !timeline.notes.is_empty() && is_fresh(timeline.last_seen().min(now), now);
+                timeline.id == cluster_id && is_followed && timeline.highest() < revision
+            };
+            if !catalog.timelines.iter().any(is_catching_up) {
+                break;
+            }
+            tokio::time::sleep(REVISION_PAUSE).await;
+        }
+        Ok(())
     }
 
     /// All that the store has of the clusters that may be meant.
@@ -93,11 +127,10 @@ impl Location {
     pub async fn open_state(&self, choice: &Choice) -> Result<Snapshot, JobError> {
         let base = self.open(&choice.file).await?;
         let Some(revision) = choice.revision.filter(|_| !choice.pieces.is_empty()) else { return Ok(base) };
-        let mut file = self.store.scratch()?;
-        self.rebuild(&base, (&choice.pieces, revision), &Edits::default(), revision, file.as_file_mut())
-            .await?;
+        let file = self.store.scratch()?;
+        self.rebuild(&base, (&choice.pieces, revision), &Edits::default(), revision, &file).await?;
         drop(base);
-        Ok(inspect(file.path())?)
+        Ok(add_checksum(&file)?)
     }
 
     pub async fn fetch(&self, name: &str) -> Result<Local, JobError> {
@@ -106,18 +139,34 @@ impl Location {
 
     /// Fetches a snapshot, and checks that it is whole.
     pub async fn open(&self, name: &str) -> Result<Snapshot, JobError> {
-        inspect(&self.fetch(name).await?.path)
-            .map_err(failed(format!("{} cannot be used", self.store.place(name))))
+        let Unchecked { path, sum, copy: _copy } = self.fetch_unchecked(name).await?;
+        inspect_with(&path, sum).map_err(failed(format!("{} cannot be used", self.store.place(name))))
     }
 
-    /// Writes the snapshot of a revision into an empty file. Returns the hash of all history after `compacted`.
+    pub(super) async fn fetch_unchecked(&self, name: &str) -> Result<Unchecked, JobError> {
+        if let Some(path) = self.store.plain_path(name)? {
+            return Ok(Unchecked { sum: RunningSum::begin(&path).map_err(Damage::Read)?, path, copy: None });
+        }
+        let mut copy = self.store.scratch()?;
+        let sum = self.copy(name, &mut copy).await?;
+        Ok(Unchecked { path: copy.path().to_owned(), sum, copy: Some(copy) })
+    }
+
+    /// Copies a snapshot into an empty file, and computes its checksum meanwhile.
+    pub(super) async fn copy(&self, name: &str, into: &mut NamedTempFile) -> Result<RunningSum, JobError> {
+        let sum = RunningSum::begin(into.path()).map_err(Damage::Read)?;
+        self.store.copy(name, into.as_file_mut(), (self.progress)("read")).await?;
+        Ok(sum)
+    }
+
+    /// Writes the database of a revision into an empty file, without a checksum. Returns the hash of all history after `compacted`.
     pub(super) async fn rebuild(
         &self,
         base: &Snapshot,
         (pieces, revision): (&[Piece], i64),
         edits: &Edits,
         compacted: i64,
-        into: &mut File,
+        into: &NamedTempFile,
     ) -> Result<u32, JobError> {
         let rebuild = Rebuild::plan(base, Moment::Revision(revision), self.store.pieces(pieces)).await?;
         let reached = rebuild.revision;
@@ -126,7 +175,7 @@ impl Location {
                 "the files lead to revision {reached}, and their names to {revision}"
             )));
         }
-        Ok(rebuild.write(self.store.pieces(pieces), edits, compacted, into).await?)
+        Ok(rebuild.write_database(self.store.pieces(pieces), edits, compacted, into.as_file()).await?)
     }
 
     /// Whether the changes lead from one snapshot to the other, by etcd's own hash.
@@ -137,11 +186,10 @@ impl Location {
         let (revision, keys) = (wanted.contents.revision, wanted.contents.keys());
         let theirs = wanted.contents.hash(&wanted.database, compacted)?;
         drop(wanted);
-        let mut file = self.store.scratch()?;
-        let ours =
-            self.rebuild(&base, (pieces, revision), &Edits::default(), compacted, file.as_file_mut()).await?;
+        let file = self.store.scratch()?;
+        let ours = self.rebuild(&base, (pieces, revision), &Edits::default(), compacted, &file).await?;
         drop(base);
-        let made = inspect(file.path())?;
+        let made = add_checksum(&file)?;
         // Without keys, the hash also covers what the later one has discarded.
         Ok(made.contents.keys() == keys && (keys == 0 || ours == theirs) && has_all_leases(&made)?)
     }
@@ -167,6 +215,11 @@ impl Location {
         }
         Ok(None)
     }
+}
+
+/// Whether a follower that has last written at this time still runs.
+fn is_fresh(written: i64, now: i64) -> bool {
+    u128::try_from(now - written).is_ok_and(|age| age < (NOTE_INTERVAL + NOTE_DELAY).as_millis())
 }
 
 /// Whether files that were not listed could change a result, or belong into its message.

@@ -8,4 +8,6 @@ pub mod location;
 mod recoverable;
 pub mod save;
 mod source;
+mod space;
+pub mod undo;
 mod verify;

@@ -10,6 +10,7 @@ use quorate_client::error::chain;
 use quorate_client::reached::Reached;
 use quorate_etcd::ClusterId;
 use quorate_report::backup::manifest::{Manifest, Parent, Window, beside};
+use quorate_report::counted;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -17,6 +18,7 @@ use super::error::{JobError, failed};
 use super::location::Location;
 use super::recoverable::{Obstacle, obstacle};
 use super::source::{read, source};
+use super::space::{Space, is_storage_full};
 use super::verify::{Verification, verify};
 use crate::catalog::Catalog;
 use crate::inspect::{Snapshot, Sum, examine};
@@ -29,6 +31,8 @@ use crate::timeline::Timeline;
 /// So many windows are in a report, and so many characters of an error. Kubernetes keeps 4 KiB of it.
 const REPORTED: usize = 10;
 const REPORTED_ERROR: usize = 400;
+/// Names have whole seconds. A command that finds its name taken by another one saves again, at most so many times in all.
+const TRIES: usize = 3;
 
 /// How the files of a cluster are named and written.
 pub struct Settings {
@@ -120,6 +124,11 @@ impl SaveJob<'_> {
         about.not_recoverable = found.map(|found| shortened(&found.to_string()));
     }
 
+    /// How many backups of the present size the store can keep, if it is a directory.
+    pub async fn fitting_backups(&self, series: &Series) -> Option<u64> {
+        Some(Space::read(&self.place.store, series).await?.fitting_backups())
+    }
+
     /// The last ranges of revisions that can be restored, where changes are kept.
     async fn windows(&self, catalog: &mut Catalog, series: &Series) -> Vec<Window> {
         let unrecorded =
@@ -136,13 +145,47 @@ impl SaveJob<'_> {
     }
 
     async fn save(&self) -> Result<(Series, Manifest), JobError> {
+        for _ in 0..TRIES {
+            let (member, mut client, has_quorum) = source(self.members).await?;
+            let id =
+                ClusterId(client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id));
+            let series = self.settings.series(id);
+            match self.save_from((member, client, has_quorum), id, &series).await {
+                Ok(Some(about)) => return Ok((series, about)),
+                Ok(None) => {}
+                Err(error) if is_storage_full(&error) => return Err(self.with_remedy(error, &series).await),
+                Err(error) => return Err(error),
+            }
+        }
+        Err(JobError::Refused(
+            "other commands keep saving snapshots of the same second: try again".to_owned(),
+        ))
+    }
+
+    /// Says how many backups fit, if it is the store that is full, and not the temporary directory.
+    async fn with_remedy(&self, error: JobError, series: &Series) -> JobError {
+        let space = Space::read(&self.place.store, series).await.filter(|space| !space.fits_another());
+        let what = match space.map(Space::fitting_backups) {
+            None => return error,
+            Some(0) => "the volume has no space for two backups: expand it".to_owned(),
+            Some(fitting) => format!(
+                "the volume can keep only {}: expand it, or set keep to {fitting}",
+                counted(fitting, "backup")
+            ),
+        };
+        failed(what)(error)
+    }
+
+    /// `None` if another command has taken the name meanwhile.
+    async fn save_from(
+        &self,
+        (member, mut client, has_quorum): (String, Client, bool),
+        id: ClusterId,
+        series: &Series,
+    ) -> Result<Option<Manifest>, JobError> {
         let Self { members, place, settings, lasting, .. } = *self;
-        let (member, mut client, has_quorum) = source(members).await?;
-        let id =
-            ClusterId(client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id));
-        let series = settings.series(id);
-        let mut catalog = self.free_space(&series).await?;
-        let windows = self.windows(&mut catalog, &series).await;
+        let mut catalog = self.free_space(series).await?;
+        let windows = self.windows(&mut catalog, series).await;
         let began = catalog.timeline(series.begin()).and_then(Timeline::began);
         // Before the read, so that the snapshot has all that was written until then.
         let now = Timestamp::now();
@@ -176,8 +219,12 @@ impl SaveJob<'_> {
             }
         };
         let Snapshot { contents, bytes, .. } = &snapshot;
+        let file = place.name.clone().unwrap_or_else(|| series.next(now, proven, lasting));
+        if place.name.is_none() && place.store.has(&file).await {
+            return Ok(None);
+        }
         let about = Manifest {
-            file: place.name.clone().unwrap_or_else(|| series.next(now, proven, lasting)),
+            file,
             revision: contents.revision,
             keys: contents.keys(),
             bytes: *bytes,
@@ -201,11 +248,11 @@ impl SaveJob<'_> {
             member: &member,
             manifest: &about,
         });
-        Ok((series, about))
+        Ok(Some(about))
     }
 
-    /// Deletes what is outdated already, so that a full volume has space, but not the last snapshot that may go only for a new one.
-    /// And a bucket that cannot be used is known before etcd sends all its data. Returns what the store had.
+    /// Deletes what is outdated already, so that a full volume has space. One snapshot more than `keep` stays, unless the new one
+    /// would not fit then. And a bucket that cannot be used is known before etcd sends all its data. Returns what the store had.
     async fn free_space(&self, series: &Series) -> Result<Catalog, JobError> {
         if self.place.name.is_some() {
             return Ok(Catalog::default());
@@ -222,7 +269,9 @@ impl SaveJob<'_> {
             (self.settings.report)(Event::Unreadable(why));
         }
         if let Some(retention) = self.retention() {
-            let retention = Retention { count: retention.count + 1, ..retention };
+            let is_full =
+                Space::read(&self.place.store, series).await.is_some_and(|space| !space.fits_another());
+            let retention = Retention { count: retention.count + usize::from(!is_full), ..retention };
             if let Err(error) = self.delete_outdated(&mut catalog, series, retention, None).await {
                 (self.settings.report)(Event::NotDeleted(error));
             }

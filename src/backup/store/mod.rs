@@ -175,8 +175,7 @@ impl Store {
             }
             Room::Bucket(bucket) => {
                 let failed = |error| refused(format!("could not write {}", self.place(name)), &error);
-                // Credentials that may only write do not tell.
-                if !replaces && bucket.has(name).await.unwrap_or(false) {
+                if !replaces && self.has(name).await {
                     return Err(StoreError::Exists(self.place(name)));
                 }
                 bucket.send(part.path(), name, progress).await.map_err(failed)
@@ -242,13 +241,33 @@ impl Store {
         stream::iter(pieces).map(read).buffered(PIECES_AT_ONCE)
     }
 
+    /// The path of a file that can be read where it is.
+    pub(crate) fn plain_path(&self, name: &str) -> Result<Option<PathBuf>, StoreError> {
+        let Room::Folder(folder) = &self.room else { return Ok(None) };
+        let path = folder.join(name);
+        self.opened(&path, name)?;
+        Ok((!is_packed_file(&path)).then_some(path))
+    }
+
+    /// The free bytes of a directory's file system.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        let Room::Folder(folder) = &self.room else { return None };
+        let file_system = rustix::fs::statvfs(folder).ok()?;
+        Some(file_system.f_bavail.saturating_mul(file_system.f_frsize))
+    }
+
+    /// Whether a file exists. Credentials that may only write do not tell.
+    pub(crate) async fn has(&self, name: &str) -> bool {
+        match &self.room {
+            Room::Folder(folder) => folder.join(name).exists(),
+            Room::Bucket(bucket) => bucket.has(name).await.unwrap_or(false),
+        }
+    }
+
     /// Makes a file readable here.
     pub async fn fetch(&self, name: &str, progress: impl Fn(u64, u64)) -> Result<Local, StoreError> {
-        if let Room::Folder(folder) = &self.room
-            && !is_packed_file(&folder.join(name))
-        {
-            self.opened(&folder.join(name), name)?;
-            return Ok(Local { path: folder.join(name), _fetched: None });
+        if let Some(path) = self.plain_path(name)? {
+            return Ok(Local { path, _fetched: None });
         }
         let mut into = self.scratch()?;
         self.copy(name, into.as_file_mut(), progress).await?;

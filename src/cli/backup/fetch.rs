@@ -14,7 +14,7 @@ use quorate_backup::recovery::{later_timelines, used_before};
 use quorate_etcd::version::{InvalidVersion, Minor};
 use quorate_mirror::switchover::fenced_keys::fence_ids;
 use quorate_report::backup::fetched;
-use quorate_report::backup::fetched::{FetchReport, REPORT_VARIABLE};
+use quorate_report::backup::fetched::{AWAIT_REVISION_VARIABLE, FetchReport, REPORT_VARIABLE};
 use quorate_report::backup::manifest::Parent;
 use quorate_report::grouped;
 use serde_json::json;
@@ -81,6 +81,9 @@ struct Member {
     /// The cluster has had no data yet, so its choice may be one of earlier days that has stayed in Git.
     #[arg(long, hide = true, requires = "quota")]
     new_cluster: bool,
+    /// A revision that the running cluster has acknowledged.
+    #[arg(long, hide = true, env = AWAIT_REVISION_VARIABLE)]
+    await_revision: Option<i64>,
 }
 
 /// The minor version of "3.6" or "3.6.16".
@@ -114,11 +117,15 @@ impl Fetch {
     async fn run(&self) -> anyhow::Result<(String, FetchReport)> {
         self.when.echo();
         let (from, request) = (&self.from.open()?, &self.when.request(&self.for_cluster));
-        let Member { quota, volume, auth_user, above, raise_to, or_empty, new_cluster } = self.member.clone();
+        let Member { quota, volume, auth_user, above, raise_to, or_empty, new_cluster, await_revision } =
+            self.member.clone();
         let member = quota.map(|quota| RestoredMember { quota, volume, auth_user, above, raise_to });
         let Self { version, drop_leases, member_file, .. } = *self;
         let job = FetchJob { from, request, into: &self.into, version, drop_leases, member_file, member };
         job.clean().await?;
+        if let Some((id, revision)) = request.for_cluster_id.as_ref().zip(await_revision) {
+            from.wait_for_revision(request, id, revision).await?;
+        }
         let (catalog, choice) = from.try_choose(request).await?;
         if or_empty && job.start_empty(&catalog, &choice).await? {
             let contents = match &choice {

@@ -9,6 +9,7 @@ use quorate_backup::jobs::save::{Event, SaveJob, Settings};
 use quorate_backup::retention::Retention;
 use quorate_backup::store::Store;
 use quorate_client::reached::Reached;
+use quorate_report::backup::manifest::SaveReport;
 use serde_json::json;
 
 use super::location::{StoreOptions, named};
@@ -182,7 +183,9 @@ pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
         if let Some(why) = &about.not_recoverable {
             terminal::print_error(&format!("Warning: a recovery from this store would stop: {why}."));
         }
-        std::fs::write(&report, json!(about).to_string())
+        let whole =
+            SaveReport { manifest: about.clone(), fitting_backups: job.fitting_backups(&series).await };
+        std::fs::write(&report, json!(whole).to_string())
             .with_context(|| format!("could not write {}", report.display()))?;
     }
     // A Job that failed would save the same snapshot again. Its report says that it is not verified.

@@ -160,11 +160,7 @@ impl ScheduleChoice {
         }
         let names: Vec<String> = all.iter().map(EtcdBackupSchedule::name_any).collect();
         Err(Problem::Usage(if names.is_empty() {
-            format!(
-                "{cluster} has no EtcdBackupSchedule in namespace {}: create one. Until etcd compacts its history, it still has \
-                old keys: kubectl quorate ctl {cluster} -- get --prefix PREFIX --rev REVISION",
-                host.namespace
-            )
+            format!("{cluster} has no EtcdBackupSchedule in namespace {}: create one", host.namespace)
         } else {
             format!("name an EtcdBackupSchedule of {cluster} with --schedule: {}", names.join(", "))
         }))
@@ -263,11 +259,13 @@ impl Schedule {
         mut print: impl FnMut(&str) -> anyhow::Result<()>,
     ) -> anyhow::Result<(Exit, String)> {
         let name = &pod.name;
-        let late =
-            |verb| Problem::Late(format!("the Pod {name} does not {verb}: `kubectl get events` says why"));
+        let late = |verb, why: Option<String>| {
+            let why = why.unwrap_or_else(|| "`kubectl get events` says why".to_owned());
+            Problem::Late(format!("the Pod {name} does not {verb}: {why}"))
+        };
         pod.wait(PATIENCE, |pod| (phase(pod)? != "Pending").then_some(()))
             .await?
-            .map_err(|_| late("start"))?;
+            .map_err(|why| late("start", why))?;
         let (logs, all) = (
             self.host.objects::<Pod>().subresource("log"),
             LogParams { follow: true, ..LogParams::default() },
@@ -277,7 +275,7 @@ impl Schedule {
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {
             print(&format!("{line}\n"))?;
         }
-        let end = pod.wait(PATIENCE, end).await?.map_err(|_| late("end"))?;
+        let end = pod.wait(PATIENCE, end).await?.map_err(|why| late("end", why))?;
         // Higher codes are signals, and the command has said nothing of them.
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());

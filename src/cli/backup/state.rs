@@ -79,18 +79,14 @@ pub(crate) async fn snapshot(
     place: &Location,
     request: &Request,
     output: Output,
-) -> anyhow::Result<Snapshot> {
+) -> anyhow::Result<(Snapshot, Choice)> {
     let (_, choice) = choose(place, request).await?;
     if choice.revision.is_some() && !output.is_json() {
         terminal::print(&format!("{}.\n", describe_choice(place, &choice, request)))?;
     } else if place.name.is_none() && request.file.is_none() && !output.is_json() {
-        terminal::print(&format!(
-            "{} is the newest.{}\n",
-            describe_choice(place, &choice, request),
-            later(&choice, request).map(|note| format!(" {note}")).unwrap_or_default()
-        ))?;
+        terminal::print(&format!("{} is the newest.\n", describe_choice(place, &choice, request)))?;
     }
-    Ok(place.open_state(&choice).await?)
+    Ok((place.open_state(&choice).await?, choice))
 }
 
 /// The path of the snapshot, or the revision and where it comes from. The plugin of v0.1.0 reads how this begins.

@@ -15,11 +15,13 @@ use quorate_backup::change_log::Piece;
 use quorate_backup::choose::{Request, timelines};
 use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::history::{Change, History};
+use quorate_diagnosis::prefix_history::PrefixHistory;
 use quorate_diagnosis::text::difference;
 use quorate_etcd::key::{Key, escaped};
 use quorate_report::grouped;
 use serde_json::{Value, json};
 
+use super::prefix_history;
 use super::screen::{WIDEST, cut, headings, lines, paragraph, plain, size};
 use super::source::{Source, answer, at_any, is_outage};
 use crate::backup::location::StoreOptions;
@@ -41,10 +43,14 @@ const NEEDS_ROOT: &str = "A key that does not exist, and --all, are searched in 
 #[command(
     override_usage = "quorate history [OPTIONS] <NAME> <KEY>\n       quorate history [OPTIONS] <--endpoints <URLS>|--from <FILE>> <KEY>"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster, which is left out with --endpoints or --from; and the key, in which any byte can be written as \xNN.
     #[arg(value_names = ["NAME", "KEY"], num_args = 1..=2, required = true)]
     what: Vec<String>,
+    /// Take KEY as a prefix. Puts that follow each other make one row, and so do deletions. A follower sends a snapshot for this.
+    #[arg(long, conflicts_with_all = ["values", "all"])]
+    prefix: bool,
     /// Show how each value differs from the one before. Without --from, only what etcd itself keeps is read then.
     #[arg(long)]
     values: bool,
@@ -105,8 +111,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     {
         return Ok(exit);
     }
-    let mut history = History::new(key, arguments.limit.into(), arguments.values);
     let place = from.as_ref().map(|from| arguments.access.open(from)).transpose()?;
+    let request =
+        Request { cluster: arguments.cluster.clone(), for_cluster: name.cloned(), ..Request::default() };
+    if arguments.prefix {
+        return of_prefix(&arguments, name, key, place.as_ref(), &request).await;
+    }
+    let mut history = History::new(key, arguments.limit.into(), arguments.values);
     let asked = async {
         if name.is_none() && !target.is_foreign() {
             return Ok(None);
@@ -128,8 +139,6 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             (None, None)
         }
     };
-    let request =
-        Request { cluster: arguments.cluster.clone(), for_cluster: name.cloned(), ..Request::default() };
     if let Some(place) = place.as_ref().filter(|place| place.name.is_none()) {
         read_changes(place, &request, present, *all, &mut history).await?;
     }
@@ -154,6 +163,27 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(if history.changes().next().is_some() { Exit::Done } else { Exit::Degraded })
 }
 
+async fn of_prefix(
+    arguments: &Arguments,
+    name: Option<&String>,
+    prefix: Vec<u8>,
+    place: Option<&Location>,
+    request: &Request,
+) -> anyhow::Result<Exit> {
+    let mut members = None;
+    if name.is_some() || arguments.target.is_foreign() {
+        members = Some(arguments.target.open(name.map(String::as_str)).await?);
+    }
+    let history = PrefixHistory::new(prefix.clone(), arguments.limit.into());
+    let changes = prefix_history::read(history, members.as_ref(), place, request).await?;
+    if arguments.output.is_json() {
+        arguments.output.json(&changes.as_json(&prefix))?;
+    } else {
+        terminal::print(&changes.as_text(&arguments.appearance.style()))?;
+    }
+    Ok(if changes.is_empty() { Exit::Degraded } else { Exit::Done })
+}
+
 /// Runs the command where the cluster's continuous backup is, if it has one. Values would be in the Pod's log.
 async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Result<Option<Exit>> {
     const VERB: &[&str] = &["history", "--from"];
@@ -168,6 +198,7 @@ async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Resu
     let mut flags = [arguments.output.arguments(), arguments.appearance.arguments()].concat();
     flags.extend([format!("--cluster={name}"), format!("--limit={}", arguments.limit)]);
     flags.extend(arguments.all.then(|| "--all".to_owned()));
+    flags.extend(arguments.prefix.then(|| "--prefix".to_owned()));
     // Written like this, no key is taken for a flag.
     flags.push(escaped(key).replacen('-', r"\x2d", 1));
     let exit = if is_hibernated {
@@ -277,7 +308,7 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
         let absent = if present.is_some() { "The key does not exist, and no" } else { "No" };
         return paragraph(
             &format!(
-                "{absent} change of {} is kept. If it was deleted before the last compaction, an earlier backup has it: give that with --from.",
+                "{absent} change of {} is kept. If it is a prefix, add --prefix. If it was deleted before the last compaction, an earlier backup has it: give that with --from.",
                 escaped(history.key())
             ),
             style,

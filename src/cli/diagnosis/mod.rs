@@ -5,6 +5,7 @@ mod certificates;
 pub(super) mod doctor;
 pub(super) mod du;
 pub(super) mod history;
+mod prefix_history;
 mod screen;
 pub(super) mod source;
 pub(super) mod top;

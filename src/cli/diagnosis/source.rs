@@ -1,12 +1,14 @@
 //! What the commands read: a member that has little else to do, its metrics, its snapshot, or a backup.
 
 use std::fs::File;
+use std::io::Seek as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use etcd_client::{Client, GetOptions};
 use futures::future::join_all;
 use quorate_backup::bolt::Damage;
+use quorate_backup::inspect::{Snapshot, Sum, examine};
 use quorate_backup::jobs::location::Location;
 use quorate_backup::save::{SaveError, save};
 use quorate_client::error::{EtcdError, classify, error_message};
@@ -175,6 +177,51 @@ pub(super) fn parsed(page: &Result<String, Silence>) -> Result<Metrics, Silence>
     page.as_deref().map(Metrics::parse).map_err(Clone::clone)
 }
 
+fn no_space(error: &std::io::Error) -> anyhow::Error {
+    let directory = std::env::temp_dir();
+    let what = format!(
+        "the snapshot cannot be written to {}: {error}. Set TMPDIR to a directory with room for the database",
+        directory.display()
+    );
+    Problem::Other(what).into()
+}
+
+/// A member streams its snapshot from the disk, while an answer to a range or to a watch of old revisions is built in its memory.
+/// Returns the member's name.
+async fn receive_snapshot(members: &Members, needs: &str, file: &mut File) -> anyhow::Result<(String, Sum)> {
+    let local = |error: std::io::Error| Failure::Local(no_space(&error));
+    at_any(members, needs, async |mut client| {
+        // Another member may have sent a part.
+        file.set_len(0).and_then(|()| file.rewind()).map_err(local)?;
+        let progress = Progress::new("of a snapshot read");
+        match save(&mut client, file, |written, missing| progress.report(written, written + missing)).await {
+            Ok(sum) => Ok(sum),
+            Err(SaveError::Stream(error)) => Err(error.into()),
+            Err(SaveError::Write(error)) => Err(local(error)),
+            Err(error @ SaveError::Silent) => Err(Failure::Member(error.to_string())),
+        }
+    })
+    .await
+}
+
+/// A snapshot whose values may be written back: it is whole, and of a member that reads with quorum and whose data are not in doubt.
+pub(crate) async fn checked_snapshot(members: &Members, needs: &str) -> anyhow::Result<Snapshot> {
+    let (_, head) = members.head()?;
+    anyhow::ensure!(
+        !members.differ,
+        "the members' data differ: `kubectl quorate status` says what is done about it"
+    );
+    let mut file = tempfile::NamedTempFile::new().map_err(|error| no_space(&error))?;
+    let (member, sum) = receive_snapshot(members, needs, file.as_file_mut()).await?;
+    let snapshot =
+        examine(file.path(), sum).with_context(|| format!("what {member} has sent cannot be used"))?;
+    anyhow::ensure!(
+        snapshot.contents.revision >= head,
+        "{member} lags behind the other members: repeat the command"
+    );
+    Ok(snapshot)
+}
+
 /// A database, and where it is from.
 pub(super) struct Source {
     pub(super) name: String,
@@ -187,26 +234,10 @@ impl Source {
         Ok(Self { name, file })
     }
 
-    /// A member streams its snapshot from the disk, while an answer to a range or to a watch of old revisions is built in its memory.
-    /// The file here has no name, so it goes with this process.
+    /// The file has no name, so it goes with this process.
     pub(super) async fn snapshot(members: &Members, needs: &str) -> anyhow::Result<Self> {
-        let local = |error: std::io::Error| {
-            let directory = std::env::temp_dir();
-            Failure::Local(Problem::Other(format!("the snapshot cannot be written to {}: {error}. Set TMPDIR to a directory with room for the database", directory.display())).into())
-        };
-        let (member, file) = at_any(members, needs, async |mut client| {
-            let (mut file, progress) =
-                (tempfile::tempfile().map_err(local)?, Progress::new("of a snapshot read"));
-            match save(&mut client, &mut file, |written, missing| progress.report(written, written + missing))
-                .await
-            {
-                Ok(_) => Ok(file),
-                Err(SaveError::Stream(error)) => Err(error.into()),
-                Err(SaveError::Write(error)) => Err(local(error)),
-                Err(error @ SaveError::Silent) => Err(Failure::Member(error.to_string())),
-            }
-        })
-        .await?;
+        let mut file = tempfile::tempfile().map_err(|error| no_space(&error))?;
+        let (member, _) = receive_snapshot(members, needs, &mut file).await?;
         Self::open(member, file)
     }
 

@@ -58,7 +58,7 @@ pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> 
              kubectl quorate mirror raise-revision {name} --gives-up={} {}\n",
             cluster.name,
             grouped(goal),
-            consequences(&target.found, &format!("{name} continues from its checkpoint in the backup")),
+            consequences(&target.found, "", &format!("{name} continues from its checkpoint in the backup")),
             target.present()?,
             arguments.named.connection.arguments(&host)
         ))?;

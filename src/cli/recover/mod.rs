@@ -133,7 +133,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let schedules = status::backups::schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
     output.text(&plan.message(name, backup.as_ref()))?;
-    output.text(&consequences(found, &target.mirrors().await))?;
+    output.text(&consequences(found, "", &target.mirrors().await))?;
     output.text("\n")?;
     let (source, names) = (&plan.source.status.name, plan.lost.join(","));
     if gives_up.is_none() {

@@ -24,10 +24,12 @@ use crate::connect::{Host, Options};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::{clusters, terminal};
+use crate::{clusters, reach, terminal};
 
 /// Time between two observations.
 const PAUSE: Duration = Duration::from_millis(500);
+/// A restore needs no member, so it does not wait long for their answers.
+const ETCD_DEADLINE: Duration = Duration::from_secs(15);
 
 /// A cluster whose data are replaced.
 pub(crate) struct InPlace {
@@ -90,6 +92,17 @@ impl InPlace {
             };
         }
         "not known, because EtcdMirrors cannot be listed".to_owned()
+    }
+
+    /// etcd's revision now. The status has one too, but that is not written at every change.
+    pub(super) async fn ask_revision(&self) -> anyhow::Result<i64> {
+        let members = tokio::time::timeout(ETCD_DEADLINE, reach::forward(&self.host, &self.name)).await;
+        let (id, revision) = members.ok().context("its members do not answer")??.head()?;
+        anyhow::ensure!(
+            self.found.cluster_id() == Some(&id.to_string()),
+            "its members have the cluster ID {id} by now"
+        );
+        Ok(revision)
     }
 
     /// An EtcdRestore without a name.
@@ -292,14 +305,13 @@ fn backup(from: &StartFrom) -> String {
     from.file.clone().or(revision).or(survivor).unwrap_or_else(|| "the backup of spec.startFrom".to_owned())
 }
 
-/// The lines of a plan that are the same for every source.
-pub(crate) fn consequences(cluster: &EtcdCluster, mirrors: &str) -> String {
+/// The lines of a plan that are the same for every source. `discards` is the line about the writes that are lost, if there is one.
+pub(crate) fn consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str) -> String {
     let (name, present) = (cluster.name_any(), cluster.cluster_id().unwrap_or_default());
-    let revision = cluster.status.as_ref().and_then(|status| status.revision);
-    let revision = revision.map(|revision| format!(", last seen at revision {revision}")).unwrap_or_default();
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
     format!(
-        "Replaces  the data of {name}: cluster ID {present}{revision}\n\
+        "Replaces  the data of {name}: cluster ID {present}\n\
+         {discards}\
          Volumes   the old ones are kept{kept}\n\
          Clients   get no answer until the data are restored, because all members stop\n\
          Mirrors   {mirrors}\n"

@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** nothing changes before the user has named the ID of the current data.
 
+mod discards;
 pub(crate) mod in_place;
 pub(crate) mod pod;
 mod source;
@@ -11,9 +12,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use kube::{Resource as _, ResourceExt as _};
+use quorate_api::EtcdRestore;
 use quorate_api::restore::{CheckedBackup, RestoreFrom, RestoreStatus};
+use quorate_plan::names;
 use serde_json::json;
 
+use self::discards::Discards;
 use self::in_place::{InPlace, consequences, requested, succeeded, wrong_id};
 use self::source::Source;
 use crate::backup::when::When;
@@ -79,7 +83,7 @@ impl Restore {
     async fn plan(&self) -> anyhow::Result<Exit> {
         let (name, present) = (&self.arguments.name, self.target.present()?);
         let from = self.from().await?;
-        let mut check = self.target.object(from.clone(), "", self.arguments.raise_revision_to);
+        let mut check = self.object(from.clone(), "").await;
         check.metadata.generate_name = Some(format!("{name}-check-"));
         // If this command is killed, the object goes with the cluster.
         check.metadata.owner_references = self.target.found.owner_ref(&()).map(|owner| vec![owner]);
@@ -90,10 +94,15 @@ impl Restore {
             terminal::print_error(&sentences(&problem.into()));
         }
         let backup = backup_of(succeeded(status?)?)?;
+        let discards = Discards::of(&backup, present, self.target.ask_revision().await);
         self.target.output.text(&format!(
             "\n{}{}\n",
             restores(&backup),
-            consequences(&self.target.found, &self.target.mirrors().await)
+            consequences(
+                &self.target.found,
+                &format!("Discards  {discards}\n"),
+                &self.target.mirrors().await
+            )
         ))?;
         let raised =
             self.arguments.raise_revision_to.map(|revision| format!("--raise-revision-to={revision}"));
@@ -104,12 +113,12 @@ impl Restore {
         self.target.output.text(&format!("The cluster was not changed. To restore, run:\n  {command}\n"))?;
         self.target
             .output
-            .json(&json!({"changed": false, "clusterID": present, "backup": backup, "command": command}))?;
+            .json(&json!({"changed": false, "clusterID": present, "backup": backup, "discardedRevisions": discards.count(), "command": command}))?;
         Ok(Exit::Done)
     }
 
     async fn restore(&self, given: &str) -> anyhow::Result<Exit> {
-        let Arguments { name, when, raise_revision_to, .. } = &self.arguments;
+        let Arguments { name, when, .. } = &self.arguments;
         let is_present = self.target.found.cluster_id() == Some(given);
         // The command of v0.1.0 has edited the spec.
         if let Some(from) = requested(&self.target.found)
@@ -125,7 +134,7 @@ impl Restore {
             };
         }
         let earlier = self.target.earlier(given).await?;
-        let wanted = self.target.object(self.from().await?, given, *raise_revision_to);
+        let wanted = self.object(self.from().await?, given).await;
         let backup = backup_of(self.target.restore(wanted, earlier).await?)?;
         let cluster = self.target.cluster().await?;
         let (id, mirrors) = (cluster.cluster_id().unwrap_or_default(), self.target.mirrors().await);
@@ -136,6 +145,16 @@ impl Restore {
         ))?;
         self.target.output.json(&json!({"changed": true, "clusterID": id, "backup": backup}))?;
         Ok(Exit::Done)
+    }
+
+    /// The EtcdRestore. For `latest` it names the revision that the store must have first.
+    async fn object(&self, from: RestoreFrom, gives_up: &str) -> EtcdRestore {
+        let is_latest = from.time.as_deref() == Some("latest");
+        let mut object = self.target.object(from, gives_up, self.arguments.raise_revision_to);
+        if is_latest && let Ok(revision) = self.target.ask_revision().await {
+            object.annotations_mut().insert(names::AWAIT_REVISION.to_owned(), revision.to_string());
+        }
+        object
     }
 
     async fn from(&self) -> anyhow::Result<RestoreFrom> {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, Event, Pod};
 use kube::ResourceExt as _;
-use kube::api::DeleteParams;
+use kube::api::{DeleteParams, ListParams};
 use quorate_api::EtcdCluster;
 use quorate_plan::backup::observed::stuck;
 use quorate_plan::names;
@@ -12,9 +12,14 @@ use tokio::time::{Instant, sleep};
 
 use crate::connect::Host;
 use crate::problem::{Problem, sentences};
+use crate::style::printable;
 use crate::terminal;
 
 const PAUSE: Duration = Duration::from_millis(250);
+/// The events of a pending Pod are read at this interval.
+const EVENTS_PAUSE: Duration = Duration::from_secs(2);
+/// After this time a pending Pod is reported, also if nothing says what it waits for.
+const SILENT_WAIT: Duration = Duration::from_secs(20);
 
 /// A Pod that was created.
 pub(crate) struct CommandPod<'a> {
@@ -50,18 +55,42 @@ impl<'a> CommandPod<'a> {
         shown: impl Fn(&Pod) -> Option<T>,
     ) -> Result<Result<T, Option<String>>, Problem> {
         let (begun, mut obstacle) = (Instant::now(), None);
+        let (mut warning, mut events_read, mut has_printed) = (None, begun, false);
         while begun.elapsed() < patience {
             let pod = self.host.objects::<Pod>().get(&self.name).await?;
             if let Some(shown) = shown(&pod) {
                 return Ok(Ok(shown));
             }
-            let before = std::mem::replace(&mut obstacle, stuck(&pod));
-            if let Some(why) = obstacle.as_ref().filter(|_| obstacle != before) {
-                terminal::print_error(&format!("The Pod {} waits: {why}", self.name));
+            let is_pending = phase(&pod) == Some("Pending");
+            if is_pending && events_read.elapsed() >= EVENTS_PAUSE {
+                (warning, events_read) = (self.last_warning(&pod).await, Instant::now());
+            }
+            let before = std::mem::replace(&mut obstacle, stuck(&pod).or_else(|| warning.clone()));
+            let name = &self.name;
+            match &obstacle {
+                Some(why) if obstacle != before => {
+                    terminal::print_error(&format!("The Pod {name} waits: {}", printable(why)));
+                }
+                None if is_pending && !has_printed && begun.elapsed() >= SILENT_WAIT => {
+                    terminal::print_error(&format!(
+                        "The Pod {name} has not started yet: kubectl describe pod {name} shows why."
+                    ));
+                    has_printed = true;
+                }
+                Some(_) => has_printed = true,
+                None => {}
             }
             sleep(PAUSE).await;
         }
         Ok(Err(obstacle))
+    }
+
+    /// Only events tell why a volume is not mounted. A user may lack the permission to list them.
+    async fn last_warning(&self, pod: &Pod) -> Option<String> {
+        let selector = format!("involvedObject.uid={},type=Warning,reason!=FailedScheduling", pod.uid()?);
+        let events =
+            self.host.objects::<Event>().list(&ListParams::default().fields(&selector)).await.ok()?;
+        events.into_iter().max_by_key(|event| event.last_timestamp.as_ref().map(|at| at.0))?.message
     }
 }
 

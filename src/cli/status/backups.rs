@@ -3,7 +3,7 @@
 use kube::api::ApiResource;
 use kube::{Resource, ResourceExt as _};
 use quorate_api::backup::{BackupMade, BackupStatus};
-use quorate_api::condition::{CHANGES_KEPT, PAUSED, STALLED, is_true};
+use quorate_api::condition::{CHANGES_KEPT, PAUSED, STALLED, STORE_TOO_SMALL, is_true};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 use quorate_report::grouped;
 use serde::de::DeserializeOwned;
@@ -36,7 +36,7 @@ async fn list<K: Resource<DynamicType = ()> + DeserializeOwned>(host: &Host) -> 
 /// What the schedules and EtcdBackups of a cluster say.
 pub(super) struct Backups {
     pub(super) line: String,
-    /// The message of a schedule that is stalled, or does not keep the changes.
+    /// The message of a schedule that is stalled, does not keep the changes, or will fill its volume.
     pub(super) problem: Option<String>,
     /// The schedules' last backups.
     pub(super) last: Vec<BackupMade>,
@@ -52,7 +52,9 @@ pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Ba
         let find = |type_: &str, status: &str| {
             conditions.iter().find(|one| one.type_ == type_ && one.status == status)
         };
-        let problem = find(STALLED, "True").or_else(|| find(CHANGES_KEPT, "False"))?;
+        let problem = find(STALLED, "True")
+            .or_else(|| find(CHANGES_KEPT, "False"))
+            .or_else(|| find(STORE_TOO_SMALL, "True"))?;
         Some(printable(&format!("EtcdBackupSchedule {}: {}", one.name_any(), problem.message)))
     });
     let line = if !told.is_empty() {
@@ -71,7 +73,8 @@ fn about(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {
     let last = status.last.as_ref().map(|last| {
         let age = last.time.parse().map(|time| style.since(time)).unwrap_or_default();
         let encrypted = last.encrypted.map_or("", |is| if is { ", encrypted" } else { ", not encrypted" });
-        format!("{age} ago, revision {}, {}{encrypted}", grouped(last.revision), last.size)
+        let changes = if is_true(&status.conditions, CHANGES_KEPT) { ", and all changes since" } else { "" };
+        format!("{age} ago, revision {}, {}{encrypted}{changes}", grouped(last.revision), last.size)
     });
     let last = last.unwrap_or_else(|| "none yet".to_owned());
     let reason =

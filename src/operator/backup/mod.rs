@@ -1,9 +1,11 @@
 //! Reads and writes for EtcdBackup, EtcdBackupSchedule and EtcdRestore. `quorate_plan::backup` and `quorate_plan::restore` decide.
 //!
-//! The operator neither reads the credentials of a bucket nor talks to it.
+//! The operator does not talk to a bucket. Of the store's Secret it keeps only hashes of the address and of the keys for encryption.
 
+pub(crate) mod for_cluster;
 pub mod metrics;
 pub mod observe;
 pub mod reconcile;
+mod references;
 mod restore;
 pub mod watch;

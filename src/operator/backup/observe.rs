@@ -1,73 +1,109 @@
 //! Reads Kubernetes. Nothing is written.
 
-use std::collections::BTreeMap;
+use std::fmt::Debug;
 
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::{Api, ResourceExt as _};
-use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use kube::{Api, Resource, ResourceExt as _};
+use quorate_api::EtcdCluster;
+use quorate_api::backup::BackupStatus;
+use quorate_plan::backup::jobs::{ScheduleJob, job_uid_of};
 use quorate_plan::backup::manifests::{changes, first};
 use quorate_plan::backup::observed::{
-    Observed, RestoreTestPod, Run, is_of, is_starting, keeps_changes, makes_backup, refused, stuck,
-    was_disrupted,
+    Observed, RestoreTestPod, Run, fitting_backups, is_starting, keeps_changes, makes_backup, never_started,
+    refused, stuck, was_disrupted,
 };
 use quorate_plan::backup::restore_test;
+use quorate_plan::backup::store::{PresentStore, References, StoreId, describe_missing};
 use quorate_plan::backup::task::Task;
-use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
-use quorate_plan::observed::record::Record;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::references;
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{cached, child, list, read};
 
-/// Reads everything once.
+/// A whole observation. The library exports [`Observed`], so that type cannot get further fields.
+pub(super) struct Observation {
+    pub(super) observed: Observed,
+    pub(super) store: PresentStore,
+    pub(super) jobs: Vec<ScheduleJob>,
+    /// How many backups the store's volume can keep, as the newest Pod says.
+    pub(super) fitting_backups: Option<u64>,
+}
+
+/// Reads everything once. The runs are those of all Pods, whichever store they have used.
 pub async fn observe(context: &Context, task: &Task) -> Result<Observed, ObserveError> {
-    let (cluster, (job, first), changes, pods, drill) = tokio::try_join!(
+    let (observed, pods) = read_children(context, task).await?;
+    let runs = pods.iter().filter(|pod| is_run(context, pod)).map(Run::of).collect();
+    Ok(Observed { runs, ..observed })
+}
+
+/// Reads everything once. The runs are those that have used the present store.
+pub(super) async fn observe_with_store(
+    context: &Context,
+    task: &Task,
+    before: &BackupStatus,
+) -> Result<Observation, ObserveError> {
+    let (mut observed, mut pods) = read_children(context, task).await?;
+    let is_over = task.rhythm.is_none() && before.last.is_some();
+    let references = if is_over { References::default() } else { references::of_task(context, task).await? };
+    let store = PresentStore::of(task, before, observed.job.as_ref(), references);
+    let mut jobs = Vec::new();
+    if task.rhythm.is_some() {
+        // After the CronJob and the Pods, so that the list has the Jobs of which those tell.
+        let all: Vec<Job> = labelled(context, task, "Job").await?;
+        jobs.extend(all.iter().filter_map(|job| ScheduleJob::of(job, task, observed.job.as_ref(), &pods)));
+        pods.retain(|pod| {
+            let id = pod.annotations().get(names::STORE_ID).and_then(|id| StoreId::parse(id));
+            let has_its_job = job_uid_of(pod)
+                .is_none_or(|uid| all.iter().any(|job| job.metadata.uid.as_ref() == Some(uid)));
+            has_its_job && !store.has_changed && store.is_used_by(id.as_ref(), before)
+        });
+    }
+    pods.retain(|pod| is_run(context, pod));
+    observed.runs = pods.iter().map(Run::of).collect();
+    if !store.missing.is_empty() {
+        observed.stuck = Some(describe_missing(&store.missing));
+    }
+    let newest_end = observed.last_proven().map(|(end, _)| end.at);
+    let is_outdated = before.last.as_ref().is_some_and(|last| newest_end < last.time.parse().ok());
+    let fitting_backups = if is_outdated { None } else { pods.iter().rev().find_map(fitting_backups) };
+    Ok(Observation { observed, store, jobs, fitting_backups })
+}
+
+fn is_run(context: &Context, pod: &Pod) -> bool {
+    makes_backup(pod) && !was_disrupted(pod, context.now())
+}
+
+/// An observation without runs, and all Pods, the oldest first.
+async fn read_children(context: &Context, task: &Task) -> Result<(Observed, Vec<Pod>), ObserveError> {
+    let (cluster, (job, first), changes, mut pods, drill) = tokio::try_join!(
         cluster(context, task),
         jobs(context, task),
         deployment(context, task),
-        pods(context, task),
+        labelled::<Pod>(context, task, "Pod"),
         restore_test_pod(context, task)
     )?;
     let now = context.now();
-    let backups = pods.iter().filter(|pod| makes_backup(pod) && !was_disrupted(pod, now));
-    let mut runs: Vec<Run> = backups.map(Run::of).collect();
-    runs.sort_by_key(|run| run.created);
+    pods.sort_by_key(|pod| pod.creation_timestamp().map(|at| at.0));
     let (starting, started): (Vec<&Pod>, Vec<&Pod>) = pods
         .iter()
         .filter(|pod| {
             keeps_changes(pod) && pod.metadata.deletion_timestamp.is_none() && !was_disrupted(pod, now)
         })
         .partition(|pod| is_starting(pod, now));
-    let stuck = started.into_iter().find_map(stuck).or_else(|| refused(changes.as_ref()?));
-    Ok(Observed { cluster, job, first, changes, runs, stuck, follower_starts: !starting.is_empty(), drill })
-}
-
-/// The schedules of a cluster that are not paused, each with the revision of its last backup of the present cluster ID.
-pub(crate) async fn schedules(
-    context: &Context,
-    desired: &Desired,
-    record: &Record,
-) -> Result<BTreeMap<String, Option<i64>>, ObserveError> {
-    let resource = ApiResource::erase::<EtcdBackupSchedule>(&());
-    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &desired.namespace, &resource);
-    let found = match read("EtcdBackupSchedules", api.list(&ListParams::default())).await {
-        // An installation may lack the kind.
-        Err(error) if error.is_missing() || error.is_forbidden() => return Ok(BTreeMap::new()),
-        found => found?,
-    };
-    let id = record.cluster_id.map(|id| id.to_string());
-    let all = found.into_iter().filter_map(|found| found.try_parse::<EtcdBackupSchedule>().ok());
-    let running = all.filter(|one| one.spec.cluster_ref.name == desired.name && !one.spec.paused);
-    let last = |one: &EtcdBackupSchedule| {
-        one.status.as_ref()?.last.as_ref().filter(|last| is_of(last, id.as_deref())).map(|last| last.revision)
-    };
-    Ok(running.map(|one| (one.name_any(), last(&one))).collect())
+    let stuck = started.into_iter().find_map(|pod| stuck(pod).or_else(|| never_started(pod)));
+    let stuck = stuck.or_else(|| refused(changes.as_ref()?));
+    let follower_starts = !starting.is_empty();
+    Ok((Observed { cluster, job, first, changes, runs: Vec::new(), stuck, follower_starts, drill }, pods))
 }
 
 async fn cluster(context: &Context, task: &Task) -> Result<Option<EtcdCluster>, ObserveError> {
@@ -110,9 +146,16 @@ async fn restore_test_pod(context: &Context, task: &Task) -> Result<Option<Resto
     Ok(found.and_then(|(.., found)| RestoreTestPod::of(found, context.now())))
 }
 
-/// The Pods that make backups or keep changes.
-async fn pods(context: &Context, task: &Task) -> Result<Vec<Pod>, ObserveError> {
-    let api: Api<Pod> = Api::namespaced(context.client.clone(), &task.namespace);
+/// The Jobs or Pods of a backup or a schedule.
+async fn labelled<K>(context: &Context, task: &Task, kind: &str) -> Result<Vec<K>, ObserveError>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + DeserializeOwned
+        + Serialize,
+{
+    let api: Api<K> = Api::namespaced(context.client.clone(), &task.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::BACKUP_UID, task.uid));
-    cached(context, "Pod", "", list("Pods", &api, &selector)).await
+    cached(context, kind, "", list(&format!("{kind}s"), &api, &selector)).await
 }

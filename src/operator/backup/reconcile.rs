@@ -8,15 +8,18 @@ use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
+use kube::api::{DeleteParams, Preconditions};
 use quorate_api::backup::BackupStatus;
-use quorate_api::condition::{READY, STALLED};
+use quorate_api::condition::{READY, STALLED, STORE_TOO_SMALL};
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
-use quorate_plan::backup::manifests::extra_job;
+use quorate_plan::backup::jobs::ScheduleJob;
 use quorate_plan::backup::observed::RestoreTestPod;
-use quorate_plan::backup::plan::{extra_job_name, has_formed, wanted};
+use quorate_plan::backup::plan::{Inputs, has_formed};
 use quorate_plan::backup::restore_test::RestoreTestStep;
+use quorate_plan::backup::space::store_too_small;
 use quorate_plan::backup::status::BackupFinding;
+use quorate_plan::backup::store::without_backups;
 use quorate_plan::backup::task::{HasTask, Task};
 use quorate_plan::backup::{restore_test, status};
 use quorate_plan::kind::ObjectKind;
@@ -25,7 +28,7 @@ use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::metrics::Measured;
-use super::observe::observe;
+use super::observe::{Observation, observe_with_store};
 use super::watch::watch;
 use crate::change::Watches;
 use crate::context::Context;
@@ -33,10 +36,12 @@ use crate::failure::{ApplyError, ReconcileError};
 use crate::read::child;
 use crate::reconcile::{Action, Kind, Pass, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, api, end_trial, put, refusal};
+use crate::write::{Notes, api, end_trial, put, refusal, write};
 
 /// Time until the next check. Events of its cluster, Jobs and Pods cause one at once.
 const PAUSE: Duration = Duration::from_secs(30);
+/// The same while an object of the store is missing. Its creation causes no event.
+const MISSING_OBJECT_PAUSE: Duration = Duration::from_secs(5);
 
 /// Both kinds differ only in what they ask for.
 macro_rules! kind {
@@ -49,7 +54,7 @@ macro_rules! kind {
             const PASSES: usize = 4;
             const HAS_RECORD: bool = false;
             const IS_CACHED: bool = true;
-            const TOLD: &[&str] = &[READY, STALLED];
+            const TOLD: &[&str] = &[READY, STALLED, STORE_TOO_SMALL];
 
             fn smallest_spec() -> Value {
                 $smallest
@@ -104,8 +109,17 @@ where
         // Kubernetes deletes the Jobs by their owner references.
         return Ok(Pass::Done(Action::AwaitChange));
     }
-    let observed = observe(context, &task).await?;
-    let (mut changed, mut finding) = (false, None);
+    let Observation { observed, store, jobs, fitting_backups } =
+        observe_with_store(context, &task, &before).await?;
+    let mut finding = status::missing_references(&before, &task, &observed, &store.missing, context.now());
+    if store.has_changed && before.last.is_some() {
+        // Only the CronJob shows which store the status is about, so the status changes first.
+        let after =
+            status::status(&without_backups(&before), &task, &observed, finding.as_ref(), context.now());
+        write_status(context, object, after).await?;
+        return Ok(Pass::Again);
+    }
+    let mut changed = false;
     let step = restore_test::next(&task, &observed, &before, &context.installation, context.now());
     let mut done = Vec::new();
     if let Some(RestoreTestStep::End { uid }) = &step {
@@ -134,13 +148,25 @@ where
         Some(cluster) => {
             // A backup that has just ended is not in the stored status yet.
             let known = status::status(&before, &task, &observed, None, context.now());
-            for (kind, manifest, found) in wanted(&context.installation, &task, &observed, cluster, &known) {
+            let inputs = Inputs {
+                installation: &context.installation,
+                task: &task,
+                observed: &observed,
+                cluster,
+                store: &store,
+                jobs: &jobs,
+                status: &known,
+                now: context.now(),
+            };
+            for (kind, manifest, found) in inputs.wanted() {
                 done.push(apply(context, &task, kind, manifest, found).await);
             }
-            if let Some(name) = extra_job_name(&task, cluster, &known)
-                && child::<Job>(context, &task.namespace, ObjectKind::Job, name.clone()).await?.is_none()
+            for job in inputs.outdated_jobs() {
+                done.push(delete_job(context, &task, job).await);
+            }
+            if let Some(job) = inputs.extra_job()
+                && child::<Job>(context, &task.namespace, ObjectKind::Job, name_of(&job)).await?.is_none()
             {
-                let job = extra_job(&task, cluster, &context.installation, &name);
                 done.push(apply(context, &task, ObjectKind::Job, job, None).await);
             }
             if let Some(RestoreTestStep::Begin(pods)) = step {
@@ -156,11 +182,27 @@ where
             Err(Refused::Other(error)) => return Err(error.into()),
         }
     }
-    let after = status::status(&before, &task, &observed, finding.as_ref(), context.now());
+    let mut after = status::status(&before, &task, &observed, finding.as_ref(), context.now());
+    after.conditions.extend(store_too_small(&before, &task, fitting_backups, context.now()));
     measure(context, object, &after);
     write_status(context, object, after).await?;
-    let action = if finding.is_some() { Action::Wait(PAUSE) } else { Action::Quiet(PAUSE) };
+    let action = match finding {
+        Some(_) if !store.missing.is_empty() => Action::Wait(MISSING_OBJECT_PAUSE),
+        Some(_) => Action::Wait(PAUSE),
+        None => Action::Quiet(PAUSE),
+    };
     Ok(if changed { Pass::Again } else { Pass::Done(action) })
+}
+
+/// Deletes a Job, and with it its Pods.
+async fn delete_job(context: &Context, task: &Task, job: &ScheduleJob) -> Result<bool, Refused> {
+    let preconditions = Some(Preconditions { uid: Some(job.uid.clone()), resource_version: None });
+    let parameters = DeleteParams { preconditions, ..DeleteParams::background() };
+    let api = api(context, &task.namespace, ObjectKind::Job);
+    match write(context, "delete", format!("Job {}", job.name), api.delete(&job.name, &parameters)).await {
+        Err(error) if !error.is_overtaken() => Err(refused(error)),
+        Ok(_) | Err(_) => Ok(true),
+    }
 }
 
 pub(super) async fn begin_restore_test(

@@ -11,6 +11,7 @@ use quorate_etcd::flags::CLIENT_PORT;
 use quorate_report::PORT;
 use serde_json::{Value, json};
 
+use super::store::StoreId;
 use super::task::{Schedule, Task};
 use crate::installation::Installation;
 use crate::manifests::backup_store::{StoreAccess, access, gather, identify};
@@ -18,7 +19,7 @@ use crate::manifests::base::{
     self, COMPONENT, PodManifest, container, empty_dir, if_any, literal, mount, port, probe, read_only_mount,
     resources, secret_volume, variable,
 };
-use crate::manifests::common::{is_controlled_by, labels, sealed, strings};
+use crate::manifests::common::{digest, is_controlled_by, labels, sealed, strings};
 use crate::manifests::restore::fetch_report;
 use crate::manifests::scratch::{keep_node, request_disk};
 use crate::names;
@@ -31,7 +32,7 @@ pub const CHANGES: &str = "changes";
 const TLS: &str = "/tls";
 /// A backup that takes longer, or whose Pod waits for so long, has failed. Otherwise it would hold up all later ones.
 pub const LONGEST_SECONDS: u32 = 3 * 3600;
-/// After this time a missed backup is not made up for.
+/// After this time Kubernetes does not begin a missed run, and the operator does.
 const LATEST_SECONDS: u32 = 600;
 /// The Pod that keeps changes is ready while the last kept state is not older. That of an idle etcd is renewed every minute.
 pub const LONGEST_LAG: SignedDuration = SignedDuration::from_secs(90);
@@ -86,6 +87,29 @@ pub fn cron_job(task: &Task, rhythm: &Schedule, cluster: &EtcdCluster, installat
             },
         },
     }))
+}
+
+/// A hash of the spec of a schedule's Jobs.
+pub(super) fn template_hash(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> String {
+    digest(&work(task, cluster, installation).to_string())
+}
+
+/// Records in a Job, or in the Jobs of a CronJob, which store and which spec it has.
+pub(super) fn with_store_id(mut manifest: Value, store: &StoreId, template_hash: &str) -> Value {
+    let job = if manifest.pointer("/spec/jobTemplate").is_some() { "/spec/jobTemplate" } else { "" };
+    annotate(&mut manifest, job, names::TEMPLATE, template_hash);
+    annotate(&mut manifest, job, names::STORE_ID, &store.to_string());
+    annotate(&mut manifest, &format!("{job}/spec/template"), names::STORE_ID, &store.to_string());
+    manifest
+}
+
+/// Sets an annotation of the object or template at `path`.
+pub(super) fn annotate(manifest: &mut Value, path: &str, name: &str, value: &str) {
+    let metadata = manifest.pointer_mut(&format!("{path}/metadata")).and_then(Value::as_object_mut);
+    let annotations = metadata.map(|metadata| metadata.entry("annotations").or_insert_with(|| json!({})));
+    if let Some(annotations) = annotations.and_then(Value::as_object_mut) {
+        annotations.insert(name.to_owned(), value.into());
+    }
 }
 
 fn all_labels(task: &Task) -> BTreeMap<String, String> {
@@ -287,6 +311,10 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         metadata: pod_metadata(task, work.component()),
         spec: base::finished(installation, spec),
     };
+    // Otherwise the kubelet changes the group of every file on the store's volume at each start.
+    if let Some(security) = &mut pod.spec.security_context {
+        security.fs_group_change_policy = Some("OnRootMismatch".to_owned());
+    }
     // Whether the Secret has a key to encrypt is not known here. A volume takes the packed copy itself.
     let may_pack = task.compress || task.store.secret_ref.is_some();
     request_disk(

@@ -8,7 +8,7 @@ use quorate_api::backup::BackupMade;
 use quorate_api::condition::ALL_MEMBERS_HEALTHY;
 use quorate_api::reason::Reason;
 use quorate_report::backup::fetched::FetchReport;
-use quorate_report::backup::manifest::Manifest;
+use quorate_report::backup::manifest::{Manifest, SaveReport};
 use quorate_report::backup::name;
 use serde_json::Value;
 
@@ -82,8 +82,12 @@ impl RestoreTestPod {
 
 /// Whether a backup is of this cluster ID.
 pub fn is_of(backup: &BackupMade, id: Option<&str>) -> bool {
-    let own = name::parse(&backup.file).and_then(|name| Some(name.cluster.rsplit_once('-')?.1));
-    id.is_some() && own == id
+    id.is_some() && cluster_id_in(&backup.file) == id
+}
+
+/// The cluster ID in the name of a backup that Quorate has named.
+pub fn cluster_id_in(file: &str) -> Option<&str> {
+    Some(name::parse(file)?.cluster.rsplit_once('-')?.1)
 }
 
 /// Whether a Pod has this container.
@@ -139,6 +143,20 @@ pub fn stuck(pod: &Pod) -> Option<String> {
     last.or_else(|| container.state.as_ref()?.waiting.as_ref()?.message.clone())
 }
 
+/// A message about a Pod whose container has not started. Only its events tell why.
+pub fn never_started(pod: &Pod) -> Option<String> {
+    let is_pending = pod.status.as_ref()?.phase.as_deref() == Some("Pending");
+    is_pending.then(|| format!("its Pod does not start. kubectl describe pod {} shows why", pod.name_any()))
+}
+
+/// How many backups the store's volume can keep, if the Pod has reported that.
+pub fn fitting_backups(pod: &Pod) -> Option<u64> {
+    let container =
+        pod.status.as_ref()?.container_statuses.iter().flatten().find(|one| one.name == CONTAINER)?;
+    let message = container.state.as_ref()?.terminated.as_ref()?.message.as_ref()?;
+    serde_json::from_str::<SaveReport>(message).ok()?.fitting_backups
+}
+
 /// Why a Deployment has no Pod, if Kubernetes refuses one.
 pub fn refused(deployment: &Value) -> Option<String> {
     let conditions = deployment.pointer("/status/conditions")?.as_array()?;
@@ -171,9 +189,9 @@ impl Observed {
 
     /// Whether a Pod keeps the changes between backups: it is ready only while it does not lag.
     pub fn follows(&self) -> bool {
-        let pods =
-            self.changes.as_ref().and_then(|changes| changes.pointer("/status/availableReplicas")?.as_i64());
-        pods.is_some_and(|pods| pods > 0)
+        let count = |path: &str| self.changes.as_ref()?.pointer(path)?.as_i64();
+        // A Pod that is about to be stopped may write to a former store.
+        count("/status/availableReplicas") > Some(0) && count("/spec/replicas") != Some(0)
     }
 }
 

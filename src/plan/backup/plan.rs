@@ -1,65 +1,165 @@
 //! Which Jobs a backup or a schedule needs.
 
+use jiff::Timestamp;
 use quorate_api::EtcdCluster;
 use quorate_api::backup::BackupStatus;
 use serde_json::Value;
 
-use super::manifests::{cron_job, deployment, first, job};
+use super::hibernation;
+use super::jobs::{JobState, ScheduleJob, find_missed_run};
+use super::manifests::{annotate, cron_job, deployment, extra_job, first, job, template_hash, with_store_id};
 use super::observed::{Observed, is_of};
+use super::store::PresentStore;
 use super::task::{Schedule, Task};
 use crate::installation::Installation;
 use crate::kind::ObjectKind;
-use crate::manifests::common::{digest, is_controlled_by};
+use crate::manifests::common::{digest, is_as_sealed, is_controlled_by};
+use crate::names;
 
 pub fn has_formed(cluster: &EtcdCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
 }
 
-/// The Jobs that should exist, with those that do.
-pub fn wanted<'a>(
-    installation: &Installation,
-    task: &Task,
-    observed: &'a Observed,
-    cluster: &EtcdCluster,
-    before: &BackupStatus,
-) -> Vec<(ObjectKind, Value, Option<&'a Value>)> {
-    let has_ended = before.last.is_some() || observed.last_end().is_some();
-    let one = |name: &str, found: &'a Option<Value>| {
-        // A Job cannot be changed, and one that has ended is not made again.
-        let missing = found.as_ref().is_none_or(|found| !is_controlled_by(&task.uid, found));
-        (missing && !has_ended && !observed.is_stopped())
-            .then(|| (ObjectKind::Job, job(task, cluster, installation, name), found.as_ref()))
-    };
-    let Some(rhythm) = &task.rhythm else { return one(&task.name, &observed.job).into_iter().collect() };
-    let paused = |paused: bool| Schedule { paused: rhythm.paused || paused, ..rhythm.clone() };
-    let regular = cron_job(task, &paused(observed.is_stopped()), cluster, installation);
-    let begins = if rhythm.paused { None } else { one(&first(task), &observed.first) };
-    // The follower gets the last changes of members that stop. And it would make a backup of its own beside the first one.
-    let serves = cluster.status.as_ref().is_some_and(|status| status.ready_replicas > 0);
-    let has_base = before.last.as_ref().is_some_and(|last| is_of(last, cluster.cluster_id()));
-    let has_failed =
-        observed.last_end().is_some_and(|end| !end.result.as_ref().is_ok_and(|made| made.proven));
-    let waits = (observed.is_stopped() && !serves) || !(has_base || has_failed);
-    let changes = (rhythm.continuous || observed.changes.is_some()).then(|| {
-        (
-            ObjectKind::Deployment,
-            deployment(task, &paused(waits), cluster, installation),
-            observed.changes.as_ref(),
-        )
-    });
-    std::iter::once((ObjectKind::CronJob, regular, observed.job.as_ref()))
-        .chain(begins)
-        .chain(changes)
-        .collect()
+/// All that the decisions depend on.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    pub installation: &'a Installation,
+    pub task: &'a Task,
+    pub observed: &'a Observed,
+    pub cluster: &'a EtcdCluster,
+    pub store: &'a PresentStore,
+    pub jobs: &'a [ScheduleJob],
+    /// It has the backups that have just ended, too.
+    pub status: &'a BackupStatus,
+    pub now: Timestamp,
 }
 
-/// Name of the Job for a backup that cannot wait: the first one of a new cluster ID, or the one before a minor upgrade.
-pub fn extra_job_name(task: &Task, cluster: &EtcdCluster, status: &BackupStatus) -> Option<String> {
-    task.rhythm.as_ref().filter(|rhythm| !rhythm.paused)?;
-    let of_cluster = cluster.status.as_ref().filter(|status| status.ready_replicas > 0)?;
-    let (id, last) = (cluster.cluster_id()?, status.last.as_ref()?);
-    let awaited = of_cluster.roll_out.as_ref().and_then(|roll_out| roll_out.backup.as_ref());
-    let awaited = awaited.filter(|backup| backup.schedule == task.name && backup.revision > last.revision);
-    let occasion = if is_of(last, Some(id)) { format!("{id} {}", awaited?.revision) } else { id.to_owned() };
-    Some(format!("{}-{}", task.name, digest(&occasion).get(..8)?))
+impl<'a> Inputs<'a> {
+    /// The objects that should exist, with those that do.
+    pub fn wanted(self) -> Vec<(ObjectKind, Value, Option<&'a Value>)> {
+        let Self { installation, task, observed, cluster, .. } = self;
+        let Some(schedule) = &task.rhythm else {
+            let job = job(task, cluster, installation, &task.name);
+            return self.once(job, observed.job.as_ref()).into_iter().collect();
+        };
+        let regular = cron_job(task, &paused(schedule, observed.is_stopped()), cluster, installation);
+        let mut wanted = vec![(ObjectKind::CronJob, self.with_store_id(regular), observed.job.as_ref())];
+        if self.may_begin_job() {
+            let job = self.with_store_id(job(task, cluster, installation, &first(task)));
+            wanted.extend(self.once(job, observed.first.as_ref()));
+        }
+        if schedule.continuous || observed.changes.is_some() {
+            wanted.push((ObjectKind::Deployment, self.follower(schedule), observed.changes.as_ref()));
+        }
+        wanted
+    }
+
+    /// The Job for a backup that cannot wait for the next run, unless a Job of its name exists.
+    pub fn extra_job(self) -> Option<Value> {
+        let Self { installation, task, cluster, .. } = self;
+        if !self.may_begin_job() || !self.serves() || self.observed.is_stopped() {
+            return None;
+        }
+        // Once that Job has ended, an upgrade for which the hibernation waits may still need a backup.
+        if let Some(request) = hibernation::request_of(cluster)
+            && !self.jobs.iter().any(|job| job.hibernation.as_ref() == Some(&request) && !job.is_unfinished())
+        {
+            let name = hibernation::job_name(&task.name);
+            let mut job = self.with_store_id(job(task, cluster, installation, &name));
+            annotate(&mut job, "", names::BEFORE_HIBERNATION, &request);
+            return Some(job);
+        }
+        let name = format!("{}-{}", task.name, digest(&self.occasion()?).get(..8)?);
+        Some(self.with_store_id(extra_job(task, cluster, installation, &name)))
+    }
+
+    /// The Jobs that are deleted. If their backups are still needed, they are then created again.
+    pub fn outdated_jobs(self) -> Vec<&'a ScheduleJob> {
+        let template = template_hash(self.task, self.cluster, self.installation);
+        let request = hibernation::request_of(self.cluster);
+        let is_outdated = |job: &&ScheduleJob| {
+            let is_of_earlier_hibernation =
+                job.hibernation.is_some() && request.is_some() && job.hibernation != request;
+            is_of_earlier_hibernation || job.is_outdated(self.store, &template, self.status)
+        };
+        self.jobs.iter().filter(is_outdated).collect()
+    }
+
+    /// A text that is the same for as long as one backup is needed: the first one of a new cluster ID, the one before a minor upgrade,
+    /// or one that was missed or has failed before a hibernation.
+    fn occasion(self) -> Option<String> {
+        let Self { task, observed, cluster, status, .. } = self;
+        let id = cluster.cluster_id()?;
+        if let Some(last) = &status.last {
+            if !is_of(last, Some(id)) {
+                return Some(id.to_owned());
+            }
+            let awaited =
+                cluster.status.as_ref()?.roll_out.as_ref().and_then(|roll_out| roll_out.backup.as_ref());
+            if let Some(backup) =
+                awaited.filter(|backup| backup.schedule == task.name && backup.revision > last.revision)
+            {
+                return Some(format!("{id} {}", backup.revision));
+            }
+            let has_failed_since = |job: &&ScheduleJob| {
+                job.hibernation.is_some()
+                    && job.state == JobState::Failed
+                    && job.created > last.time.parse().ok()
+            };
+            if hibernation::request_of(cluster).is_none()
+                && let Some(failed) = self.jobs.iter().find(has_failed_since)
+            {
+                return Some(failed.uid.clone());
+            }
+        } else if observed.last_end().is_none() {
+            // The Job for the first backup is still to come.
+            return None;
+        }
+        let due =
+            find_missed_run(task.rhythm.as_ref()?, status, observed.job.as_ref()?, self.jobs, self.now)?;
+        Some(format!("{id} {due}"))
+    }
+
+    /// A Job cannot be changed, and one that has ended is not made again.
+    fn once(self, job: Value, found: Option<&'a Value>) -> Option<(ObjectKind, Value, Option<&'a Value>)> {
+        let has_ended = self.status.last.is_some() || self.observed.last_end().is_some();
+        let is_missing = found.is_none_or(|found| !is_controlled_by(&self.task.uid, found));
+        (is_missing && !has_ended && !self.observed.is_stopped()).then_some((ObjectKind::Job, job, found))
+    }
+
+    /// The Deployment that keeps the changes.
+    fn follower(self, schedule: &Schedule) -> Value {
+        let Self { installation, task, observed, cluster, store, status, .. } = self;
+        let manifest = |waits: bool| {
+            let mut manifest = deployment(task, &paused(schedule, waits), cluster, installation);
+            annotate(&mut manifest, "/spec/template", names::STORE_ID, &store.id.without_keys().to_string());
+            manifest
+        };
+        let running = manifest(false);
+        // A follower that starts without a backup in the store makes one of its own, beside the first one.
+        let has_base = status.last.as_ref().is_some_and(|last| is_of(last, cluster.cluster_id()));
+        let has_failed =
+            observed.last_end().is_some_and(|end| !end.result.as_ref().is_ok_and(|made| made.proven));
+        let runs_already = observed.changes.as_ref().is_some_and(|found| is_as_sealed(&running, found));
+        // It gets the last changes of members that stop.
+        let has_stopped = observed.is_stopped() && !self.serves();
+        if has_stopped || !(has_base || has_failed || runs_already) { manifest(true) } else { running }
+    }
+
+    fn may_begin_job(self) -> bool {
+        let runs = self.task.rhythm.as_ref().is_some_and(|schedule| !schedule.paused);
+        runs && !self.store.has_changed && self.store.missing.is_empty()
+    }
+
+    fn serves(self) -> bool {
+        self.cluster.status.as_ref().is_some_and(|status| status.ready_replicas > 0)
+    }
+
+    fn with_store_id(self, manifest: Value) -> Value {
+        with_store_id(manifest, &self.store.id, &template_hash(self.task, self.cluster, self.installation))
+    }
+}
+
+fn paused(schedule: &Schedule, also: bool) -> Schedule {
+    Schedule { paused: schedule.paused || also, ..schedule.clone() }
 }

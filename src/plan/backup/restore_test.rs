@@ -31,7 +31,7 @@ use crate::observed::member_pod::STARTING;
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const AGAIN: SignedDuration = SignedDuration::from_hours(1);
 /// After this time a change is in the store.
-const KEPT: SignedDuration = SignedDuration::from_secs(10);
+pub(crate) const KEPT: SignedDuration = SignedDuration::from_secs(10);
 
 /// What to do next.
 #[derive(Debug, PartialEq)]
@@ -91,8 +91,9 @@ pub fn next(
     let days = rhythm.drill_every_days.filter(|_| !rhythm.paused);
     if let Some(RestoreTestPod { pod, .. }) = own(task, observed) {
         let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
-        let is_over =
-            is_reported || (pod.disrupted && pod.ended()) || days.is_none() || observed.cluster.is_none();
+        // Without a last backup, the Pod tests a former store.
+        let is_wanted = days.is_some() && observed.cluster.is_some() && before.last.is_some();
+        let is_over = is_reported || (pod.disrupted && pod.ended()) || !is_wanted;
         return (!pod.deleting && is_over).then(|| RestoreTestStep::End { uid: pod.uid.clone() });
     }
     let (days, last) = (days?, before.last.as_ref()?);

@@ -2,22 +2,28 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::backup::{BackupMade, BackupStatus, BackupWindow, Drill};
-use quorate_api::condition;
 use quorate_api::condition::{
     BACKUP_PROVEN, CHANGES_KEPT, PAUSED, READY, RECONCILING, STALLED, Statement, headline,
 };
 use quorate_api::quantity::format_bytes;
 use quorate_api::reason::Reason;
+use quorate_api::{EtcdCluster, condition};
 use quorate_report::backup::manifest::Window;
 
 use super::cron::{NextRun, next_run};
 use super::manifests::changes;
-use super::observed::{End, FOLLOWER_PATIENCE, Observed};
+use super::observed::{End, FOLLOWER_PATIENCE, Observed, cluster_id_in};
 use super::restore_test;
+use super::store::describe_missing;
 use super::task::{Schedule, Task};
+use crate::observed::next_pod::Missing;
 
 /// A backup may end so long after it was due.
 const LATEST: SignedDuration = SignedDuration::from_hours(1);
+
+/// A missing object stalls a backup only after this time. It may be applied a little later, and Flux gives up at once on anything that is
+/// Stalled.
+const REFERENCE_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 /// What stands in the way of the Jobs: a reason and a sentence.
 pub type BackupFinding = (Reason, String);
@@ -48,13 +54,15 @@ pub fn status(
         });
         after.windows = made.windows.iter().map(window).collect();
     }
-    after.drill = restore_test::result(task, observed, now)
-        .or(after.drill)
-        .filter(|_| task.rhythm.as_ref().is_some_and(|rhythm| rhythm.drill_every_days.is_some()));
+    if task.rhythm.as_ref().is_none_or(|rhythm| rhythm.drill_every_days.is_none()) {
+        after.drill = None;
+    } else if after.last.is_some() {
+        after.drill = restore_test::result(task, observed, now).or(after.drill);
+    }
     let running = task.rhythm.as_ref().filter(|rhythm| !rhythm.paused && !observed.is_stopped());
     after.due = running.and_then(|rhythm| due(before, &after, task, rhythm, now)).map(|due| due.to_string());
     let finding = finding.cloned().unwrap_or_else(|| current_finding(&after, task, observed, now));
-    let changes = running.filter(|rhythm| rhythm.continuous).map(|_| changes_kept(observed));
+    let changes = running.filter(|rhythm| rhythm.continuous).map(|_| changes_kept(&after, observed));
     set_conditions(&mut after, before, task, finding, changes, now);
     after
 }
@@ -71,27 +79,59 @@ fn due(
     rhythm: &Schedule,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let is_edited = before.observed_generation != Some(task.generation);
-    let known = before.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok());
-    let known = known.filter(|due| last_time(before) == last_time(after) && (*due < now || !is_edited));
-    known.or_else(|| match next_run(&rhythm.schedule, &rhythm.time_zone, now) {
+    let run_after = |time| match next_run(&rhythm.schedule, &rhythm.time_zone, time) {
         NextRun::At(at) => Some(at),
         NextRun::Never | NextRun::Unknown => None,
-    })
+    };
+    let is_edited = before.observed_generation != Some(task.generation);
+    match before.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) {
+        Some(due) if last_time(before) == last_time(after) && (due <= now || !is_edited) => Some(due),
+        // A run that has fallen into a pause or a hibernation is due now. The time is cut like that of a Job.
+        None if last_time(after).and_then(run_after).is_some_and(|missed| missed <= now) => {
+            Timestamp::from_second(now.as_second()).ok()
+        }
+        Some(_) | None => run_after(now),
+    }
 }
 
-fn changes_kept(observed: &Observed) -> Statement {
-    let (reason, message) = if observed.follows() {
-        (Reason::BackupDone, "Every change is kept.")
-    } else if observed.awaits_follower() && observed.stuck.is_none() {
-        (
-            Reason::BackupRunning,
-            "New changes are stored as soon as the Pod for that has started, which needs no action.",
-        )
-    } else {
-        (Reason::BackupRunning, "The last changes are not in the store.")
+fn changes_kept(status: &BackupStatus, observed: &Observed) -> Statement {
+    let message = match &observed.stuck {
+        _ if observed.follows() => "Every change is kept.".to_owned(),
+        Some(why) => format!("The last changes are not in the store: {}.", why.trim_end_matches('.')),
+        None if status.last.is_none() => "Changes are stored after the first backup.".to_owned(),
+        None if observed.awaits_follower() => {
+            "New changes are stored as soon as the Pod for that has started.".to_owned()
+        }
+        None => "The last changes are not in the store.".to_owned(),
     };
-    Statement { type_: CHANGES_KEPT, status: observed.follows(), reason, message: message.to_owned() }
+    let reason = if observed.follows() { Reason::BackupDone } else { Reason::BackupRunning };
+    Statement { type_: CHANGES_KEPT, status: observed.follows(), reason, message }
+}
+
+/// The finding about a store that refers to missing objects, unless no backup is wanted any more.
+pub fn missing_references(
+    before: &BackupStatus,
+    task: &Task,
+    observed: &Observed,
+    missing: &[Missing],
+    now: Timestamp,
+) -> Option<BackupFinding> {
+    let (is_wanted, correction) = match &task.rhythm {
+        Some(schedule) => (!schedule.paused, "correct spec.store"),
+        None => (before.last.is_none() && observed.last_end().is_none(), "create another EtcdBackup"),
+    };
+    if missing.is_empty() || !is_wanted {
+        return None;
+    }
+    let unready = before.conditions.iter().find(|one| one.type_ == READY && one.status == "False");
+    let is_lasting = unready.is_some_and(|unready| unready.last_transition_time.0 + REFERENCE_GRACE <= now);
+    let reason = if is_lasting { Reason::BackupFailed } else { Reason::BackupRunning };
+    let remedy = if missing.iter().any(|one| matches!(one, Missing::DeletedClaim(_))) {
+        "To keep its backups, set the reclaim policy of its PersistentVolume to Retain. Then name another store, which releases the claim".to_owned()
+    } else {
+        format!("Create it, or {correction}")
+    };
+    Some((reason, format!("The store cannot be used: {}. {remedy}.", describe_missing(missing))))
 }
 
 /// Why the changes between backups are not kept, once that is more than a start or a short outage.
@@ -174,6 +214,13 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             format!("{} may lack the last writes. {} {again}.", made.file, made.proof),
         ),
         Some(_) | None if let Some(finding) = late(status, task, now) => finding,
+        Some(_) | None if task.rhythm.is_some() && is_of_another_cluster(status, observed) => (
+            Reason::BackupRunning,
+            format!(
+                "The last backup is of another cluster ID. A new one is made as soon as {} serves.",
+                task.cluster
+            ),
+        ),
         Some(_) | None if let Some(why) = follower_problem(status, task, observed, now) => (
             Reason::BackupFailed,
             format!(
@@ -241,6 +288,13 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             (Reason::BackupRunning, explanation)
         }
     }
+}
+
+/// Whether the last backup is from before a restore, or from before an edit of `spec.clusterRef`.
+fn is_of_another_cluster(status: &BackupStatus, observed: &Observed) -> bool {
+    let of_backup = status.last.as_ref().and_then(|last| cluster_id_in(&last.file));
+    let present = observed.cluster.as_ref().and_then(EtcdCluster::cluster_id);
+    of_backup.zip(present).is_some_and(|(of_backup, present)| of_backup != present)
 }
 
 fn not_restored(why: &str) -> BackupFinding {

@@ -33,6 +33,8 @@ pub(crate) fn unfinished(inputs: Inputs) -> Option<&'static str> {
         Some("the cluster has spec.replicas members")
     } else if observed.trial.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
         Some("all members run this spec")
+    } else if observed.internal().awaits_backup {
+        Some("its schedules have made a backup, or after ten minutes. To do without one, pause the schedules")
     } else {
         None
     }

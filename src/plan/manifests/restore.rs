@@ -5,7 +5,8 @@
 use k8s_openapi::api::core::v1::{Container, EnvVar, Volume, VolumeMount};
 use quorate_api::backup::{BackupStore, StartFrom};
 use quorate_api::quantity::parse_bytes;
-use quorate_report::backup::fetched::REPORT_VARIABLE;
+use quorate_report::backup::fetched::{AWAIT_REVISION_VARIABLE, REPORT_VARIABLE};
+use serde_json::Value;
 
 use super::backup_store::{StoreAccess, access, gather, identify, mark};
 use super::base::{
@@ -30,6 +31,15 @@ pub fn read_only(member: &str) -> (Volume, VolumeMount) {
 /// Makes `backup fetch` write its report or its error as the termination message.
 pub(crate) fn fetch_report() -> EnvVar {
     variable(REPORT_VARIABLE, "/dev/termination-log")
+}
+
+/// Makes `backup fetch` in this Pod wait until the store has a revision.
+pub(crate) fn awaiting_revision(pod: &Value, revision: i64) -> Value {
+    PodManifest::edited(pod, |pod| {
+        for fetch in pod.spec.init_containers.iter_mut().flatten().filter(|one| one.name == CONTAINER) {
+            fetch.env.get_or_insert_default().push(variable(AWAIT_REVISION_VARIABLE, revision.to_string()));
+        }
+    })
 }
 
 /// Adds the backup to the first member's Pod.

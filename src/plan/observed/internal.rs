@@ -26,6 +26,8 @@ pub struct InternalObservations {
     pub files: ObservedFiles,
     /// Members that do not answer because the TLS handshake fails.
     pub tls_failures: BTreeMap<String, TlsFailure>,
+    /// Whether a schedule is still to make [the backup before a hibernation](crate::backup::hibernation).
+    pub awaits_backup: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,14 +14,22 @@ use serde_json::Value;
 use crate::actions::finding::WAITS;
 use crate::backup::observed::RestoreTestPod;
 use crate::backup::restore_test;
+use crate::backup::store::describe_missing;
 use crate::backup::task::{HasTask as _, Task};
 use crate::desired::restore_order::{RestoreOrder, RestoreStage};
 use crate::installation::Installation;
 use crate::manifests::backup_store::mark;
 use crate::manifests::common::is_controlled_by;
+use crate::manifests::restore::awaiting_revision;
+use crate::names;
+use crate::observed::member_pod::MemberPod;
+use crate::observed::next_pod::Missing;
 
 /// The members may take so long to stop.
 const STOPPING: SignedDuration = SignedDuration::from_mins(10);
+
+/// A Pod that has a node and has not started after this time waits for something.
+const POD_START: SignedDuration = SignedDuration::from_secs(20);
 
 /// Everything that a decision depends on.
 #[derive(Debug, Default)]
@@ -41,6 +49,8 @@ pub struct Observed {
     pub schedule: Option<EtcdBackupSchedule>,
     /// The Pod with the name of the one that checks the backup.
     pub check: Option<RestoreTestPod>,
+    /// While that Pod is pending: the objects of the store that are missing.
+    pub missing: Vec<Missing>,
     /// Once etcd serves there, unless the Pod has a report: the log of the container that has fetched the backup, or why it cannot be read.
     pub log: Option<Result<String, String>>,
 }
@@ -252,6 +262,36 @@ fn source(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartFrom, Stri
     })
 }
 
+/// The store of the backup, once the objects that name it are observed.
+pub fn store_of(restore: &EtcdRestore, observed: &Observed) -> Option<BackupStore> {
+    source(&restore.spec, observed).ok()?.store
+}
+
+/// Whether the store may still lack writes from before the creation of the EtcdRestore, which asks for `latest`.
+fn may_lack_last_writes(restore: &EtcdRestore, observed: &Observed, now: Timestamp) -> bool {
+    let is_followed =
+        observed.schedule.as_ref().is_some_and(|schedule| schedule.spec.continuous && !schedule.spec.paused);
+    let is_new = restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) < restore_test::KEPT);
+    restore.spec.from.time.as_deref() == Some("latest")
+        && is_followed
+        && is_new
+        && observed.cluster.as_ref().is_some_and(is_ready)
+}
+
+/// A sentence about what the Pod of the check waits for.
+fn describe_wait(pod: &MemberPod, name: &str, missing: &[Missing], now: Timestamp) -> Option<String> {
+    if !missing.is_empty() {
+        return Some(format!("The Pod cannot start, because {}.", describe_missing(missing)));
+    }
+    if let Some(what) = pod.awaited() {
+        return Some(format!("The Pod {what}."));
+    }
+    let is_creating = pod.phase == "Pending" && pod.waiting.is_some() && pod.ip.is_none();
+    let is_late = pod.created.is_some_and(|created| now.duration_since(created) > POD_START);
+    (is_creating && is_late)
+        .then(|| format!("The Pod waits for its volumes or images; kubectl describe pod {name} shows which."))
+}
+
 fn is_point_in_time(from: &RestoreFrom) -> bool {
     from.revision.is_some() || from.time.is_some()
 }
@@ -290,15 +330,26 @@ fn check(
     let from = source(&restore.spec, observed)?;
     let store = from.store.clone().unwrap_or_default();
     let Some(own) = own else {
-        let pods = restore_test::pods(&task, &pod, cluster, installation, &from);
-        return pods
-            .map(Next::Check)
-            .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"));
+        let revision = restore.annotations().get(names::AWAIT_REVISION).and_then(|text| text.parse().ok());
+        if revision.is_none() && may_lack_last_writes(restore, observed, now) {
+            let message = "The check begins when the last writes have reached the store.";
+            return Ok(Next::Report(Phase::Checking, message.to_owned()));
+        }
+        let pods = restore_test::pods(&task, &pod, cluster, installation, &from)
+            .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"))?;
+        return Ok(Next::Check(match revision {
+            Some(revision) => pods.map(|pod| awaiting_revision(&pod, revision)),
+            None => pods,
+        }));
     };
-    let waits = own.pod.awaited().map(|what| format!(" The Pod {what}.")).unwrap_or_default();
+    let waits = describe_wait(&own.pod, &pod, &observed.missing, now);
     let tries = Next::Report(
         Phase::Checking,
-        format!("etcd tries the backup in the Pod {pod}, and {name} stays as it is.{waits}"),
+        match waits {
+            // The summary has only the first sentence.
+            Some(waits) => format!("{waits} It is to try the backup, and {name} stays as it is."),
+            None => format!("etcd tries the backup in the Pod {pod}, and {name} stays as it is."),
+        },
     );
     if own.pod.deleting {
         return Ok(tries);
@@ -309,6 +360,7 @@ fn check(
     }
     let Some(shown) = restore_test::shown(own, now) else { return Ok(tries) };
     if let Some(why) = shown.problem {
+        let why = if observed.missing.is_empty() { why } else { describe_missing(&observed.missing) };
         return Err(unusable(&from, &why));
     }
     if let Some(report) = own.fetch_report() {
@@ -421,7 +473,8 @@ fn progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
             || (one.type_ == PAUSED && cluster.spec.paused)
     });
     if let Some(obstacle) = obstacle {
-        message.push_str(&format!(" The EtcdCluster says: {}", obstacle.message));
+        // The summary, which a waiting command prints, has only the first sentence.
+        message = format!("{}; the EtcdCluster says: {}", message.trim_end_matches('.'), obstacle.message);
     }
     Next::Report(phase, message)
 }

@@ -7,6 +7,9 @@ use super::manifest::Parent;
 /// Names the file for the report. It is no flag, because a Pod with the image of v0.1.0 would reject an unknown flag.
 pub const REPORT_VARIABLE: &str = "QUORATE_FETCH_REPORT";
 
+/// Names a revision of the running cluster that `--at latest` waits for. Earlier images ignore it.
+pub const AWAIT_REVISION_VARIABLE: &str = "QUORATE_AWAIT_REVISION";
+
 const WHOLE: &str = ": whole. ";
 
 /// A checked backup. "The newest", "latest" and a time may mean another state a moment later; a file and a revision do not.
@@ -59,13 +62,18 @@ pub fn line(what: &str, contents: &str) -> String {
     format!("{what}{WHOLE}{contents}\n")
 }
 
+/// The revision with which [`FetchReport::contents`] begins. An EtcdRestore has a field for it only if changes are applied.
+pub fn revision_in(contents: &str) -> Option<i64> {
+    contents.strip_prefix("Revision ")?.split_once(',')?.0.parse().ok()
+}
+
 impl<'a> Fetched<'a> {
     /// **For Pods of v0.1.0**, which write no report: parses their last [`line`].
     /// `is_moment`: a revision or a time was asked for.
     pub fn read(log: &'a str, is_moment: bool) -> Option<Self> {
         let (what, contents) = log.lines().rev().find_map(|line| line.rsplit_once(WHOLE))?;
         let (file, revision) = if is_moment {
-            (None, Some(what.strip_prefix("Revision ")?.split_once(',')?.0.parse().ok()?))
+            (None, Some(revision_in(what)?))
         } else {
             (Some(what.rsplit_once('/')?.1.to_owned()), None)
         };

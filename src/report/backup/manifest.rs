@@ -55,6 +55,17 @@ pub struct Manifest {
     pub windows: Vec<Window>,
 }
 
+/// The termination message of a Pod that has made a backup.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct SaveReport {
+    #[serde(flatten)]
+    pub manifest: Manifest,
+    /// How many backups of this size a volume can keep, with their changes and with space for the next one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fitting_backups: Option<u64>,
+}
+
 /// Revisions without a gap, each of which can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {

@@ -147,6 +147,13 @@ pub(crate) const PARTS: &[Part] = &[
         minutes: 30,
     },
     Part {
+        name: "undo",
+        shows: "100,000 keys of a kube-apiserver are deleted beside other writes, in one request and key by key; one command restores their last values, from etcd's history and from the store",
+        run: Run::Tests("it", &["undo::keys_of_a_kube_apiserver"]),
+        variables: &[],
+        minutes: 45,
+    },
+    Part {
         name: "large-adoption",
         shows: "a running etcd of 1 GiB is adopted under load, backed up and restored",
         run: Run::Stories("handover::a_large_etcd"),

@@ -31,6 +31,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "moments::every_revision",
             "snapshots::",
             "stores::",
+            "undo::the_last_deletion",
             // Mirror
             "mirror::copies::",
             "mirror::foreign::",

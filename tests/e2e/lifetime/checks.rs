@@ -17,11 +17,13 @@ const SAMPLES: usize = 4;
 impl Life<'_> {
     /// `watched` is the last revision that a watch had seen before the step.
     pub(super) async fn check(&mut self, watched: i64, random: &mut StdRng) {
+        self.check_ready_schedule();
         assert_eq!(self.read().await.1, self.journal.last().state, "the keys are those of the journal");
         assert_eq!(is_on(&self.etcd().await).await.unwrap(), self.auth, "auth is as the spec says");
         self.write(random).await;
         self.check_watch(watched).await;
         self.check_status().await;
+        self.check_ready_schedule();
         self.check_user().await;
         self.check_usage().await;
         self.check_store(random).await;
@@ -34,6 +36,23 @@ impl Life<'_> {
         let state =
             found.kvs().iter().map(|one| (text(one.key()), (text(one.value()), one.lease() != 0))).collect();
         (found.header().map(|header| (header.cluster_id(), header.revision())).unwrap(), state)
+    }
+
+    /// If the schedule is Ready, a restore from its present store gives the revision that it states. Nothing is waited for.
+    fn check_ready_schedule(&self) {
+        let status = self.schedule_status("main");
+        if status["reason"] != "BackupDone" {
+            return;
+        }
+        let (file, revision) =
+            (status["last"]["file"].as_str().unwrap(), status["last"]["revision"].as_i64().unwrap());
+        match self.store.fetch(&format!("--file={file}")) {
+            Ok(found) => assert_eq!(found, (revision, self.journal.state(revision).clone())),
+            // A Pod applies the retention a moment before the status has its backup.
+            Err(why) => {
+                assert!(self.store.list().files.iter().any(|(other, _)| other.as_str() > file), "{why}");
+            }
+        }
     }
 
     /// `du` counts what a read finds, in whatever database the steps have left.

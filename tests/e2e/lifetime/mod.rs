@@ -99,6 +99,11 @@ async fn a_second_restore_is_as_right_as_the_first() {
 }
 
 #[tokio::test]
+async fn a_ready_schedule_can_be_restored_whatever_happens_to_its_store() {
+    run("3.6 undo:1 move-store:1 encrypt:1 lose-secret:1 hibernate:1 correct-schedule:1 restore-latest:1 undo:2").await;
+}
+
+#[tokio::test]
 async fn every_step_is_right_after_others() {
     for sequence in KEPT {
         run(sequence).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use etcd_client::{Client, PutOptions};
+use etcd_client::{Client, DeleteOptions, PutOptions};
 use jiff::Timestamp;
 use quorate_backup::encryption::PrivateKey;
 use quorate_client::connect::connect;
@@ -21,7 +21,7 @@ use crate::handover::move_cluster;
 use crate::support::{Story, eventually, in_namespace, kubectl, processes, quorate};
 use crate::witnesses::verified;
 
-pub(super) const STEPS: [&str; 27] = [
+pub(super) const STEPS: [&str; 31] = [
     "compact",
     "backup-now",
     "pause",
@@ -49,6 +49,10 @@ pub(super) const STEPS: [&str; 27] = [
     "handover",
     "user",
     "damage",
+    "move-store",
+    "lose-secret",
+    "correct-schedule",
+    "undo",
 ];
 /// Begins every value that is written while the store has a key.
 pub(super) const SECRET: &str = "confidential";
@@ -69,10 +73,10 @@ pub(super) struct Life<'a> {
     /// Whether backups of a higher minor version exist.
     was_downgraded: bool,
     replicas: usize,
-}
-
-fn store() -> Value {
-    json!({"claimName": "backups", "secretRef": {"name": "keys"}})
+    /// The name of the store's claim.
+    claim: String,
+    /// The content of its Secret.
+    keys: Value,
 }
 
 impl<'a> Life<'a> {
@@ -90,12 +94,13 @@ impl<'a> Life<'a> {
             minor,
             was_downgraded: false,
             replicas: 1,
+            claim: "backups".to_owned(),
+            keys: json!({}),
         };
         story.create(life.spec()).await;
         life.apply_user().await;
-        let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-        life.apply("v1", "PersistentVolumeClaim", "backups", "spec", &claim);
-        life.apply("v1", "Secret", "keys", "stringData", &json!({}));
+        life.apply_claim();
+        life.apply_secret();
         let begun = Timestamp::now();
         life.settle().await;
         life.journal.add(life.read().await.0, State::new(), begun);
@@ -137,6 +142,10 @@ impl<'a> Life<'a> {
                 })
                 .await;
             }
+            "move-store" => self.move_store().await,
+            "lose-secret" => self.lose_secret().await,
+            "correct-schedule" => self.correct_schedule().await,
+            "undo" => self.undo(random).await,
             "restore-keys" => self.restore_keys(random).await,
             "recover" => self.recover().await,
             "hibernate" => self.hibernate().await,
@@ -222,7 +231,7 @@ impl<'a> Life<'a> {
                     "EtcdBackup",
                     &name,
                     "spec",
-                    &json!({"clusterRef": {"name": "main"}, "store": store()}),
+                    &json!({"clusterRef": {"name": "main"}, "store": self.store_spec()}),
                 );
                 self.kubectl(&["wait", "--for=condition=Ready", "eb", &name, "--timeout=300s"]);
                 self.protected.insert(self.kubectl(&[
@@ -293,6 +302,77 @@ impl<'a> Life<'a> {
         }
     }
 
+    /// All keys are deleted, and etcd may compact that away.
+    async fn undo(&mut self, random: &mut StdRng) {
+        let (mut etcd, mut state) = (self.etcd().await, self.journal.last().state.clone());
+        // A key that is newer than all earlier deletions ends the series.
+        let sent = Timestamp::now();
+        let key = format!("/app/new-{}", self.journal.head());
+        state.insert(key.clone(), ("1".to_owned(), false));
+        etcd.put(key, "1", None).await.unwrap();
+        self.journal.add(self.read().await.0, state.clone(), sent);
+        let sent = Timestamp::now();
+        etcd.delete("/app/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+        self.journal.add(self.read().await.0, State::new(), sent);
+        if random.random_bool(0.5) {
+            self.all_is_kept().await;
+            self.quorate(&["ctl", "--root", "main", "--", "compact", &self.journal.head().to_string()])
+                .unwrap();
+        }
+        let sent = Timestamp::now();
+        self.quorate(&["restore-keys", "main", "--prefix=/app/", "--undo", "--yes"]).unwrap();
+        state.retain(|_, (_, leased)| !*leased);
+        self.journal.add(self.read().await.0, state, sent);
+    }
+
+    async fn move_store(&mut self) {
+        self.claim = format!("backups-{}", self.journal.head());
+        self.apply_claim();
+        self.edit_schedule(&json!({"store": self.store_spec()})).await;
+        let is_ready = self.schedule_status("main")["reason"] == "BackupDone";
+        self.store.path = self.story.volume(&self.claim).await;
+        self.protected.clear();
+        assert!(!is_ready || !self.store.list().files.is_empty(), "an empty store is Ready");
+        self.schedule_reason("BackupDone").await;
+    }
+
+    async fn lose_secret(&self) {
+        self.kubectl(&["delete", "secret", "keys"]);
+        self.schedule_reason("BackupFailed").await;
+        self.apply_secret();
+    }
+
+    /// Its Pods find no node while it has no backup, until the edit is reverted.
+    async fn correct_schedule(&self) {
+        let template = json!({"nodeSelector": {"no": "node"}, "serviceAccountName": "default"});
+        self.edit_schedule(&json!({"store": {"podTemplate": template}})).await;
+        eventually("its Pod finds no node", async || {
+            self.schedule_status("main")["summary"].as_str()?.contains("waits for its Pod").then_some(())
+        })
+        .await;
+        self.edit_schedule(&json!({"store": {"podTemplate": {"nodeSelector": null}}})).await;
+        self.schedule_reason("BackupDone").await;
+        self.edit_schedule(&json!({"store": {"podTemplate": null}})).await;
+    }
+
+    async fn schedule_reason(&self, reason: &str) {
+        let has_it = async || (self.schedule_status("main")["reason"] == reason).then_some(());
+        eventually(&format!("the schedule says {reason}"), has_it).await;
+    }
+
+    fn store_spec(&self) -> Value {
+        json!({"claimName": self.claim, "secretRef": {"name": "keys"}})
+    }
+
+    fn apply_claim(&self) {
+        let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+        self.apply("v1", "PersistentVolumeClaim", &self.claim, "spec", &claim);
+    }
+
+    fn apply_secret(&self) {
+        self.apply("v1", "Secret", "keys", "stringData", &self.keys);
+    }
+
     /// Two of three volumes are deleted.
     async fn recover(&mut self) {
         self.scale(3).await;
@@ -321,7 +401,7 @@ impl<'a> Life<'a> {
         self.kubectl(&["delete", "ec", "main", "--cascade=foreground"]);
         self.kubectl(&["delete", "pvc", "--selector=quorate.dev/cluster=main"]);
         let (mut spec, begun) = (self.spec(), Timestamp::now());
-        spec["startFrom"] = json!({"store": store(), "time": "latest", "orEmpty": true});
+        spec["startFrom"] = json!({"store": self.store_spec(), "time": "latest", "orEmpty": true});
         self.story.create(spec).await;
         self.settle().await;
         self.begins_timeline(self.journal.last().state.clone(), begun).await;
@@ -370,6 +450,11 @@ impl<'a> Life<'a> {
             (waits && self.story.addresses().await.is_empty() && self.followers().is_empty()).then_some(())
         })
         .await;
+        assert_eq!(
+            self.schedule_status("main")["last"]["revision"],
+            self.journal.head(),
+            "a backup comes first"
+        );
         self.story.patch(json!({"state": "Running"})).await;
     }
 
@@ -388,8 +473,8 @@ impl<'a> Life<'a> {
         let identity = bech32::encode_upper::<bech32::Bech32>(prefix, &random.random::<[u8; 32]>()).unwrap();
         let recipient = PrivateKey::parse(&identity).unwrap().recipient().to_string();
         self.store.identities.push(identity);
-        let keys = json!({"AGE_RECIPIENTS": recipient, "AGE_IDENTITY": self.store.identities.join("\n")});
-        self.apply("v1", "Secret", "keys", "stringData", &keys);
+        self.keys = json!({"AGE_RECIPIENTS": recipient, "AGE_IDENTITY": self.store.identities.join("\n")});
+        self.apply_secret();
         // An edit of a Pod makes the kubelet update its files at once.
         eventually("the follower's files are updated", async || {
             let touch = format!("touched={}", Timestamp::now().as_millisecond());
@@ -480,7 +565,7 @@ impl<'a> Life<'a> {
     /// Creates a schedule, and returns the file of its first backup.
     async fn schedule(&self, name: &str, mut spec: Value) -> String {
         (spec["clusterRef"], spec["store"], spec["schedule"]) =
-            (json!({"name": "main"}), store(), YEARLY.into());
+            (json!({"name": "main"}), self.store_spec(), YEARLY.into());
         self.apply("quorate.dev/v1alpha1", "EtcdBackupSchedule", name, "spec", &spec);
         eventually("the first backup is made", async || {
             self.schedule_status(name)["last"]["file"].as_str().map(str::to_owned)

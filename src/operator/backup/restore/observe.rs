@@ -13,8 +13,9 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::restore::CONTAINER;
 use quorate_plan::mirror::observed::using;
 use quorate_plan::names;
-use quorate_plan::restore::plan::{Observed, is_checked, pod_name};
+use quorate_plan::restore::plan::{Observed, is_checked, pod_name, store_of};
 
+use crate::backup::references;
 use crate::cluster::restore_order::has_orphan;
 use crate::context::Context;
 use crate::failure::ObserveError;
@@ -72,6 +73,11 @@ pub(super) async fn observe(
     }
     if let Some(source) = &restore.spec.from.schedule_ref {
         observed.schedule = named(context, task, &source.name).await?;
+    }
+    if observed.check.as_ref().is_some_and(|check| check.pod.phase == "Pending")
+        && let Some(store) = store_of(restore, &observed)
+    {
+        observed.missing = references::read(context, &task.namespace, &store).await?.missing;
     }
     if observed
         .check

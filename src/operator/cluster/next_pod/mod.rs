@@ -9,7 +9,7 @@ mod unknown;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use quorate_client::error::chain;
@@ -24,14 +24,9 @@ use quorate_plan::rules::members::pods::next_pod;
 pub(super) use self::admission::admitted_memory_limit;
 pub(super) use self::unknown::Unreadable;
 use crate::context::Context;
+use crate::needs::reading_interval;
 use crate::read::read;
 use crate::refusals::Refusals;
-
-/// The user's objects are not watched. Those of one cluster are read in this time, so that the load does not grow with the clusters.
-const ONE_NEEDS_READ: SignedDuration = SignedDuration::from_secs(5);
-/// The shortest and the longest interval at which those of a cluster are read.
-const NEEDS_INTERVALS: (SignedDuration, SignedDuration) =
-    (SignedDuration::from_secs(30), SignedDuration::from_mins(20));
 
 /// The obstacles of the last checks, by the UID of the Pod that was not stopped.
 #[derive(Default)]
@@ -137,11 +132,7 @@ async fn known_needs(context: &Context, desired: &Desired) -> Option<KnownNeeds>
         .memory
         .copy::<KnownNeeds>(&desired.uid)
         .filter(|known| known.generation == desired.generation);
-    let (shortest, longest) = NEEDS_INTERVALS;
-    let objects = i32::try_from(context.view.objects).unwrap_or(i32::MAX);
-    let usual = ONE_NEEDS_READ.saturating_mul(objects).clamp(shortest, longest);
-    // A user waits for the report to end.
-    let interval = |known: &KnownNeeds| if known.missing.is_empty() { usual } else { usual / 6 };
+    let interval = |known: &KnownNeeds| reading_interval(context, !known.missing.is_empty());
     if before.as_ref().is_some_and(|known| context.now().duration_since(known.at).abs() < interval(known)) {
         return before;
     }

@@ -7,9 +7,9 @@ use quorate_plan::facts::next_pod::nodes;
 use quorate_plan::observed::Inputs;
 use quorate_plan::observed::next_pod::{Missing, NeededKind, Obstacle, Unfit};
 
-use super::needs::read_object;
 use super::unknown::{Unreadable, unless_forbidden};
 use crate::context::Context;
+use crate::needs::read_object;
 use crate::read::{list, read};
 
 /// Maximum number of nodes that are read when the present one does not fit.
@@ -30,11 +30,12 @@ pub(super) async fn check(
     let Some(present) = unless_forbidden(present, NeededKind::Node, unreadable)? else { return Ok(()) };
     let Err(why) = present.map_or(Err(Unfit::Gone), |node| nodes::check(&node, pod)) else { return Ok(()) };
 
-    let claim =
-        read_object(context, desired, NeededKind::PersistentVolumeClaim, member).await?.unwrap_or_default();
+    let claim = read_object(context, &desired.namespace, NeededKind::PersistentVolumeClaim, member)
+        .await?
+        .unwrap_or_default();
     let volume_name = claim.pointer("/spec/volumeName").and_then(|name| name.as_str()).unwrap_or_default();
     let kind = NeededKind::PersistentVolume;
-    let volume = read_object(context, desired, kind, volume_name).await;
+    let volume = read_object(context, &desired.namespace, kind, volume_name).await;
     let Some(volume) = unless_forbidden(volume, kind, unreadable)? else { return Ok(()) };
     let volume =
         volume.ok_or_else(|| Obstacle::Missing(Missing::Object { kind, name: volume_name.to_owned() }))?;

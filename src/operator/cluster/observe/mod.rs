@@ -52,7 +52,7 @@ use serde_json::Value;
 use self::certificates::{certificates, inspect, refused_by, tls_failures};
 use self::hashes::{spare, verify};
 use super::{defragmentation, monitor};
-use crate::backup::observe::schedules;
+use crate::backup::for_cluster::{awaits_backup, last_revisions};
 use crate::cache::Reads;
 use crate::context::Context;
 use crate::failure::ObserveError;
@@ -166,8 +166,9 @@ pub(super) async fn observe_with_request(
     high_water::raise(&mut record, &pods, &survey, |id, mark| {
         context.memory.raise_mark(&desired.uid, id, mark)
     });
+    examination.awaits_backup = awaits_backup(context, desired, &pods).await?;
     let schedules = if upgrade_backup::is_pending(desired, &record) {
-        Some(schedules(context, desired, &record).await?)
+        Some(last_revisions(context, desired, &record).await?)
     } else {
         None
     };

@@ -1,36 +1,49 @@
 //! `restore-keys`: shows how keys differ from those in a snapshot, and writes them back when asked to.
 
+mod report;
+mod undo;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use etcd_client::Client;
-use quorate_backup::choose::Request;
+use quorate_api::EtcdBackupSchedule;
+use quorate_backup::choose::{Request, Target as StateTarget};
 use quorate_backup::contents::value_of;
 use quorate_backup::inspect::Snapshot;
-use quorate_backup::restore::{Comparison, KeyState, restore};
-use quorate_etcd::key::{Key, escaped};
+use quorate_backup::restore::{Comparison, KeyState};
+use quorate_etcd::key::Key;
 
+pub(crate) use self::report::Counts;
+use self::report::Report;
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::{Schedule, ScheduleChoice};
 use crate::backup::state;
 use crate::backup::when::{ForCluster, When};
+use crate::connect::Host;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::{Members, Target};
-use crate::terminal;
-
-/// How many keys of each kind are shown.
-const SHOWN: usize = 10;
+use crate::{status, terminal};
 
 #[derive(clap::Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Arguments {
     #[command(flatten)]
     sides: Sides,
+    /// Undo the last deletion below the prefix: its keys get their last values. With --revision or --at, every key that existed then
+    /// and was deleted since gets the value that it had before its first deletion.
+    /// It reads etcd's own history, which needs the role root, and a continuous backup for what etcd has compacted.
+    #[arg(long, conflicts_with_all = ["file", "cluster_id"])]
+    undo: bool,
+    /// With --undo, read only what etcd itself keeps.
+    #[arg(long, requires = "undo", conflicts_with_all = ["from", "schedule", "at"])]
+    no_backup: bool,
     /// Write the keys that are gone. Without this, the command only shows what it would write.
     #[arg(long)]
     yes: bool,
-    /// Also give keys that have changed since the snapshot their old values.
+    /// Also give keys that have changed since the snapshot, or that were written again after the deletion, their old values.
     #[arg(long)]
     overwrite: bool,
 }
@@ -69,38 +82,16 @@ pub(crate) struct KeyComparison {
     comparison: Comparison,
     pub(crate) counts: Counts,
     client: Client,
-    _members: Members,
-}
-
-/// Numbers of keys by their state.
-#[derive(Debug, Default)]
-pub(crate) struct Counts {
-    pub(crate) same: usize,
-    pub(crate) deleted: usize,
-    pub(crate) changed: usize,
-    pub(crate) new: usize,
-    pub(crate) expired: usize,
-}
-
-impl Counts {
-    fn is_empty(&self) -> bool {
-        self.same + self.deleted + self.changed + self.new + self.expired == 0
-    }
+    members: Members,
+    /// Whether the user has named no state, and has got the newest snapshot of the running etcd.
+    is_newest_snapshot: bool,
 }
 
 impl KeyComparison {
     /// The states of the next keys, in their order.
     pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Vec<KeyState>>> {
         let states = self.comparison.next(&mut self.client).await.context("could not compare the keys")?;
-        for state in states.iter().flatten() {
-            *match state {
-                KeyState::Same => &mut self.counts.same,
-                KeyState::Deleted(_) => &mut self.counts.deleted,
-                KeyState::Changed(_) => &mut self.counts.changed,
-                KeyState::New(_) => &mut self.counts.new,
-                KeyState::Expired => &mut self.counts.expired,
-            } += 1;
-        }
+        self.counts.add(states.as_deref().unwrap_or_default());
         Ok(states)
     }
 }
@@ -131,10 +122,16 @@ impl Sides {
     }
 
     /// The cluster's schedule, and all flags for a command in its Pod.
-    pub(crate) async fn schedule(&self, mut flags: Vec<String>) -> anyhow::Result<(Schedule, Vec<String>)> {
+    pub(crate) async fn schedule(&self, flags: Vec<String>) -> anyhow::Result<(Schedule, Vec<String>)> {
         let name = self.name.as_ref().filter(|_| !self.target.is_foreign());
         let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
         let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
+        let flags = self.flags(flags);
+        Ok((self.choice.find(&self.target.connection, name).await?, flags))
+    }
+
+    /// Adds the prefix and the state to the flags of a command in a Pod.
+    fn flags(&self, mut flags: Vec<String>) -> Vec<String> {
         // The image of an earlier release knows only --prefix.
         flags.push(match &self.escaped_prefix {
             Some(prefix) => format!("--escaped-prefix={prefix}"),
@@ -142,27 +139,34 @@ impl Sides {
         });
         flags.extend(self.when.arguments());
         self.when.echo();
-        Ok((self.choice.find(&self.target.connection, name).await?, flags))
+        flags
     }
 
     pub(crate) async fn members(&self) -> anyhow::Result<Members> {
         self.target.open(self.name.as_deref()).await
     }
 
-    pub(crate) async fn snapshot(&self, from: &Path, output: Output) -> anyhow::Result<Snapshot> {
-        let Self { name, when, for_cluster, access, .. } = self;
+    fn request(&self) -> Request {
         // In a Pod, the command that has made it has said so.
-        if for_cluster.for_cluster.is_none() {
-            when.echo();
+        if self.for_cluster.for_cluster.is_none() {
+            self.when.echo();
         }
-        let request = when.request(for_cluster);
-        let request = Request { for_cluster: request.for_cluster.or_else(|| name.clone()), ..request };
-        state::snapshot(&access.open(from)?, &request, output).await
+        let request = self.when.request(&self.for_cluster);
+        Request { for_cluster: request.for_cluster.or_else(|| self.name.clone()), ..request }
+    }
+
+    pub(crate) async fn snapshot(&self, from: &Path, output: Output) -> anyhow::Result<Snapshot> {
+        Ok(state::snapshot(&self.access.open(from)?, &self.request(), output).await?.0)
     }
 
     /// Begins to compare them.
     pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
-        let snapshot = self.snapshot(from, output).await?;
+        let (place, request) = (self.access.open(from)?, self.request());
+        if request.target == StateTarget::Latest {
+            let (id, revision) = self.members().await?.head()?;
+            place.wait_for_revision(&request, &id.to_string(), revision).await?;
+        }
+        let (snapshot, choice) = state::snapshot(&place, &request, output).await?;
         let comparison =
             Comparison::of(&snapshot, self.prefix()).context("could not sort the snapshot's keys")?;
         let members = self.members().await?;
@@ -171,77 +175,80 @@ impl Sides {
             members.reading().iter().map(|(_, answer)| answer.db_used_bytes.unsigned_abs()).max();
         let comparison =
             comparison.with_page_keys(members.read_limits.page_keys(used_bytes.unwrap_or_default()));
-        Ok(KeyComparison { snapshot, comparison, counts: Counts::default(), client, _members: members })
+        let is_unnamed =
+            place.name.is_none() && request.file.is_none() && request.target == StateTarget::Backup;
+        let is_newest_snapshot = is_unnamed && choice.cluster_id == Some(members.head()?.0.to_string());
+        Ok(KeyComparison {
+            snapshot,
+            comparison,
+            counts: Counts::default(),
+            client,
+            members,
+            is_newest_snapshot,
+        })
+    }
+}
+
+impl Arguments {
+    /// The flags that the same command gets in a Pod.
+    fn switches(&self) -> Vec<String> {
+        let all = [("--undo", self.undo), ("--yes", self.yes), ("--overwrite", self.overwrite)];
+        all.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()).collect()
+    }
+
+    /// The schedules of the EtcdCluster, unless the command is about another etcd or store.
+    async fn schedules(&self) -> anyhow::Result<Option<(&String, Host, Vec<EtcdBackupSchedule>)>> {
+        let Sides { name: Some(name), from: None, target, .. } = &self.sides else { return Ok(None) };
+        if target.is_foreign() {
+            return Ok(None);
+        }
+        let host = target.connection.open().await?;
+        let schedules = match status::backups::schedules(&host, name).await {
+            // etcd's own history is left.
+            Err(Problem::Forbidden(_)) if self.undo => Vec::new(),
+            schedules => schedules?,
+        };
+        Ok(Some((name, host, schedules)))
     }
 }
 
 /// Compares, and writes with `--yes`.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
-    let Arguments { sides, yes, overwrite } = arguments;
+    if arguments.undo {
+        return undo::execute(&arguments).await;
+    }
+    let sides = &arguments.sides;
     let Some(from) = &sides.from else {
-        let flags = [yes.then_some("--yes"), overwrite.then_some("--overwrite")];
-        return sides
-            .in_a_pod("restore-keys", flags.into_iter().flatten().map(str::to_owned).collect())
-            .await;
+        if let Some((name, _, schedules)) = arguments.schedules().await?
+            && schedules.is_empty()
+        {
+            let what = format!(
+                "{name} has no EtcdBackupSchedule. To restore deleted keys from etcd's own history, add --undo"
+            );
+            return Err(Problem::Usage(what).into());
+        }
+        return sides.in_a_pod("restore-keys", arguments.switches()).await;
     };
     let mut keys = sides.compare(from, Output::default()).await?;
-    let (mut deleted, mut changed, mut count, mut overtaken) = (Vec::new(), Vec::new(), 0, 0);
+    let mut report = Report::new(arguments.yes, arguments.overwrite);
     while let Some(states) = keys.next().await? {
-        let mut wanted = Vec::new();
-        for state in states {
-            let (shown, one, writes) = match state {
-                KeyState::Deleted(one) => (&mut deleted, one, true),
-                KeyState::Changed(one) => (&mut changed, one, overwrite),
-                KeyState::Same | KeyState::New(_) | KeyState::Expired => continue,
-            };
-            shown.extend((shown.len() < SHOWN).then(|| escaped(&one.key)));
-            wanted.extend(writes.then_some(one));
-        }
-        count += wanted.len();
-        if yes {
-            let value = |record: &[u8]| value_of(&keys.snapshot.database, record);
-            let written = restore(&mut keys.client, wanted, value, |_| ()).await;
-            overtaken += written.context("not all keys were written; repeat the command")?;
-        }
+        report.add(states, &mut keys.client, |record| value_of(&keys.snapshot.database, record)).await?;
     }
-    terminal::print(&report(&keys.counts, [&deleted, &changed], keys.snapshot.contents.revision, overwrite))?;
-    terminal::print(sides.hint(&keys.counts))?;
-    if count == 0 {
-        return Ok(Exit::Done);
-    }
-    if !yes {
-        terminal::print("Nothing was written. To write, repeat the command with --yes.\n")?;
-        return Ok(Exit::Done);
-    }
-    terminal::print(&format!("Keys written: {}.\n", count - overtaken))?;
-    if overtaken > 0 {
-        terminal::print(&format!("{overtaken} have changed meanwhile and were left. Repeat the command.\n"))?;
-        return Ok(Exit::Degraded);
-    }
-    Ok(Exit::Done)
-}
-
-/// `first` has the first keys that were deleted, and that were changed.
-fn report(counts: &Counts, first: [&[String]; 2], revision: i64, overwrite: bool) -> String {
-    let Counts { same, deleted, changed, new, expired } = *counts;
-    let mut text = format!("Compared with revision {revision}: {same} unchanged.\n");
+    let KeyComparison { snapshot, counts, members, is_newest_snapshot, .. } = keys;
+    let revision = snapshot.contents.revision;
+    drop(snapshot);
+    terminal::print(&report.describe(&counts, revision))?;
     if counts.is_empty() {
-        text.push_str("No key has this prefix, then or now. If keys were deleted before that revision, choose an earlier --at or --revision.\n");
+        terminal::print(
+            "No key has this prefix, then or now. To find keys that were deleted, use --undo.\n",
+        )?;
     }
-    let stay = "changed, left alone (--overwrite reverts them):";
-    let kinds =
-        [(deleted, "deleted, to restore:"), (changed, if overwrite { "changed, to revert:" } else { stay })];
-    for ((count, what), keys) in kinds.into_iter().zip(first).filter(|((count, _), _)| *count > 0) {
-        text.push_str(&format!("{count} {what}\n  {}\n", keys.join("\n  ")));
-        if count > keys.len() {
-            text.push_str(&format!("  … and {} more\n", count - keys.len()));
-        }
+    terminal::print(sides.hint(&counts))?;
+    if is_newest_snapshot && counts.deleted > 0 {
+        let has_written = arguments.yes;
+        terminal::print(
+            &undo::warn_of_outdated_values(&members, sides.prefix(), revision, has_written).await,
+        )?;
     }
-    if new > 0 {
-        text.push_str(&format!("{new} new, left alone.\n"));
-    }
-    if expired > 0 {
-        text.push_str(&format!("{expired} deleted with their leases, not restored.\n"));
-    }
-    text
+    report.finish()
 }

@@ -1,0 +1,313 @@
+//! The deleted keys below a prefix, with their last values.
+//!
+//! They come from the history in a snapshot of the running etcd, and for earlier revisions from a backup and the changes after it.
+//! Values lie in a temporary file.
+//!
+//! **Invariant:** every deletion after [`Deletions::known_after`] is known.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::fs::File;
+use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
+use std::pin::pin;
+
+use futures::{Stream, TryStreamExt as _};
+
+use crate::bolt::{Damage, Pages as _};
+use crate::contents::{Leased, Versioned, decoded, records};
+use crate::inspect::Snapshot;
+use crate::replay::{Change, Moment, RebuildError, Replay};
+use crate::restore::{KeyState, Wanted};
+use crate::store::PieceFile;
+
+/// A pause of more revisions or milliseconds ends a series of requests.
+const PAUSE_REVISIONS: i64 = 1000;
+const PAUSE_MILLISECONDS: i64 = 60_000;
+/// The most keys below the prefix, present and deleted ones together. They take about 600 MiB.
+const MOST_KEYS: usize = 3_000_000;
+
+/// Where a value lies in the temporary file.
+#[derive(Clone, Copy, Debug)]
+struct Span {
+    offset: u64,
+    length: u64,
+}
+
+/// The last put of a key.
+#[derive(Clone, Copy, Debug)]
+struct Put {
+    created: i64,
+    revision: i64,
+    /// `None` for a key with a lease. Its owner is gone, so it would stay for ever.
+    value: Option<Span>,
+}
+
+#[derive(Debug)]
+struct DeletedKey {
+    key: Vec<u8>,
+    revision: i64,
+    last_put: Put,
+}
+
+/// A request that has deleted keys without a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeleteRequest {
+    pub revision: i64,
+    keys: usize,
+    /// The revision at which the newest of them was created.
+    created: i64,
+}
+
+/// One request, or a series of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deletion {
+    pub first_revision: i64,
+    pub last_revision: i64,
+    pub keys: usize,
+    /// When it began, in milliseconds since 1970.
+    pub time: Option<i64>,
+    is_key_by_key: bool,
+    created: i64,
+}
+
+impl Deletion {
+    pub fn of(request: DeleteRequest, time: Option<i64>) -> Self {
+        let DeleteRequest { revision, keys, created } = request;
+        Self {
+            first_revision: revision,
+            last_revision: revision,
+            keys,
+            time,
+            is_key_by_key: keys == 1,
+            created,
+        }
+    }
+
+    /// No request up to this revision belongs to it: it was too long before, or one of the keys did not exist yet.
+    pub fn begins_after(self) -> i64 {
+        (self.first_revision - PAUSE_REVISIONS - 1).max(self.created)
+    }
+
+    /// Whether it began soon after this time, as far as the times are known.
+    pub fn is_soon_after(self, time: Option<i64>) -> bool {
+        self.time.zip(time).is_none_or(|(began, earlier)| began - earlier <= PAUSE_MILLISECONDS)
+    }
+
+    /// The series with the request before it, if that belongs to it.
+    pub fn with_earlier(self, request: DeleteRequest, time: Option<i64>) -> Option<Self> {
+        let is_alike = self.is_key_by_key == (request.keys == 1);
+        (is_alike && request.revision > self.begins_after() && self.is_soon_after(time)).then(|| Self {
+            first_revision: request.revision,
+            keys: self.keys + request.keys,
+            time,
+            created: self.created.max(request.created),
+            ..self
+        })
+    }
+}
+
+/// The states of the keys that existed at a revision and were deleted afterwards.
+pub struct Undo {
+    /// In the order of the keys.
+    pub states: Vec<KeyState>,
+    /// How many more were created after that revision, and deleted again.
+    pub created_later: usize,
+}
+
+/// Replays changes in their order.
+struct Recorder<'a> {
+    prefix: &'a [u8],
+    /// Deletions up to this revision are not recorded.
+    after: i64,
+    values: BufWriter<&'a File>,
+    length: u64,
+    present: HashMap<Vec<u8>, Put>,
+    deleted: Vec<DeletedKey>,
+}
+
+impl<'a> Recorder<'a> {
+    fn of(snapshot: &Snapshot, prefix: &'a [u8], after: i64, values: &'a File) -> Result<Self, Damage> {
+        let (length, values) = (values.metadata()?.len(), BufWriter::with_capacity(1 << 20, values));
+        let mut recorder =
+            Self { prefix, after, values, length, present: HashMap::new(), deleted: Vec::new() };
+        records(&snapshot.database, |_, (revision, _), deleted, record| {
+            recorder.add(revision, deleted, record)
+        })?;
+        Ok(recorder)
+    }
+
+    fn add(&mut self, revision: i64, is_deletion: bool, record: &[u8]) -> Result<(), Damage> {
+        let Leased { key, lease } = decoded(record)?;
+        // `etcdutl` leaves a record without a key when it raises the revision.
+        if key.is_empty() || !key.starts_with(self.prefix) {
+            return Ok(());
+        }
+        if self.present.len() + self.deleted.len() > MOST_KEYS {
+            return Err(
+                io::Error::other("the prefix has more than three million keys: name a longer one").into()
+            );
+        }
+        if is_deletion {
+            if let Some(last_put) = self.present.remove(&key)
+                && revision > self.after
+            {
+                self.deleted.push(DeletedKey { key, revision, last_put });
+            }
+            return Ok(());
+        }
+        let Versioned { created, value, .. } = decoded(record)?;
+        let span = (lease == 0).then_some(Span { offset: self.length, length: value.len() as u64 });
+        if span.is_some() {
+            self.values.write_all(&value)?;
+            self.length += value.len() as u64;
+        }
+        self.present.insert(key, Put { created, revision, value: span });
+        Ok(())
+    }
+}
+
+pub struct Deletions {
+    prefix: Vec<u8>,
+    values: File,
+    /// The keys that etcd has now.
+    present: HashMap<Vec<u8>, Put>,
+    /// The newest first.
+    deleted: Vec<DeletedKey>,
+    known_after: i64,
+}
+
+impl Deletions {
+    /// Those that a snapshot of the running etcd has in its history.
+    pub fn of(snapshot: &Snapshot, prefix: &[u8]) -> Result<Self, Damage> {
+        let (values, known_after) = (tempfile::tempfile()?, snapshot.contents.compacted);
+        let Recorder { present, mut deleted, values: writer, .. } =
+            Recorder::of(snapshot, prefix, known_after, &values)?;
+        writer.into_inner().map_err(io::IntoInnerError::into_error)?;
+        deleted.reverse();
+        Ok(Self { prefix: prefix.to_vec(), values, present, deleted, known_after })
+    }
+
+    pub fn prefix(&self) -> &[u8] {
+        &self.prefix
+    }
+
+    pub fn known_after(&self) -> i64 {
+        self.known_after
+    }
+
+    /// Notes that nothing below the prefix was deleted between this revision and the known ones.
+    pub(crate) fn add_none_after(&mut self, revision: i64) {
+        self.known_after = self.known_after.min(revision);
+    }
+
+    /// Adds the deletions after a backup. The changes must lead from it to [`Self::known_after`].
+    pub(crate) async fn add_earlier(
+        &mut self,
+        base: &Snapshot,
+        pieces: impl Stream<Item = PieceFile>,
+    ) -> Result<(), RebuildError> {
+        let after = base.contents.revision;
+        let former_length = self.values.metadata()?.len();
+        let mut recorder = Recorder::of(base, &self.prefix, after, &self.values)?;
+        let mut replay =
+            Replay::new(after, base.contents.last_records.clone(), Moment::Revision(self.known_after));
+        let (mut pieces, mut last_name) = (pin!(pieces), String::new());
+        while let Some((name, bytes)) = pieces.try_next().await? {
+            replay.add(&name, &bytes, |change| match change {
+                Change::Record { at: (revision, _), deleted, record } => {
+                    Ok(recorder.add(revision, deleted, record)?)
+                }
+                Change::Lease { .. } => Ok(()),
+            })?;
+            last_name = name;
+        }
+        if replay.revision != self.known_after {
+            return Err(RebuildError::Skipped(last_name, replay.revision));
+        }
+        recorder.values.flush()?;
+        if recorder.deleted.iter().all(|key| key.last_put.value.is_none()) {
+            self.values.set_len(former_length)?;
+            (&self.values).seek(SeekFrom::End(0))?;
+        }
+        self.deleted.extend(recorder.deleted.into_iter().rev());
+        self.known_after = after;
+        Ok(())
+    }
+
+    /// The newest known request before a revision.
+    pub fn request_before(&self, revision: i64) -> Option<DeleteRequest> {
+        let earlier = self.deleted.get(self.deleted.partition_point(|key| key.revision >= revision)..)?;
+        earlier.chunk_by(|one, next| one.revision == next.revision).find_map(|request| {
+            let unleased = || request.iter().filter(|key| key.last_put.value.is_some());
+            let created = unleased().map(|key| key.last_put.created).max()?;
+            Some(DeleteRequest { revision: request.first()?.revision, keys: unleased().count(), created })
+        })
+    }
+
+    /// How many keys were written after this revision, and deleted then.
+    pub fn count_written_after(&self, revision: i64) -> usize {
+        let is_later = |key: &&DeletedKey| key.last_put.value.is_some() && key.last_put.revision > revision;
+        let keys: HashSet<_> = self.deleted.iter().filter(is_later).map(|key| &key.key).collect();
+        keys.len()
+    }
+
+    /// What undoes the deletions above the revision `after` and up to `until`.
+    pub fn undo(&self, after: i64, until: i64) -> Result<Undo, Damage> {
+        let deleted = self.deleted.iter().filter(|key| (after + 1..=until).contains(&key.revision));
+        let (existed, later): (Vec<_>, Vec<_>) = deleted.partition(|key| key.last_put.created <= after);
+        let existed: BTreeMap<&Vec<u8>, Put> =
+            existed.into_iter().map(|key| (&key.key, key.last_put)).collect();
+        let is_other = |key: &&&DeletedKey| key.last_put.value.is_some() && !existed.contains_key(&key.key);
+        let created_later = later.iter().filter(is_other).count();
+        let states = existed.into_iter().map(|(key, last_put)| self.state_of(key, last_put));
+        Ok(Undo { states: states.collect::<Result<_, _>>()?, created_later })
+    }
+
+    fn state_of(&self, key: &[u8], last_put: Put) -> Result<KeyState, Damage> {
+        let Some(span) = last_put.value else { return Ok(KeyState::Expired) };
+        let record = [span.offset.to_le_bytes(), span.length.to_le_bytes()].concat();
+        let Some(now) = self.present.get(key) else {
+            return Ok(KeyState::Deleted(Wanted { key: key.to_vec(), record, seen: 0 }));
+        };
+        if now.value.map(|now| self.read(now)).transpose()? == Some(self.read(span)?) {
+            return Ok(KeyState::Same);
+        }
+        Ok(KeyState::Changed(Wanted { key: key.to_vec(), record, seen: now.revision }))
+    }
+
+    /// The value for the `record` of a key in [`Self::undo`].
+    pub fn value(&self, record: &[u8]) -> Result<Vec<u8>, Damage> {
+        let ([offset, length], []) = record.as_chunks::<8>() else { return Err(Damage::Record) };
+        self.read(Span { offset: u64::from_le_bytes(*offset), length: u64::from_le_bytes(*length) })
+    }
+
+    fn read(&self, Span { offset, length }: Span) -> Result<Vec<u8>, Damage> {
+        Ok(self.values.part(offset, usize::try_from(length).map_err(|_| Damage::Record)?)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(revision: i64, keys: usize) -> DeleteRequest {
+        DeleteRequest { revision, keys, created: 2 }
+    }
+
+    #[test]
+    fn a_series_ends_at_a_pause_at_another_kind_of_request_and_before_its_keys_existed() {
+        let single = Deletion::of(request(5000, 1), Some(100_000));
+        let keys =
+            |series: Deletion, earlier, time| series.with_earlier(earlier, time).map(|series| series.keys);
+        assert_eq!(keys(single, request(4000, 1), Some(40_000)), Some(2));
+        assert_eq!(keys(single, request(4000, 1), None), Some(2));
+        assert_eq!(keys(single, request(3999, 1), Some(40_000)), None);
+        assert_eq!(keys(single, request(4999, 1), Some(39_999)), None);
+        assert_eq!(keys(single, request(4999, 2), None), None);
+        let many = Deletion::of(request(5000, 100), None);
+        assert_eq!(keys(many, request(4999, 100), None), Some(200));
+        assert_eq!(keys(many, request(4999, 1), None), None);
+        let of_a_new_key = Deletion::of(DeleteRequest { created: 4990, ..request(5000, 1) }, None);
+        assert_eq!(keys(of_a_new_key, request(4991, 1), None), Some(2));
+        assert_eq!(keys(of_a_new_key, request(4989, 1), None), None);
+    }
+}

@@ -1,0 +1,237 @@
+//! `restore-keys --undo`: finds the last deletion below a prefix, and writes the last values of its keys.
+
+use anyhow::Context as _;
+use quorate_api::EtcdBackupSchedule;
+use quorate_api::condition::{STALLED, is_true};
+use quorate_backup::catalog::Catalog;
+use quorate_backup::choose::{Request, Target};
+use quorate_backup::deletions::{Deletion, Deletions, Undo};
+use quorate_backup::jobs::location::Location;
+use quorate_backup::jobs::undo::Search;
+use quorate_backup::store::StoreError;
+use quorate_client::error::chain;
+use quorate_etcd::key::escaped;
+use quorate_report::{counted, grouped};
+
+use super::Arguments;
+use super::report::{Counts, Report};
+use crate::backup::state::refused;
+use crate::backup::time::utc;
+use crate::diagnosis::source::checked_snapshot;
+use crate::exit::Exit;
+use crate::problem::Problem;
+use crate::reach::Members;
+use crate::terminal;
+
+const NEEDS_ROOT: &str = "etcd's history is read from a snapshot, which needs the role root. Log in as root, or name a state in a backup without --undo";
+
+pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
+    let sides = &arguments.sides;
+    if let Some(exit) = in_a_pod(arguments).await? {
+        return Ok(exit);
+    }
+    let request = sides.request();
+    let place = sides.from.as_ref().map(|from| sides.access.open(from)).transpose()?;
+    if place.as_ref().is_some_and(|place| place.name.is_some()) {
+        let what =
+            "--undo reads the changes in a directory or bucket: name that in --from, or leave --from out";
+        return Err(Problem::Usage(what.to_owned()).into());
+    }
+    let members = sides.members().await?;
+    let id = members.head()?.0.to_string();
+    let since = named_revision(place.as_ref(), &request, &id).await?;
+    let deletions = read_history(&members, sides.prefix()).await?;
+    let catalog = match &place {
+        Some(place) => Some(read_catalog(place, &request, &id, &deletions).await),
+        None => None,
+    };
+    let mut timelines = catalog.iter().flatten().flat_map(|catalog| &catalog.timelines);
+    let mut search = Search::new(deletions, place.as_ref().zip(timelines.find(|one| one.id == id)));
+    search.store_error = catalog.as_ref().and_then(|catalog| Some(chain(catalog.as_ref().err()?)));
+    let found = match since {
+        Some(revision) => Some(find_since(&mut search, revision).await?),
+        None => find_last(&mut search).await,
+    };
+    if let Some(why) = &search.store_error {
+        terminal::print(&format!("The backup is not used: {}.\n", why.trim_end_matches('.')))?;
+    }
+    let Some(Found { after, until, heading, notes }) = found else {
+        terminal::print(&describe_no_deletion(&search.deletions))?;
+        terminal::print(sides.hint(&Counts::default()))?;
+        return Ok(Exit::Degraded);
+    };
+    terminal::print(&heading)?;
+    let Undo { states, created_later } = search.deletions.undo(after, until)?;
+    let (mut counts, mut report) = (Counts::default(), Report::new(arguments.yes, arguments.overwrite));
+    counts.add(&states);
+    let mut client = members.dialer.connect(members.best()?.1).await?;
+    report.add(states, &mut client, |record| search.deletions.value(record)).await?;
+    terminal::print(&report.describe(&counts, after))?;
+    if created_later > 0 {
+        terminal::print(&format!("{created_later} created and deleted since then, not restored.\n"))?;
+    }
+    terminal::print(&notes)?;
+    let exit = report.finish()?;
+    Ok(if counts.is_empty() { Exit::Degraded } else { exit })
+}
+
+/// The deletions that are undone: those above the revision `after` and up to `until`.
+struct Found {
+    after: i64,
+    until: i64,
+    heading: String,
+    notes: String,
+}
+
+/// Runs the command where the cluster's continuous backup is. A schedule that is stalled is used only if it is named.
+async fn in_a_pod(arguments: &Arguments) -> anyhow::Result<Option<Exit>> {
+    if arguments.no_backup {
+        return Ok(None);
+    }
+    let Some((name, host, mut schedules)) = arguments.schedules().await? else { return Ok(None) };
+    let sides = &arguments.sides;
+    if sides.choice.schedule.is_none() && sides.when.time().is_none() {
+        let is_stalled = |schedule: &mut EtcdBackupSchedule| {
+            schedule.spec.continuous
+                && schedule.status.as_ref().is_some_and(|status| is_true(&status.conditions, STALLED))
+        };
+        for stalled in schedules.extract_if(.., is_stalled) {
+            let name = stalled.metadata.name.unwrap_or_default();
+            terminal::print_error(&format!(
+                "The schedule {name} is stalled, so its store is read only with --schedule={name}."
+            ));
+        }
+    }
+    let Some(schedule) = sides.choice.continuous(schedules, host, name)? else { return Ok(None) };
+    let exit = schedule.run_with_etcd(&["restore-keys", "--from"], sides.flags(arguments.switches())).await;
+    Ok(Some(exit.context("the continuous backup was not read; --no-backup asks only etcd")?))
+}
+
+/// The revision of `--revision` or `--at`.
+async fn named_revision(
+    place: Option<&Location>,
+    request: &Request,
+    id: &str,
+) -> anyhow::Result<Option<i64>> {
+    let usage = |what: &str| Err(Problem::Usage(what.to_owned()).into());
+    match (request.target, place) {
+        (Target::Backup, _) => Ok(None),
+        (Target::Revision(revision), _) => Ok(Some(revision)),
+        (Target::Latest, _) => {
+            usage("--undo takes a time from before the deletion: name one, or leave --at out")
+        }
+        (Target::Time(_), None) => {
+            usage("only a continuous backup knows times: use --revision, or leave --at out")
+        }
+        (Target::Time(_), Some(place)) => {
+            let request = &Request { cluster_id: Some(id.to_owned()), ..request.clone() };
+            let (catalog, choice) = place.try_choose(request).await?;
+            let choice = choice.map_err(|refusal| refused(place, &catalog, request, refusal))?;
+            Ok(Some(choice.revision.context("the store does not know the revision of that time")?))
+        }
+    }
+}
+
+async fn read_history(members: &Members, prefix: &[u8]) -> anyhow::Result<Deletions> {
+    Deletions::of(&checked_snapshot(members, NEEDS_ROOT).await?, prefix)
+        .context("could not read etcd's history")
+}
+
+/// What the store has, once it has the last deletion and all that etcd has compacted.
+async fn read_catalog(
+    place: &Location,
+    request: &Request,
+    id: &str,
+    deletions: &Deletions,
+) -> Result<Catalog, StoreError> {
+    let needed = deletions.request_before(i64::MAX).map_or(deletions.known_after(), |last| last.revision);
+    place.wait_for_revision(request, id, needed).await?;
+    place.catalog_for(request).await
+}
+
+async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<Found, Problem> {
+    search.read_back_to(revision).await;
+    let known_after = search.deletions.known_after();
+    if known_after > revision {
+        let why = search
+            .store_error
+            .as_ref()
+            .map(|why| format!(" (the backup is not used: {why})"))
+            .unwrap_or_default();
+        return Err(Problem::Other(format!(
+            "deletions are known only after revision {known_after}{why}, so nothing was written. Name that revision, or restore from a backup without --undo"
+        )));
+    }
+    Ok(Found { after: revision, until: i64::MAX, heading: String::new(), notes: String::new() })
+}
+
+async fn find_last(search: &mut Search<'_>) -> Option<Found> {
+    let (deletion, is_whole) = search.find_last().await?;
+    let heading =
+        format!("The last deletion below {}: {}.\n", shown(search.deletions.prefix()), describe(deletion));
+    let notes = match search.find_previous(deletion).await {
+        Some(previous) => format!(
+            "The deletion before it: {}. To undo both, add --revision={}.\n",
+            describe(previous),
+            previous.first_revision - 1
+        ),
+        None if is_whole => String::new(),
+        None => format!(
+            "Deletions up to revision {} are not known any more, so this one may have begun earlier.\n",
+            grouped(search.deletions.known_after())
+        ),
+    };
+    Some(Found { after: deletion.first_revision - 1, until: deletion.last_revision, heading, notes })
+}
+
+fn shown(prefix: &[u8]) -> String {
+    if prefix.is_empty() { "any prefix".to_owned() } else { escaped(prefix) }
+}
+
+fn describe(Deletion { first_revision, last_revision, keys, time, .. }: Deletion) -> String {
+    let revisions = if first_revision == last_revision {
+        format!("revision {}", grouped(first_revision))
+    } else {
+        format!("revisions {} to {}", grouped(first_revision), grouped(last_revision))
+    };
+    let time = time.map(|time| format!(", {} UTC", utc(time))).unwrap_or_default();
+    format!("{} at {revisions}{time}", counted(keys, "key"))
+}
+
+fn describe_no_deletion(deletions: &Deletions) -> String {
+    let none = format!("No key without a lease was deleted below {}", shown(deletions.prefix()));
+    match deletions.known_after() {
+        ..=1 => format!("{none}. Check the prefix.\n"),
+        revision => format!(
+            "{none} after revision {}, and earlier deletions are not known. Check the prefix, or restore from a backup without --undo.\n",
+            grouped(revision)
+        ),
+    }
+}
+
+/// A line for a user who restores from the snapshot of a revision, if the deleted keys may have had newer values.
+pub(super) async fn warn_of_outdated_values(
+    members: &Members,
+    prefix: &[u8],
+    revision: i64,
+    has_written: bool,
+) -> String {
+    let remedy = if has_written {
+        "For their last values, repeat the command with --undo --overwrite, at first without --yes: that also reverts what clients have written since."
+    } else {
+        "For their last values, add --undo."
+    };
+    // The restore itself needs neither the role root nor space for a second snapshot.
+    let deletions = read_history(members, prefix).await.ok();
+    match deletions.as_ref().map_or(0, |deletions| deletions.count_written_after(revision)) {
+        0 if deletions.is_some_and(|deletions| deletions.known_after() <= revision) => String::new(),
+        0 => format!("Warning: the deleted keys may have been written after this snapshot. {remedy}\n"),
+        1 => format!(
+            "Warning: 1 deleted key was written after this snapshot, which lacks that value. {remedy}\n"
+        ),
+        count => format!(
+            "Warning: {} deleted keys were written after this snapshot, which lacks those values. {remedy}\n",
+            grouped(count)
+        ),
+    }
+}

@@ -1,0 +1,80 @@
+//! What the reconcile of an EtcdCluster reads of its schedules: whether they have made the backup that it waits for.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::Job;
+use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::{Api, ResourceExt as _};
+use quorate_api::EtcdBackupSchedule;
+use quorate_api::cluster::ClusterState;
+use quorate_plan::backup::hibernation::{self, LONGEST_WAIT};
+use quorate_plan::backup::observed::is_of;
+use quorate_plan::desired::Desired;
+use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::record::Record;
+
+use crate::context::Context;
+use crate::failure::ObserveError;
+use crate::read::read;
+
+/// When the operator first saw the generation of a cluster that asks for hibernation.
+#[derive(Clone)]
+struct HibernationRequest {
+    generation: i64,
+    since: Timestamp,
+}
+
+/// The schedules of a cluster that are not paused, each with the revision of its last backup of the present cluster ID.
+pub(crate) async fn last_revisions(
+    context: &Context,
+    desired: &Desired,
+    record: &Record,
+) -> Result<BTreeMap<String, Option<i64>>, ObserveError> {
+    let id = record.cluster_id.map(|id| id.to_string());
+    let last = |one: &EtcdBackupSchedule| {
+        one.status.as_ref()?.last.as_ref().filter(|last| is_of(last, id.as_deref())).map(|last| last.revision)
+    };
+    Ok(list_running(context, desired).await?.iter().map(|one| (one.name_any(), last(one))).collect())
+}
+
+/// Whether the members must not stop for hibernation yet. Once they have left the Service, nothing is waited for.
+pub(crate) async fn awaits_backup(
+    context: &Context,
+    desired: &Desired,
+    pods: &BTreeMap<String, MemberPod>,
+) -> Result<bool, ObserveError> {
+    let serves = pods.values().any(|pod| pod.voter_label && pod.ready && !pod.deleting);
+    if desired.spec.state != ClusterState::Hibernated || desired.restore.is_some() || !serves {
+        return Ok(false);
+    }
+    let (generation, now) = (desired.generation, context.now());
+    let known = context.memory.copy::<HibernationRequest>(&desired.uid);
+    let since = known.filter(|known| known.generation == generation).map_or(now, |known| known.since);
+    context.memory.keep(&desired.uid, HibernationRequest { generation, since });
+    if now.duration_since(since) >= LONGEST_WAIT {
+        return Ok(false);
+    }
+    let jobs: Api<Job> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let request = hibernation::request(&desired.uid, generation);
+    for schedule in list_running(context, desired).await? {
+        let name = hibernation::job_name(&schedule.name_any());
+        let job = read(&format!("Job {name}"), jobs.get_opt(&name)).await?;
+        if !job.is_some_and(|job| hibernation::has_ended(&job, &request)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn list_running(context: &Context, desired: &Desired) -> Result<Vec<EtcdBackupSchedule>, ObserveError> {
+    let resource = ApiResource::erase::<EtcdBackupSchedule>(&());
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &desired.namespace, &resource);
+    let found = match read("EtcdBackupSchedules", api.list(&ListParams::default())).await {
+        // An installation may lack the kind.
+        Err(error) if error.is_missing() || error.is_forbidden() => return Ok(Vec::new()),
+        found => found?,
+    };
+    let all = found.into_iter().filter_map(|found| found.try_parse::<EtcdBackupSchedule>().ok());
+    Ok(all.filter(|one| one.spec.cluster_ref.name == desired.name && !one.spec.paused).collect())
+}
