@@ -51,8 +51,9 @@ const NO_WAY_OUT: [(&str, &str); 2] =
     [("HTTP_PROXY", "http://127.0.0.1:0"), ("HTTPS_PROXY", "http://127.0.0.1:0")];
 /// In etcd's log before the last index that its database has.
 const APPLIED: &str = r#""msg":"restore consistentIndex","index":"#;
-/// etcd refuses a database that is ahead of its log with this error. 3.5 does so before it logs [`APPLIED`].
-const AHEAD: (&str, &str) = ("adjusted commit index ", " exceeds the last WAL entry index");
+/// In etcd's log before that index, when it refuses a database that is ahead of its log. 3.5 does so before it logs [`APPLIED`], and
+/// may then panic before it prints its final error.
+const AHEAD: &str = r#""adjusted-commit-index":"#;
 /// In etcd's log when it has applied all entries, and stops cleanly on a signal.
 const SERVES: &str = "notifying init daemon";
 /// One run of etcd may take so long.
@@ -143,12 +144,10 @@ fn follow(etcd: &mut Child, last: u64) -> io::Result<()> {
     {
         lines.note(&line);
         let text = String::from_utf8_lossy(&line);
-        let applied = text.split_once(APPLIED).and_then(|(_, rest)| rest.split(['}', ',']).next());
-        // On a log that ends before its database, etcd may never come to serve.
-        let ahead = text.split_once(AHEAD.1).and_then(|(before, _)| before.rsplit(AHEAD.0).next());
-        let index = |digits: Option<&str>| digits?.parse::<u64>().ok();
-        // The commit index of the copy is `last`, so only a higher one is the database's.
-        if index(applied) >= Some(last) || index(ahead) > Some(last) {
+        let index = |label: &str| text.split_once(label)?.1.split(['}', ',']).next()?.parse::<u64>().ok();
+        // On a log that ends before its database, etcd may never come to serve. The commit index of the copy is `last`, so only a
+        // higher one is the database's.
+        if index(APPLIED) >= Some(last) || index(AHEAD) > Some(last) {
             return Ok(());
         }
         if text.contains(SERVES) {

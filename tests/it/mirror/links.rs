@@ -327,6 +327,7 @@ async fn connections_on_which_nothing_is_said_for_long_stay_and_work() {
     level(&pair.source, &pair.target).await;
     let watches = mirror.metric("watches_total").await;
     let connections = || [&pair.source, &pair.target].map(|side| side.traffic().connections);
+    until("the renewal of holding leases has its own connection", async || connections()[1] == 2).await;
     let before = connections();
     pass(SILENCE[usize::from(full())]).await;
     assert_eq!(connections(), before, "a connection was closed: {}", mirror.said());
