@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{Patch, PatchParams, PostParams};
 use quorate::api::EtcdBackupSchedule;
 use quorate::api::backup::{BackupMade, BackupStatus};
+use quorate::api::condition::{READY, is_true};
 use serde_json::{Value, from_value, json};
 
 use crate::support::{Story, eventually, kubectl, measured, quorate, story};
@@ -61,8 +62,16 @@ impl Story {
     }
 
     async fn ready_backup(&self) -> BackupMade {
-        self.schedule_says("Ready", "True", "").await;
-        self.schedule_status().await.last.unwrap()
+        eventually("the schedule is Ready", async || {
+            let status = self.schedule_status().await;
+            if is_true(&status.conditions, READY) { status.last } else { None }
+        })
+        .await
+    }
+
+    async fn backup_after(&self, earlier: &BackupMade) {
+        let is_made = async || (self.ready_backup().await != *earlier).then_some(());
+        eventually("another backup is made", is_made).await;
     }
 
     fn run_kubectl(&self, command: &str) -> String {
@@ -115,7 +124,8 @@ async fn another_store_gets_a_backup_before_the_schedule_is_ready() {
         assert!(status.last.is_none() && status.summary.unwrap().contains("frist does not exist"));
         story.schedule_says("Stalled", "True", "the PersistentVolumeClaim frist does not exist").await;
         story.create_claim("frist", "1Gi").await;
-        assert!(story.volume("frist").await.join(story.ready_backup().await.file).exists());
+        let last = story.ready_backup().await;
+        assert!(story.volume("frist").await.join(last.file).exists());
     })
     .await;
 }
@@ -187,11 +197,7 @@ async fn a_cluster_is_backed_up_before_it_hibernates_and_after_a_missed_run() {
         story.edit_schedule(json!({"schedule": run.strftime("%-M %-H * * *").to_string()})).await;
         tokio::time::sleep(Duration::from_secs(670)).await;
         story.patch(json!({"state": "Running"})).await;
-        eventually("the missed backup is made", async || {
-            (story.schedule_status().await.last? != before).then_some(())
-        })
-        .await;
-        story.ready_backup().await;
+        story.backup_after(&before).await;
         assert_eq!(story.run_quorate("backups main").matches(".db").count(), 3);
 
         // A backup that cannot be made holds the members up only until the schedule is paused, or for ten minutes.
@@ -221,7 +227,7 @@ async fn a_small_volume_is_reported_with_the_number_that_fits() {
         story.edit_schedule(json!({"schedule": "* * * * *"})).await;
         story.schedule_says("Stalled", "True", "set keep to 1").await;
         story.edit_schedule(json!({"keep": 1, "schedule": YEARLY})).await;
-        assert_ne!(story.ready_backup().await, second);
+        story.backup_after(&second).await;
         assert!(story.schedule_status().await.conditions.iter().all(|one| one.type_ != "StoreTooSmall"));
     })
     .await;

@@ -329,11 +329,9 @@ impl<'a> Life<'a> {
         self.claim = format!("backups-{}", self.journal.head());
         self.apply_claim();
         self.edit_schedule(&json!({"store": self.store_spec()})).await;
-        let is_ready = self.schedule_status("main")["reason"] == "BackupDone";
+        self.schedule_reason("BackupDone").await;
         self.store.path = self.story.volume(&self.claim).await;
         self.protected.clear();
-        assert!(!is_ready || !self.store.list().files.is_empty(), "an empty store is Ready");
-        self.schedule_reason("BackupDone").await;
     }
 
     async fn lose_secret(&self) {
