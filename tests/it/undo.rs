@@ -111,8 +111,11 @@ async fn the_last_deletion_is_undone_without_a_backup_and_later_writes_stay() {
         succeeds("restore-keys --prefix=/app/ --undo --yes --overwrite", &etcd, None);
         assert_eq!(listed(&etcd).await, "obsolete=old order=old price=new stock=old");
 
-        let (code, output) = run("restore-keys --prefix=/ap/ --undo --yes", &etcd, None);
-        assert!(code == Some(1) && output.contains("Check the prefix"), "{output}");
+        for state in ["", " --revision=3"] {
+            let (code, output) = run(&format!("restore-keys --prefix=/ap/ --undo --yes{state}"), &etcd, None);
+            assert!(code == Some(1) && output.contains("Check the prefix"), "{output}");
+        }
+        assert_eq!(run("restore-keys --prefix=/app/ --undo --revision=9999", &etcd, None).0, Some(3));
         compact(&etcd).await;
         let (code, output) = run("restore-keys --prefix=/app/ --undo --yes", &etcd, None);
         assert!(code == Some(1) && output.contains("earlier deletions are not known"), "{output}");
@@ -172,6 +175,8 @@ async fn a_store_that_cannot_be_read_does_not_hinder_etcds_own_history() {
             std::fs::write(file, "damaged").unwrap();
         }
     }
+    let history = succeeds("history /app/ --prefix", &etcd, Some(store.path()));
+    assert!(history.contains("deleted  /app/a") && history.contains("The backup is not used"), "{history}");
     let output = succeeds("restore-keys --prefix=/app/ --undo --yes", &etcd, Some(store.path()));
     assert!(output.starts_with("The backup is not used: "), "{output}");
     assert_eq!(listed(&etcd).await, "a=1");
@@ -201,7 +206,10 @@ async fn the_newest_snapshot_warns_of_outdated_values_and_its_advice_gives_the_l
     delete(&etcd, "/app/").await;
     compact(&etcd).await;
     let unknown = succeeds("restore-keys --prefix=/app/", &etcd, Some(store));
-    assert!(unknown.contains("may have been written after this snapshot"), "{unknown}");
+    assert!(
+        unknown.contains("may have been written after this snapshot") && !unknown.contains("--undo"),
+        "{unknown}"
+    );
 }
 
 #[tokio::test]

@@ -237,6 +237,15 @@ fn a_backup_that_has_failed_before_a_hibernation_is_made_after_it() {
 }
 
 #[test]
+fn no_pod_changes_the_group_of_all_files_at_its_start() {
+    let new = Nightly::new().with(|one| one.status.last = None);
+    for kind in [ObjectKind::CronJob, ObjectKind::Job, ObjectKind::Deployment] {
+        let manifest = new.wanted(kind).unwrap().to_string();
+        assert!(manifest.contains(r#""fsGroupChangePolicy":"OnRootMismatch""#), "{manifest}");
+    }
+}
+
+#[test]
 fn a_missing_object_is_named_at_once_and_then_stalls_the_schedule() {
     let mut schedule = Nightly::new().with(|one| one.secret = None);
     let message = "The store cannot be used: the Secret keys does not exist.";

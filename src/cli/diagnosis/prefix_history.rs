@@ -21,10 +21,12 @@ const NEEDS_ROOT: &str = "A prefix is searched in a snapshot, which needs the ro
 
 pub(super) struct Changes {
     history: PrefixHistory,
-    /// The time of the first change in each row.
+    /// The time of the first change in each row, as far as the store was read.
     times: Vec<Option<i64>>,
     /// Earlier changes are not kept.
-    known_after: i64,
+    known_after: Option<i64>,
+    /// Why only etcd's own history is shown.
+    store_error: Option<String>,
 }
 
 pub(super) async fn read(
@@ -34,47 +36,25 @@ pub(super) async fn read(
     request: &Request,
 ) -> anyhow::Result<Changes> {
     let directory = place.filter(|place| place.name.is_none());
-    let mut known_after = match (members, place) {
-        (Some(members), _) => {
-            Some(Source::snapshot(members, NEEDS_ROOT).await?.read(|file| history.add_database(file))?)
+    let database = match (members, place) {
+        (Some(members), _) => Some(Source::snapshot(members, NEEDS_ROOT).await?),
+        (None, Some(place)) if directory.is_none() => {
+            Some(Source::backup(place, &newest(place, request).await?).await?)
         }
-        (None, Some(place)) if directory.is_none() => Some(
-            Source::backup(place, &newest(place, request).await?)
-                .await?
-                .read(|file| history.add_database(file))?,
-        ),
         (None, _) => None,
     };
-    let mut times = Vec::new();
-    if let Some(place) = directory {
-        let head = members.and_then(|members| members.head().ok());
-        let id = head.map(|(id, _)| id.to_string());
-        if let Some(id) = &id {
-            let newest = history.rows.first().map(|row| row.first_revision);
-            place.wait_for_revision(request, id, newest.max(known_after).unwrap_or_default()).await?;
+    let known_after =
+        database.map(|database| database.read(|file| history.add_database(file))).transpose()?;
+    let mut changes = Changes { history, times: Vec::new(), known_after, store_error: None };
+    if let Some(place) = directory
+        && let Err(error) = changes.add_stored(place, members, request).await
+    {
+        if members.is_none() {
+            return Err(error);
         }
-        let catalog = place.catalog_for(request).await?;
-        let all =
-            timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
-        // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
-        if let Some(timeline) =
-            all.into_iter().rfind(|timeline| id.as_ref().is_none_or(|id| *id == timeline.id))
-        {
-            let mut stored = StoredChanges::new(&place.store, timeline);
-            let until = known_after.or_else(|| stored.last_revision()).unwrap_or_default();
-            let add = |change: StoredChange| {
-                history.add(change.revision, &change.key, change.is_deletion);
-                history.is_full.then_some(())
-            };
-            stored.find_backwards((0, until), add).await?;
-            known_after = stored.stretch_with(until).map(|stretch| stretch.window.first).or(known_after);
-            for row in &history.rows {
-                times.push(stored.time_of(row.first_revision).await?);
-            }
-        }
+        changes.store_error = Some(format!("{error:#}"));
     }
-    times.resize(history.rows.len(), None);
-    Ok(Changes { history, times, known_after: known_after.unwrap_or_default() })
+    Ok(changes)
 }
 
 fn word(row: &Row) -> &'static str {
@@ -82,12 +62,47 @@ fn word(row: &Row) -> &'static str {
 }
 
 impl Changes {
+    async fn add_stored(
+        &mut self,
+        place: &Location,
+        members: Option<&Members>,
+        request: &Request,
+    ) -> anyhow::Result<()> {
+        let Self { history, times, known_after, .. } = self;
+        let id = members.and_then(|members| members.head().ok()).map(|(id, _)| id.to_string());
+        if let Some(id) = &id {
+            let newest = history.rows.first().map(|row| row.first_revision);
+            place.wait_for_revision(request, id, newest.max(*known_after).unwrap_or_default()).await?;
+        }
+        let catalog = place.catalog_for(request).await?;
+        let all =
+            timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
+        // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
+        let Some(timeline) =
+            all.into_iter().rfind(|timeline| id.as_ref().is_none_or(|id| *id == timeline.id))
+        else {
+            return Ok(());
+        };
+        let mut stored = StoredChanges::new(&place.store, timeline);
+        let until = known_after.or_else(|| stored.last_revision()).unwrap_or_default();
+        let add = |change: StoredChange| {
+            history.add(change.revision, &change.key, change.is_deletion);
+            history.is_full.then_some(())
+        };
+        stored.find_backwards((0, until), add).await?;
+        *known_after = stored.stretch_with(until).map(|stretch| stretch.window.first).or(*known_after);
+        for row in &history.rows {
+            times.push(stored.time_of(row.first_revision).await?);
+        }
+        Ok(())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.history.rows.is_empty()
     }
 
     fn rows(&self) -> impl Iterator<Item = (&Row, Option<i64>)> {
-        self.history.rows.iter().zip(self.times.iter().copied())
+        self.history.rows.iter().zip(self.times.iter().copied().chain(std::iter::repeat(None)))
     }
 
     pub(super) fn as_json(&self, prefix: &[u8]) -> Value {
@@ -101,24 +116,25 @@ impl Changes {
                 "time": time.and_then(|time| Timestamp::from_millisecond(time).ok()),
             })
         };
-        json!({"prefix": escaped(prefix), "changes": self.rows().map(row).collect::<Value>(), "more": self.history.is_full})
+        json!({"prefix": escaped(prefix), "changes": self.rows().map(row).collect::<Value>(), "more": self.history.is_full, "backupError": self.store_error})
     }
 
     pub(super) fn as_text(&self, style: &Style) -> String {
         let has_times = self.times.iter().any(Option::is_some);
-        let mut notes = Vec::new();
+        let unused = |why: &String| format!("The backup is not used: {}.", why.trim_end_matches('.'));
+        let mut notes = Vec::from_iter(self.store_error.as_ref().map(unused));
         if self.is_empty() {
             notes.push("No change below this prefix is kept.".to_owned());
         }
         if self.history.is_full {
             notes.push("There are earlier changes: raise --limit.".to_owned());
-        } else if self.known_after > 1 {
-            notes.push(format!("Changes up to revision {} are not kept.", grouped(self.known_after)));
+        } else if let Some(revision @ 2..) = self.known_after {
+            notes.push(format!("Changes up to revision {} are not kept.", grouped(revision)));
         }
         if self.is_empty() {
             return paragraph(&notes.join(" "), style);
         }
-        if !has_times {
+        if !has_times && self.store_error.is_none() {
             notes.push("Only a continuous backup has the times.".to_owned());
         }
         let cells = |(row, time): (&Row, Option<i64>)| {

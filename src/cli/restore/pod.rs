@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use anyhow::Context as _;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Event, Pod};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams};
 use quorate_api::EtcdCluster;
 use quorate_plan::backup::observed::stuck;
 use quorate_plan::names;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use crate::connect::Host;
@@ -61,6 +63,11 @@ impl<'a> CommandPod<'a> {
             if let Some(shown) = shown(&pod) {
                 return Ok(Ok(shown));
             }
+            // The phase can lag behind a container that has ended, whose message is no obstacle.
+            if end(&pod).is_some() {
+                sleep(PAUSE).await;
+                continue;
+            }
             let is_pending = phase(&pod) == Some("Pending");
             if is_pending && events_read.elapsed() >= EVENTS_PAUSE {
                 (warning, events_read) = (self.last_warning(&pod).await, Instant::now());
@@ -94,10 +101,12 @@ impl<'a> CommandPod<'a> {
     }
 }
 
-/// Fails at Ctrl-C, so that the caller can clean up.
+/// Fails at Ctrl-C or SIGTERM, so that the caller can clean up.
 pub(crate) async fn interruptible<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let mut terminate = signal(SignalKind::terminate()).context("could not listen to signals")?;
     tokio::select! {
         done = work => done,
+        _ = terminate.recv() => Err(anyhow::anyhow!("the command was terminated")),
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("the command was interrupted")),
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use quorate_api::EtcdBackupSchedule;
-use quorate_api::condition::{STALLED, is_true};
+use quorate_api::condition::{CHANGES_KEPT, is_true};
 use quorate_backup::catalog::Catalog;
 use quorate_backup::choose::{Request, Target};
 use quorate_backup::deletions::{Deletion, Deletions, Undo};
@@ -13,7 +13,7 @@ use quorate_client::error::chain;
 use quorate_etcd::key::escaped;
 use quorate_report::{counted, grouped};
 
-use super::Arguments;
+use super::arguments::Arguments;
 use super::report::{Counts, Report};
 use crate::backup::state::refused;
 use crate::backup::time::utc;
@@ -38,8 +38,14 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
         return Err(Problem::Usage(what.to_owned()).into());
     }
     let members = sides.members().await?;
-    let id = members.head()?.0.to_string();
+    let (id, head) = members.head().map(|(id, head)| (id.to_string(), head))?;
     let since = named_revision(place.as_ref(), &request, &id).await?;
+    if let Target::Revision(revision) = request.target
+        && revision > head
+    {
+        let what = format!("etcd is only at revision {head}: name a revision from before the deletion");
+        return Err(Problem::Usage(what).into());
+    }
     let deletions = read_history(&members, sides.prefix()).await?;
     let catalog = match &place {
         Some(place) => Some(read_catalog(place, &request, &id, &deletions).await),
@@ -70,6 +76,12 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     if created_later > 0 {
         terminal::print(&format!("{created_later} created and deleted since then, not restored.\n"))?;
     }
+    if counts.is_empty() {
+        terminal::print(&format!(
+            "No key that existed then below {} was deleted since. Check the prefix, or name an earlier state.\n",
+            shown(sides.prefix())
+        ))?;
+    }
     terminal::print(&notes)?;
     let exit = report.finish()?;
     Ok(if counts.is_empty() { Exit::Degraded } else { exit })
@@ -83,7 +95,8 @@ struct Found {
     notes: String,
 }
 
-/// Runs the command where the cluster's continuous backup is. A schedule that is stalled is used only if it is named.
+/// Runs the command where the cluster's continuous backup is. A schedule that does not keep the changes now is used only if it is
+/// named, since its Pod may never start.
 async fn in_a_pod(arguments: &Arguments) -> anyhow::Result<Option<Exit>> {
     if arguments.no_backup {
         return Ok(None);
@@ -91,14 +104,15 @@ async fn in_a_pod(arguments: &Arguments) -> anyhow::Result<Option<Exit>> {
     let Some((name, host, mut schedules)) = arguments.schedules().await? else { return Ok(None) };
     let sides = &arguments.sides;
     if sides.choice.schedule.is_none() && sides.when.time().is_none() {
-        let is_stalled = |schedule: &mut EtcdBackupSchedule| {
-            schedule.spec.continuous
-                && schedule.status.as_ref().is_some_and(|status| is_true(&status.conditions, STALLED))
+        let is_idle = |schedule: &mut EtcdBackupSchedule| {
+            let keeps_changes =
+                schedule.status.as_ref().is_some_and(|status| is_true(&status.conditions, CHANGES_KEPT));
+            schedule.spec.continuous && !keeps_changes
         };
-        for stalled in schedules.extract_if(.., is_stalled) {
-            let name = stalled.metadata.name.unwrap_or_default();
+        for idle in schedules.extract_if(.., is_idle) {
+            let name = idle.metadata.name.unwrap_or_default();
             terminal::print_error(&format!(
-                "The schedule {name} is stalled, so its store is read only with --schedule={name}."
+                "The schedule {name} does not store changes now, so its store is read only with --schedule={name}."
             ));
         }
     }
@@ -159,7 +173,7 @@ async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<Found, Pro
             .map(|why| format!(" (the backup is not used: {why})"))
             .unwrap_or_default();
         return Err(Problem::Other(format!(
-            "deletions are known only after revision {known_after}{why}, so nothing was written. Name that revision, or restore from a backup without --undo"
+            "deletions are known only after revision {known_after}{why}, so nothing was written. For an earlier one, restore from a backup without --undo"
         )));
     }
     Ok(Found { after: revision, until: i64::MAX, heading: String::new(), notes: String::new() })
@@ -213,7 +227,7 @@ fn describe_no_deletion(deletions: &Deletions) -> String {
 pub(super) async fn warn_of_outdated_values(
     members: &Members,
     prefix: &[u8],
-    revision: i64,
+    (revision, later_stored): (i64, i64),
     has_written: bool,
 ) -> String {
     let remedy = if has_written {
@@ -223,13 +237,17 @@ pub(super) async fn warn_of_outdated_values(
     };
     // The restore itself needs neither the role root nor space for a second snapshot.
     let deletions = read_history(members, prefix).await.ok();
-    match deletions.as_ref().map_or(0, |deletions| deletions.count_written_after(revision)) {
-        0 if deletions.is_some_and(|deletions| deletions.known_after() <= revision) => String::new(),
-        0 => format!("Warning: the deleted keys may have been written after this snapshot. {remedy}\n"),
-        1 => format!(
+    let unknown = "Warning: the deleted keys may have been written after this snapshot.";
+    match deletions.map(|deletions| (deletions.count_written_after(revision), deletions.known_after())) {
+        Some((0, known_after)) if known_after <= revision => String::new(),
+        Some((0, _)) if later_stored == 0 => {
+            format!("{unknown} etcd has compacted that history, and the store has no later changes.\n")
+        }
+        Some((0, _)) | None => format!("{unknown} {remedy}\n"),
+        Some((1, _)) => format!(
             "Warning: 1 deleted key was written after this snapshot, which lacks that value. {remedy}\n"
         ),
-        count => format!(
+        Some((count, _)) => format!(
             "Warning: {} deleted keys were written after this snapshot, which lacks those values. {remedy}\n",
             grouped(count)
         ),

@@ -76,7 +76,7 @@ fn about(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {
         let changes = if is_true(&status.conditions, CHANGES_KEPT) { ", and all changes since" } else { "" };
         format!("{age} ago, revision {}, {}{encrypted}{changes}", grouped(last.revision), last.size)
     });
-    let last = last.unwrap_or_else(|| "none yet".to_owned());
+    let last = last.unwrap_or_else(|| "none in this store yet".to_owned());
     let reason =
         status.reason.filter(|_| is_true(&status.conditions, STALLED) || is_true(&status.conditions, PAUSED));
     let trouble = reason.map(|reason| format!(" - {}", style.paint(&reason, Ink::Warning)));

@@ -96,11 +96,26 @@ pub(super) fn template_hash(task: &Task, cluster: &EtcdCluster, installation: &I
 
 /// Records in a Job, or in the Jobs of a CronJob, which store and which spec it has.
 pub(super) fn with_store_id(mut manifest: Value, store: &StoreId, template_hash: &str) -> Value {
-    let job = if manifest.pointer("/spec/jobTemplate").is_some() { "/spec/jobTemplate" } else { "" };
+    let job = job_path(&manifest);
     annotate(&mut manifest, job, names::TEMPLATE, template_hash);
     annotate(&mut manifest, job, names::STORE_ID, &store.to_string());
     annotate(&mut manifest, &format!("{job}/spec/template"), names::STORE_ID, &store.to_string());
     manifest
+}
+
+/// Stops the kubelet from changing the group of every file on the store's volume at each start of a Pod. It is a step of its own,
+/// because the library's manifests stay as they were released.
+pub(super) fn with_lazy_fs_group(mut manifest: Value) -> Value {
+    let path = format!("{}/spec/template/spec/securityContext", job_path(&manifest));
+    if let Some(security) = manifest.pointer_mut(&path).and_then(Value::as_object_mut) {
+        security.insert("fsGroupChangePolicy".to_owned(), "OnRootMismatch".into());
+    }
+    manifest
+}
+
+/// Where a CronJob has its Job. A Job or a Deployment has its Pod's template at the same place below the root.
+fn job_path(manifest: &Value) -> &'static str {
+    if manifest.pointer("/spec/jobTemplate").is_some() { "/spec/jobTemplate" } else { "" }
 }
 
 /// Sets an annotation of the object or template at `path`.
@@ -311,10 +326,6 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
         metadata: pod_metadata(task, work.component()),
         spec: base::finished(installation, spec),
     };
-    // Otherwise the kubelet changes the group of every file on the store's volume at each start.
-    if let Some(security) = &mut pod.spec.security_context {
-        security.fs_group_change_policy = Some("OnRootMismatch".to_owned());
-    }
     // Whether the Secret has a key to encrypt is not known here. A volume takes the packed copy itself.
     let may_pack = task.compress || task.store.secret_ref.is_some();
     request_disk(

@@ -7,7 +7,9 @@ use serde_json::Value;
 
 use super::hibernation;
 use super::jobs::{JobState, ScheduleJob, find_missed_run};
-use super::manifests::{annotate, cron_job, deployment, extra_job, first, job, template_hash, with_store_id};
+use super::manifests::{
+    annotate, cron_job, deployment, extra_job, first, job, template_hash, with_lazy_fs_group, with_store_id,
+};
 use super::observed::{Observed, is_of};
 use super::store::PresentStore;
 use super::task::{Schedule, Task};
@@ -39,13 +41,13 @@ impl<'a> Inputs<'a> {
     pub fn wanted(self) -> Vec<(ObjectKind, Value, Option<&'a Value>)> {
         let Self { installation, task, observed, cluster, .. } = self;
         let Some(schedule) = &task.rhythm else {
-            let job = job(task, cluster, installation, &task.name);
+            let job = with_lazy_fs_group(job(task, cluster, installation, &task.name));
             return self.once(job, observed.job.as_ref()).into_iter().collect();
         };
         let regular = cron_job(task, &paused(schedule, observed.is_stopped()), cluster, installation);
-        let mut wanted = vec![(ObjectKind::CronJob, self.with_store_id(regular), observed.job.as_ref())];
+        let mut wanted = vec![(ObjectKind::CronJob, self.completed(regular), observed.job.as_ref())];
         if self.may_begin_job() {
-            let job = self.with_store_id(job(task, cluster, installation, &first(task)));
+            let job = self.completed(job(task, cluster, installation, &first(task)));
             wanted.extend(self.once(job, observed.first.as_ref()));
         }
         if schedule.continuous || observed.changes.is_some() {
@@ -65,12 +67,12 @@ impl<'a> Inputs<'a> {
             && !self.jobs.iter().any(|job| job.hibernation.as_ref() == Some(&request) && !job.is_unfinished())
         {
             let name = hibernation::job_name(&task.name);
-            let mut job = self.with_store_id(job(task, cluster, installation, &name));
+            let mut job = self.completed(job(task, cluster, installation, &name));
             annotate(&mut job, "", names::BEFORE_HIBERNATION, &request);
             return Some(job);
         }
         let name = format!("{}-{}", task.name, digest(&self.occasion()?).get(..8)?);
-        Some(self.with_store_id(extra_job(task, cluster, installation, &name)))
+        Some(self.completed(extra_job(task, cluster, installation, &name)))
     }
 
     /// The Jobs that are deleted. If their backups are still needed, they are then created again.
@@ -131,7 +133,8 @@ impl<'a> Inputs<'a> {
     fn follower(self, schedule: &Schedule) -> Value {
         let Self { installation, task, observed, cluster, store, status, .. } = self;
         let manifest = |waits: bool| {
-            let mut manifest = deployment(task, &paused(schedule, waits), cluster, installation);
+            let mut manifest =
+                with_lazy_fs_group(deployment(task, &paused(schedule, waits), cluster, installation));
             annotate(&mut manifest, "/spec/template", names::STORE_ID, &store.id.without_keys().to_string());
             manifest
         };
@@ -155,8 +158,10 @@ impl<'a> Inputs<'a> {
         self.cluster.status.as_ref().is_some_and(|status| status.ready_replicas > 0)
     }
 
-    fn with_store_id(self, manifest: Value) -> Value {
-        with_store_id(manifest, &self.store.id, &template_hash(self.task, self.cluster, self.installation))
+    /// A Job or a CronJob of the schedule, with what the exported manifests lack.
+    fn completed(self, manifest: Value) -> Value {
+        let hash = template_hash(self.task, self.cluster, self.installation);
+        with_store_id(with_lazy_fs_group(manifest), &self.store.id, &hash)
     }
 }
 

@@ -1,0 +1,161 @@
+//! The snapshot and the etcd whose keys `restore-keys` and `diff` compare.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use etcd_client::Client;
+use quorate_backup::choose::{Request, Target as StateTarget};
+use quorate_backup::inspect::Snapshot;
+use quorate_backup::restore::{Comparison, KeyState};
+use quorate_etcd::key::Key;
+
+use super::report::Counts;
+use crate::backup::location::StoreOptions;
+use crate::backup::schedule::{Schedule, ScheduleChoice};
+use crate::backup::state;
+use crate::backup::when::{ForCluster, When};
+use crate::exit::Exit;
+use crate::output::Output;
+use crate::problem::Problem;
+use crate::reach::{Members, Target};
+
+/// A snapshot and an etcd whose keys are compared.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Sides {
+    /// Name of the EtcdCluster; left out with --endpoints.
+    #[arg(value_name = "NAME")]
+    pub(crate) name: Option<String>,
+    /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a directory or bucket, for the newest one in it.
+    /// Default: the store of the cluster's EtcdBackupSchedule.
+    #[arg(long, value_name = "FILE", conflicts_with = "schedule")]
+    pub(crate) from: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) choice: ScheduleChoice,
+    #[command(flatten)]
+    pub(super) when: When,
+    #[command(flatten)]
+    pub(super) for_cluster: ForCluster,
+    /// Only keys with this prefix, such as /app/. An empty one means all. A backslash has no special meaning.
+    #[arg(long, value_name = "PREFIX", required_unless_present = "escaped_prefix")]
+    pub(super) prefix: Option<String>,
+    /// The prefix as keys are printed: any byte can be written as \xNN, and a backslash is \\.
+    #[arg(long, value_name = "PREFIX", conflicts_with = "prefix")]
+    pub(super) escaped_prefix: Option<Key>,
+    #[command(flatten)]
+    pub(super) access: StoreOptions,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+/// A comparison under way. Forwarded ports are closed when this is dropped.
+pub(crate) struct KeyComparison {
+    pub(crate) snapshot: Snapshot,
+    pub(super) comparison: Comparison,
+    pub(crate) counts: Counts,
+    pub(super) client: Client,
+    pub(super) members: Members,
+    /// If the user has named no state, and has got the newest snapshot of the running etcd: how many later revisions the store has.
+    pub(super) later_than_newest: Option<i64>,
+}
+
+impl KeyComparison {
+    /// The states of the next keys, in their order.
+    pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Vec<KeyState>>> {
+        let states = self.comparison.next(&mut self.client).await.context("could not compare the keys")?;
+        self.counts.add(states.as_deref().unwrap_or_default());
+        Ok(states)
+    }
+}
+
+impl Sides {
+    pub(crate) fn prefix(&self) -> &[u8] {
+        let literal = self.prefix.as_deref().unwrap_or_default();
+        self.escaped_prefix.as_ref().map_or(literal.as_bytes(), |key| &key.0)
+    }
+
+    /// A line for the user who has copied a printed key into --prefix, if that has matched nothing.
+    pub(crate) fn hint(&self, counts: &Counts) -> &'static str {
+        if counts.is_empty() && self.prefix.as_ref().is_some_and(|prefix| prefix.contains('\\')) {
+            return "--prefix takes a backslash literally. For bytes that are written as \\xNN, use --escaped-prefix.\n";
+        }
+        ""
+    }
+
+    /// Runs the command `verb` where the backups of the cluster's schedule are.
+    pub(crate) async fn in_a_pod(&self, verb: &str, flags: Vec<String>) -> anyhow::Result<Exit> {
+        let (schedule, flags) = self.schedule(flags).await?;
+        schedule.run_with_etcd(&[verb, "--from"], flags).await
+    }
+
+    /// Whether a flag names a schedule, or a state in its store.
+    pub(crate) fn chooses_a_backup(&self) -> bool {
+        self.choice.schedule.is_some() || !self.when.arguments().is_empty()
+    }
+
+    /// The cluster's schedule, and all flags for a command in its Pod.
+    pub(crate) async fn schedule(&self, flags: Vec<String>) -> anyhow::Result<(Schedule, Vec<String>)> {
+        let name = self.name.as_ref().filter(|_| !self.target.is_foreign());
+        let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
+        let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
+        let flags = self.flags(flags);
+        Ok((self.choice.find(&self.target.connection, name).await?, flags))
+    }
+
+    /// Adds the prefix and the state to the flags of a command in a Pod.
+    pub(super) fn flags(&self, mut flags: Vec<String>) -> Vec<String> {
+        // The image of an earlier release knows only --prefix.
+        flags.push(match &self.escaped_prefix {
+            Some(prefix) => format!("--escaped-prefix={prefix}"),
+            None => format!("--prefix={}", self.prefix.as_deref().unwrap_or_default()),
+        });
+        flags.extend(self.when.arguments());
+        self.when.echo();
+        flags
+    }
+
+    pub(crate) async fn members(&self) -> anyhow::Result<Members> {
+        self.target.open(self.name.as_deref()).await
+    }
+
+    pub(super) fn request(&self) -> Request {
+        // In a Pod, the command that has made it has said so.
+        if self.for_cluster.for_cluster.is_none() {
+            self.when.echo();
+        }
+        let request = self.when.request(&self.for_cluster);
+        Request { for_cluster: request.for_cluster.or_else(|| self.name.clone()), ..request }
+    }
+
+    pub(crate) async fn snapshot(&self, from: &Path, output: Output) -> anyhow::Result<Snapshot> {
+        Ok(state::snapshot(&self.access.open(from)?, &self.request(), output).await?.0)
+    }
+
+    /// Begins to compare them.
+    pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
+        let (place, request) = (self.access.open(from)?, self.request());
+        if request.target == StateTarget::Latest {
+            let (id, revision) = self.members().await?.head()?;
+            place.wait_for_revision(&request, &id.to_string(), revision).await?;
+        }
+        let (snapshot, choice) = state::snapshot(&place, &request, output).await?;
+        let comparison =
+            Comparison::of(&snapshot, self.prefix()).context("could not sort the snapshot's keys")?;
+        let members = self.members().await?;
+        let client = members.dialer.connect(members.best()?.1).await?;
+        let used_bytes =
+            members.reading().iter().map(|(_, answer)| answer.db_used_bytes.unsigned_abs()).max();
+        let comparison =
+            comparison.with_page_keys(members.read_limits.page_keys(used_bytes.unwrap_or_default()));
+        let is_unnamed =
+            place.name.is_none() && request.file.is_none() && request.target == StateTarget::Backup;
+        let is_newest_snapshot = is_unnamed && choice.cluster_id == Some(members.head()?.0.to_string());
+        Ok(KeyComparison {
+            snapshot,
+            comparison,
+            counts: Counts::default(),
+            client,
+            members,
+            later_than_newest: is_newest_snapshot.then_some(choice.later),
+        })
+    }
+}
