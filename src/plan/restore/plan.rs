@@ -360,7 +360,10 @@ fn check(
     }
     let Some(shown) = restore_test::shown(own, now) else { return Ok(tries) };
     if let Some(why) = shown.problem {
-        let why = if observed.missing.is_empty() { why } else { describe_missing(&observed.missing) };
+        let why = match observed.missing.as_slice() {
+            [] => why,
+            missing => format!("{}, and {why}", describe_missing(missing)),
+        };
         return Err(unusable(&from, &why));
     }
     if let Some(report) = own.fetch_report() {
