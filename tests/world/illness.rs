@@ -53,7 +53,7 @@ pub(crate) fn perform(world: &mut World, verb: &str, member: &str) {
     let Some((_, process)) = world.pod(member) else { return };
     match verb {
         "stall" => {
-            world.etcd.pause(&process);
+            world.etcd.stall(&process);
             world.illnesses.stalled.insert(process);
         }
         "isolate" => {

@@ -96,7 +96,10 @@ impl Etcd {
             (Some(link), None) => {
                 let peer = self.processes.iter().find(|process| process.order == link.order);
                 // The kernel resets the connections of a process that has ended, but keeps those of a paused one.
-                peer.map(|peer| Link { broken: link.broken.or((!peer.paused).then_some(now)), ..*link })
+                let peer = peer?;
+                let has_read_timeout = silence == SILENCE;
+                let seems_alive = peer.paused && (peer.stalled || !has_read_timeout);
+                Some(Link { broken: link.broken.or((!seems_alive).then_some(now)), ..*link })
             }
         }
     }

@@ -182,6 +182,8 @@ struct Process {
     /// How long it waits from then on before it starts an election.
     patience: Millis,
     paused: bool,
+    /// While it is paused: only raft waits for the disk, and the connections to its peers still carry their heartbeats.
+    stalled: bool,
     /// Until when it reads or copies its database. It takes part in raft meanwhile, but answers no client.
     occupied: Millis,
     /// Whether it answers clients: it must have published itself before, which needs a quorum.
@@ -288,6 +290,7 @@ impl Etcd {
             heard: self.now,
             patience: if alone { STEP } else { 3 * STEP },
             paused: false,
+            stalled: false,
             occupied: 0,
             serving: false,
             published: None,
@@ -376,10 +379,18 @@ impl Etcd {
         self.processes.iter().map(|process| process.id.as_str())
     }
 
-    /// SIGSTOP. The kernel still acknowledges the process's packets, so its peers take the connections for healthy.
+    /// SIGSTOP. The kernel still acknowledges the process's packets, so only a read timeout tells its peers.
     pub(crate) fn pause(&mut self, process: &str) {
         if let Some(index) = self.index(process) {
-            self.processes[index].paused = true;
+            (self.processes[index].paused, self.processes[index].stalled) = (true, false);
+            self.relink();
+        }
+    }
+
+    /// The disk of a process hangs. Its peers take the connections for healthy.
+    pub(crate) fn stall(&mut self, process: &str) {
+        if let Some(index) = self.index(process) {
+            (self.processes[index].paused, self.processes[index].stalled) = (true, true);
             self.relink();
         }
     }
