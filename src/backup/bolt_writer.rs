@@ -60,6 +60,7 @@ impl Rows {
     fn page(&self, number: u64, kind: u16) -> io::Result<Vec<u8>> {
         let length = (HEADER + self.bytes).next_multiple_of(PAGE);
         let mut page = header(number, kind, small(self.all.len())?, small(length / PAGE - 1)?);
+        page.reserve_exact(length - HEADER);
         // Where the data of a row begin, counted from the row.
         let mut data = self.all.len() * ROW;
         for (row, key, value) in &self.all {

@@ -68,6 +68,11 @@ impl RunningSum {
         self.thread.join().unwrap_or_else(|_| Err(io::Error::other("its checksum was not computed")))
     }
 
+    /// Checks that a complete file ends with its checksum.
+    pub(crate) fn check(self) -> Result<(), InvalidSnapshot> {
+        self.finish().map_err(Damage::Read)?.checked().map(drop)
+    }
+
     /// Ends a complete database with its checksum, as etcd does.
     pub(crate) fn append_to(self, file: &File) -> io::Result<()> {
         let Sum { mut before, last, length } = self.finish()?;
@@ -91,8 +96,7 @@ impl Sum {
 
     /// The size of the database, if the checksum is right.
     fn checked(self) -> Result<u64, InvalidSnapshot> {
-        let bytes = self.length.checked_sub(SUM as u64).filter(|bytes| bytes % BLOCK == 0);
-        let bytes = bytes.ok_or(InvalidSnapshot::NoSum)?;
+        let bytes = database_bytes(self.length).ok_or(InvalidSnapshot::NoSum)?;
         (self.before.finish().as_ref() == self.last).then_some(bytes).ok_or(InvalidSnapshot::WrongSum)
     }
 }
@@ -137,17 +141,33 @@ pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
 
 /// The same for a file whose checksum is being computed already.
 pub(crate) fn inspect_with(path: &Path, sum: RunningSum) -> Result<Snapshot, InvalidSnapshot> {
+    let (snapshot, sum) = inspect_buckets(path, sum)?;
+    sum.check()?;
+    Ok(snapshot)
+}
+
+/// Checks every bucket without waiting for the checksum. Nothing that is made of the snapshot may be kept until that is checked, too.
+pub(crate) fn inspect_buckets(
+    path: &Path,
+    sum: RunningSum,
+) -> Result<(Snapshot, RunningSum), InvalidSnapshot> {
     let length = std::fs::metadata(path).map_err(Damage::Read)?.len();
-    // A file that was cut can still be read if it lost only free pages.
-    let has_all_pages = |snapshot: Snapshot| snapshot.database.size() <= length;
-    let snapshot = read_as_it_is(path, length.saturating_sub(SUM as u64));
-    match sum.finish().map_err(Damage::Read)?.checked() {
-        Err(InvalidSnapshot::NoSum) if inspect_member_file(path).is_ok_and(has_all_pages) => {
-            Err(InvalidSnapshot::MemberFile)
-        }
-        Err(invalid) => Err(invalid),
-        Ok(_) => snapshot,
+    let Some(bytes) = database_bytes(length) else {
+        // A file that was cut can still be read if it lost only free pages.
+        let has_all_pages =
+            inspect_member_file(path).is_ok_and(|snapshot| snapshot.database.size() <= length);
+        return Err(if has_all_pages { InvalidSnapshot::MemberFile } else { InvalidSnapshot::NoSum });
+    };
+    match read_as_it_is(path, bytes) {
+        Ok(snapshot) => Ok((snapshot, sum)),
+        // A wrong checksum says better what has happened to the file.
+        Err(damage) => sum.check().and(Err(damage)),
     }
+}
+
+/// The size of the database in a file of this length, if the file has room for a checksum behind it.
+fn database_bytes(length: u64) -> Option<u64> {
+    length.checked_sub(SUM as u64).filter(|bytes| bytes % BLOCK == 0)
 }
 
 /// Ends a database that was just written with its checksum, and meanwhile checks every bucket.

@@ -13,7 +13,7 @@ use super::location::{Location, Unchecked};
 use crate::catalog::Catalog;
 use crate::choose::{Choice, Refusal, Request, first_revision, highest_revision};
 use crate::inspect::{
-    InvalidSnapshot, RunningSum, Snapshot, add_checksum, inspect_member_file, inspect_with,
+    InvalidSnapshot, RunningSum, Snapshot, add_checksum, inspect_buckets, inspect_member_file,
 };
 use crate::metadata::Auth;
 use crate::rebuild::Edits;
@@ -113,51 +113,82 @@ impl FetchJob<'_> {
 
     /// Writes the snapshot under a temporary name: as a copy, unless it must differ from the one in the store.
     async fn write_part(&self, choice: &Choice) -> Result<(NamedTempFile, Written), JobError> {
-        let unwritten = || failed::<io::Error>(format!("could not write {}", self.into.display()));
-        let (from, member, mut part) = (self.from, self.member.as_ref(), self.directory().begin()?);
-        let (base, has_checksum) = if choice.pieces.is_empty() {
-            let synced = part.as_file().try_clone().map_err(unwritten())?;
-            let copy = async {
-                let sum = from.copy(&choice.file, &mut part).await?;
-                self.inspect(part.path(), sum, choice)
+        let mut copy = self.directory().begin()?;
+        let (base, sum) = if choice.pieces.is_empty() {
+            let synced = copy.as_file().try_clone().map_err(self.unwritten())?;
+            let download = async {
+                let sum = self.from.copy(&choice.file, &mut copy).await?;
+                self.inspect(copy.path(), sum, choice)
             };
-            while_syncing(synced, copy).await.map_err(unwritten())??
+            while_syncing(synced, download).await.map_err(self.unwritten())??
         } else {
-            let Unchecked { path, sum, copy: _copy } = from.fetch_unchecked(&choice.file).await?;
+            let Unchecked { path, sum, copy: _copy } = self.from.fetch_unchecked(&choice.file).await?;
             self.inspect(&path, sum, choice)?
         };
+        let has_checksum = sum.is_some();
+        // The checksum takes longest, so the new snapshot is written meanwhile. If it is wrong, that explains any other failure.
+        let rebuilt = self.rebuild_if_needed(&base, has_checksum, choice).await;
+        if let Some(sum) = sum {
+            sum.check().map_err(self.unusable(choice))?;
+        }
+        let (part, rebuilt) = match rebuilt? {
+            Some((file, snapshot)) => (file, Some(snapshot)),
+            None => (copy, None),
+        };
+        Ok((part, Written { base, rebuilt, has_checksum, first_revision: None }))
+    }
+
+    async fn rebuild_if_needed(
+        &self,
+        base: &Snapshot,
+        has_checksum: bool,
+        choice: &Choice,
+    ) -> Result<Option<(NamedTempFile, Snapshot)>, JobError> {
         let (has, revision) = (base.contents.revision, choice.revision.unwrap_or(base.contents.revision));
         if choice.pieces.is_empty() && revision != has {
             let what = format!("{} has revision {has}, but its manifest says {revision}", choice.file);
             return Err(JobError::Refused(what));
         }
+        let member = self.member.as_ref();
         let auth = member.map(|member| member.auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
         let edits = Edits { drop_leases: self.drop_leases, drop_alarms: member.is_some(), auth };
         // Its history and free pages may be what fills it.
         let is_large = member.is_some_and(|member| base.bytes > member.quota / 5 * 4);
-        let mut rebuilt = None;
-        if !choice.pieces.is_empty() || !has_checksum || is_large || edits.change(&base) {
-            let new = self.directory().begin()?;
-            let synced = new.as_file().try_clone().map_err(unwritten())?;
-            let rebuild = async {
-                from.rebuild(&base, (&choice.pieces, revision), &edits, revision, &new).await?;
-                add_checksum(&new).map_err(failed("the rebuilt snapshot cannot be used"))
-            };
-            rebuilt = Some(while_syncing(synced, rebuild).await.map_err(unwritten())??);
-            part = new;
+        if choice.pieces.is_empty() && has_checksum && !is_large && !edits.change(base) {
+            return Ok(None);
         }
-        Ok((part, Written { base, rebuilt, has_checksum, first_revision: None }))
+        let file = self.directory().begin()?;
+        let synced = file.as_file().try_clone().map_err(self.unwritten())?;
+        let rebuild = async {
+            self.from.rebuild(base, (&choice.pieces, revision), &edits, revision, &file).await?;
+            add_checksum(&file).map_err(failed("the rebuilt snapshot cannot be used"))
+        };
+        let snapshot = while_syncing(synced, rebuild).await.map_err(self.unwritten())??;
+        Ok(Some((file, snapshot)))
     }
 
-    /// Opens a snapshot, and says whether it has a checksum.
-    fn inspect(&self, path: &Path, sum: RunningSum, choice: &Choice) -> Result<(Snapshot, bool), JobError> {
-        let found = match inspect_with(path, sum) {
+    /// Opens a snapshot. Its checksum is still to be checked; a member's file has none.
+    fn inspect(
+        &self,
+        path: &Path,
+        sum: RunningSum,
+        choice: &Choice,
+    ) -> Result<(Snapshot, Option<RunningSum>), JobError> {
+        let found = match inspect_buckets(path, sum) {
             Err(InvalidSnapshot::MemberFile) if self.member_file => {
-                inspect_member_file(path).map(|found| (found, false))
+                inspect_member_file(path).map(|found| (found, None))
             }
-            found => found.map(|found| (found, true)),
+            found => found.map(|(found, sum)| (found, Some(sum))),
         };
-        found.map_err(failed(format!("{} cannot be used", self.from.store.place(&choice.file))))
+        found.map_err(self.unusable(choice))
+    }
+
+    fn unusable(&self, choice: &Choice) -> impl FnOnce(InvalidSnapshot) -> JobError {
+        failed(format!("{} cannot be used", self.from.store.place(&choice.file)))
+    }
+
+    fn unwritten(&self) -> impl FnOnce(io::Error) -> JobError {
+        failed(format!("could not write {}", self.into.display()))
     }
 
     /// Writes the file that tells the guard how to restore the snapshot (`src/guard/restore.rs`).
