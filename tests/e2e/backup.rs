@@ -187,6 +187,8 @@ async fn an_etcd_restore_puts_a_backup_into_a_running_cluster() {
         let kubectl = |arguments: &[&str]| kubectl(&[&["-n", &story.namespace], arguments].concat());
         kubectl(&["apply", "-f", concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/examples/backup.yaml")]);
         kubectl(&["wait", "--for=condition=Ready", "etcdbackupschedule/main", "--timeout=120s"]);
+        // The hourly backup could otherwise get these keys, too.
+        kubectl(&["patch", "etcdbackupschedule/main", "--type=merge", "-p", r#"{"spec": {"paused": true}}"#]);
         story.write("late-", 20).await;
         let restores = story.api::<EtcdRestore>();
         let restore = async |name: &str, file: Option<&str>| {

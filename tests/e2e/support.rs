@@ -220,7 +220,16 @@ fn install() {
 
 /// Runs kubectl; a failure fails the story with its words.
 pub(crate) fn kubectl(arguments: &[&str]) -> String {
-    let output = Command::new("kubectl").args(arguments).output().expect("kubectl is on the PATH");
+    let run = || Command::new("kubectl").args(arguments).output().expect("kubectl is on the PATH");
+    let mut output = run();
+    // `kubectl wait` fails at once for a new CRD whose conditions are still null.
+    for _ in 0..30 {
+        if !String::from_utf8_lossy(&output.stderr).contains(".status.conditions accessor error") {
+            break;
+        }
+        std::thread::sleep(Duration::from_secs(1));
+        output = run();
+    }
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(
         output.status.success(),

@@ -112,8 +112,10 @@ impl CertificateFiles {
 
     /// Finds out by which name to address this machine, `127.0.0.1` or `localhost`: etcdctl accepts only a name that
     /// the certificate of the member behind `port` has, and in mode Secrets the user has chosen the names. If the
-    /// handshake does not tell, the address is used.
+    /// handshake does not tell, the first name is used that it has not refused.
     pub(super) async fn name_of(&self, port: u16, server: &str) -> anyhow::Result<&'static str> {
+        const WRONG_NAME: &str = "not valid for name";
+        const REPEATED_HANDSHAKES: usize = 3;
         let read = |key: &str| std::fs::read(self.folder.path().join(key));
         let identity = ClientIdentity {
             authority: read("ca.crt")?,
@@ -122,10 +124,16 @@ impl CertificateFiles {
         };
         for name in [ADDRESS, "localhost"] {
             let address = Address { dial: format!("{ADDRESS}:{port}"), name: name.to_owned() };
-            match probe(&address, &identity).await {
-                Handshake::Failed(why) if why.contains("not valid for name") => {}
-                Handshake::Failed(_) | Handshake::UnknownAuthority => return Ok(ADDRESS),
-                Handshake::Accepted(_) => return Ok(name),
+            let mut handshake = probe(&address, &identity).await;
+            // A port that is forwarded through a slow apiserver can miss the deadline.
+            for _ in 0..REPEATED_HANDSHAKES {
+                if !matches!(&handshake, Handshake::Failed(why) if !why.contains(WRONG_NAME)) {
+                    break;
+                }
+                handshake = probe(&address, &identity).await;
+            }
+            if !matches!(&handshake, Handshake::Failed(why) if why.contains(WRONG_NAME)) {
+                return Ok(name);
             }
         }
         Err(Problem::Other(format!(
