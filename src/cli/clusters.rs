@@ -1,7 +1,7 @@
 //! Reads EtcdClusters, with messages for those that do not exist or cannot be read.
 
 use anyhow::Context as _;
-use kube::ResourceExt as _;
+use kube::ResourceExt;
 use kube::api::{DynamicObject, ListParams};
 use kube::core::ApiResource;
 use quorate_api::EtcdCluster;
@@ -18,6 +18,13 @@ const PAGE: u32 = 500;
 const PAGES: usize = 200;
 /// Maximum number of other clusters that are listed if the named one does not exist.
 const SUGGESTIONS: usize = 10;
+
+/// Namespace and name.
+pub(crate) type Key = (String, String);
+
+pub(crate) fn key(object: &impl ResourceExt) -> Key {
+    (object.namespace().unwrap_or_default(), object.name_any())
+}
 
 /// Reads EtcdClusters as untyped objects, so that `-o json` also shows the fields of a newer version.
 pub(crate) fn objects<'a>(host: &'a Host, namespace: Option<&'a str>) -> Objects<'a, DynamicObject> {

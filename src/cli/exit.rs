@@ -24,6 +24,17 @@ pub(crate) enum Exit {
     Program(u8),
 }
 
+impl Exit {
+    /// The exit code for several objects.
+    pub(crate) fn worst(exits: impl Iterator<Item = Self>) -> Self {
+        exits.fold(Self::Done, |worst, exit| match (worst, exit) {
+            (Self::Unavailable, _) | (_, Self::Unavailable) => Self::Unavailable,
+            (Self::Degraded, _) | (_, Self::Degraded) => Self::Degraded,
+            (worst, _) => worst,
+        })
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(match exit {

@@ -45,8 +45,13 @@ pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
         None => list(RUNBOOK),
         Some(word) => explain(RUNBOOK, word).ok_or_else(|| Problem::Usage(unknown(RUNBOOK, word)))?,
     };
-    terminal::print(&text)?;
+    terminal::print(&terminal::fit(&text))?;
     Ok(Exit::Done)
+}
+
+/// For tests of what other crates print.
+pub fn is_explained(word: &str) -> bool {
+    explain(RUNBOOK, word).is_some()
 }
 
 /// Everything that can be explained.

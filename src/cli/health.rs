@@ -17,12 +17,12 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::reach::Endpoints;
 use crate::status::fleet::Fleet;
-use crate::{clusters, connect, status, terminal};
+use crate::{connect, status, terminal};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.
-    #[arg(value_name = "NAME", conflicts_with = "endpoints")]
+    #[arg(value_name = "NAME", conflicts_with = "endpoints", value_parser = crate::object_name::cluster)]
     name: Option<String>,
     /// Show the EtcdClusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with_all = ["name", "namespace", "endpoints"])]
@@ -45,11 +45,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return of_endpoints(&arguments).await;
     }
     let host = arguments.connection.open().await?;
-    let objects = match &arguments.name {
-        Some(name) => vec![clusters::get(&host, name).await?],
-        None => clusters::list(&host, (!arguments.all_namespaces).then_some(host.namespace.as_str())).await?,
-    };
-    let clusters = objects.iter().map(clusters::understand).collect::<anyhow::Result<Vec<_>>>()?;
+    let scope = (!arguments.all_namespaces).then_some(host.namespace.as_str());
+    let (_, clusters) = status::freshness::read(&host, scope, arguments.name.as_deref()).await?;
     let Fleet { listed, count } =
         Fleet::of(&clusters, terminal::is_terminal() && !arguments.output.is_json());
     let mut items = Vec::new();
@@ -142,7 +139,11 @@ fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
     let mut wrong: Vec<String> =
         alarms.chain(data.problem(survey, None).map(|(_, problem)| problem)).collect();
     if healthy < voters.len() {
-        wrong.insert(0, format!("{} voters are down or not among the endpoints", voters.len() - healthy));
+        let missing = match voters.len() - healthy {
+            1 => "1 voter is".to_owned(),
+            count => format!("{count} voters are"),
+        };
+        wrong.insert(0, format!("{missing} down or not among the endpoints"));
     }
     let tolerance = margin(voters.len(), healthy).map_or_else(
         || format!("too few answer, quorum is {}", quorum(voters.len())),

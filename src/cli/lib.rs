@@ -22,6 +22,8 @@ mod git;
 mod health;
 mod logging;
 mod mirror;
+mod near_miss;
+mod object_name;
 mod operator;
 mod output;
 mod problem;
@@ -46,7 +48,9 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use connect::PLACE;
 use exit::{EXIT_CODES, Exit};
+pub use explain::is_explained;
 use problem::Problem;
+pub use status::screen as status_screen;
 
 /// Quorate runs etcd clusters on Kubernetes.
 #[derive(Parser, Debug)]
@@ -231,9 +235,11 @@ fn grouped(command: clap::Command) -> clap::Command {
 
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let shown = if is_called(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
+    let arguments = verb_first(arguments);
     let matches = examples::add(grouped(command()), shown, "")
         .bin_name(shown)
-        .try_get_matches_from(verb_first(arguments))?;
+        .try_get_matches_from(&arguments)
+        .map_err(|error| near_miss::with_tip(error, &arguments, shown))?;
     Arguments::from_arg_matches(&matches)
 }
 
@@ -349,6 +355,19 @@ mod tests {
         }
         assert!(parsed("quorate adopt main --release=etcd --password-file=p").is_ok());
         assert!(parsed("quorate diff main").is_err() && parsed("quorate restore-keys main").is_err());
+    }
+
+    #[test]
+    fn a_near_miss_names_the_right_command() {
+        for (line, tip) in [
+            ("quorate backup main", "quorate backup now main"),
+            ("quorate -n prod get main", "quorate status"),
+            ("quorate snapshot save", "quorate backup save"),
+            ("quorate mirror dc", "quorate mirror status dc"),
+        ] {
+            let error = parsed(line).unwrap_err().to_string();
+            assert!(error.contains(tip), "{error}");
+        }
     }
 
     #[test]

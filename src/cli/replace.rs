@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use crate::connect::{Host, Objects};
 use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::{clusters, connect, terminal};
+use crate::{clusters, connect, problem, terminal};
 
 /// `members[].health` of a healthy member.
 const HEALTHY: &str = "Healthy";
@@ -33,14 +33,16 @@ const HEALTHY: &str = "Healthy";
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// Kubernetes' label for the name of a node.
 const NODE: &str = "kubernetes.io/hostname";
+/// How long the command waits for the operator to accept or reject the request.
+const FIRST_STATUS: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "CLUSTER")]
+    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::cluster)]
     cluster: String,
     /// Name of the member to replace, such as main-2.
-    #[arg(value_name = "MEMBER", required_unless_present = "on_node", conflicts_with = "on_node")]
+    #[arg(value_name = "MEMBER", required_unless_present = "on_node", conflicts_with = "on_node", value_parser = crate::object_name::member)]
     member: Option<String>,
     /// Replace the member on this node.
     #[arg(long, value_name = "NODE")]
@@ -87,25 +89,62 @@ enum Strategy {
 /// Creates the EtcdMemberReplacement. With `--wait` it returns when the replacement has ended.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
+    let status = match clusters::read(&host, &arguments.cluster).await {
+        Ok(cluster) => cluster.status.unwrap_or_default(),
+        // Earlier releases needed this permission only for a dry run.
+        Err(error) if problem::exit(&error) == Exit::Forbidden && !arguments.dry_run => {
+            EtcdClusterStatus::default()
+        }
+        Err(error) => return Err(error),
+    };
+    if !status.members.is_empty() {
+        // The operator also takes the name of a member that still joins.
+        let counts = |member: &&MemberStatus| !member.joining || arguments.member.is_some();
+        let members: Vec<&MemberStatus> = status.members.iter().filter(counts).collect();
+        arguments.find_member(&members).map_err(Problem::Other)?;
+    }
     let replacements = host.objects::<EtcdMemberReplacement>();
     let parameters = PostParams { dry_run: arguments.dry_run, field_manager: Some("quorate-cli".to_owned()) };
     let created =
         replacements.send("create", None, replacements.api.create(&parameters, &arguments.object())).await?;
     let name = created.name_any();
     if arguments.dry_run {
-        let cluster = clusters::read(&host, &arguments.cluster).await?;
-        let beside = arguments.rehearse(&cluster.status.unwrap_or_default()).map_err(Problem::Other)?;
+        let beside = arguments.rehearse(&status).map_err(Problem::Other)?;
         arguments.find_place(&host).await?;
         let spec = serde_saphyr::to_string(&created.spec).context("could not write the request as YAML")?;
         terminal::print(&format!("# It is possible, and nothing was changed yet. {beside}\n{spec}"))?;
         return Ok(Exit::Done);
     }
     terminal::print(&format!("etcdmemberreplacement.quorate.dev/{name} created\n"))?;
-    let Some(longest) = arguments.wait else {
-        terminal::print(&format!("Watch its progress with: kubectl get emr {name} --watch\n"))?;
-        return Ok(Exit::Done);
-    };
-    follow(&host, replacements.api, &name, longest).await
+    let watch = format!("kubectl get emr {name} {} --watch", arguments.connection.for_kubectl(&host));
+    if let Some(longest) = arguments.wait {
+        return follow(&host, replacements.api, &name, longest, &watch).await;
+    }
+    if let Some(rejected) =
+        first_status(&replacements, &name).await.filter(|status| status.phase == Some(Phase::Rejected))
+    {
+        return Err(
+            Problem::Other(format!("it was rejected: {}", rejected.message.unwrap_or_default())).into()
+        );
+    }
+    terminal::print(&format!("Watch its progress with: {watch}\n"))?;
+    Ok(Exit::Done)
+}
+
+/// The operator's answer, if it comes soon and the user may read it.
+async fn first_status(
+    replacements: &Objects<'_, EtcdMemberReplacement>,
+    name: &str,
+) -> Option<EtcdMemberReplacementStatus> {
+    let begun = Instant::now();
+    while begun.elapsed() < FIRST_STATUS {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let status = replacements.get(name).await.ok()?.status;
+        if status.as_ref().is_some_and(|status| status.phase.is_some()) {
+            return status;
+        }
+    }
+    None
 }
 
 impl Arguments {
@@ -116,24 +155,27 @@ impl Arguments {
         object
     }
 
-    /// Checks the request as the operator would, by the cluster's status.
-    fn rehearse(&self, status: &EtcdClusterStatus) -> Result<String, String> {
+    /// The one of these members that is meant.
+    fn find_member<'a>(&self, members: &[&'a MemberStatus]) -> Result<&'a MemberStatus, String> {
         let who = self.member.as_ref().or(self.on_node.as_ref()).map_or("member", |name| name.as_str());
-        let is_meant = |member: &&&MemberStatus| match &self.member {
+        let is_meant = |member: &&MemberStatus| match &self.member {
             Some(name) => member.name == *name,
             None => member.node == self.on_node,
         };
-        let voters: Vec<&MemberStatus> = status.members.iter().filter(|member| !member.joining).collect();
-        let meant: Vec<&&MemberStatus> = voters.iter().filter(is_meant).collect();
-        let [member] = meant.as_slice() else {
-            let what = if meant.is_empty() {
-                "is not a member of this cluster, nor a node that runs one"
-            } else {
-                "runs more than one member"
-            };
-            let names: Vec<&str> = voters.iter().map(|member| member.name.as_str()).collect();
-            return Err(format!("it would be rejected: {who} {what}. The members are {}.", names.join(", ")));
+        let meant: Vec<&MemberStatus> = members.iter().copied().filter(is_meant).collect();
+        let what = match meant.as_slice() {
+            [member] => return Ok(member),
+            [] => "is not a member of this cluster, nor a node that runs one",
+            _ => "runs more than one member",
         };
+        let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+        Err(format!("it would be rejected: {who} {what}. The members are {}.", names.join(", ")))
+    }
+
+    /// Checks the request as the operator would, by the cluster's status.
+    fn rehearse(&self, status: &EtcdClusterStatus) -> Result<String, String> {
+        let voters: Vec<&MemberStatus> = status.members.iter().filter(|member| !member.joining).collect();
+        let member = self.find_member(&voters)?;
         let is_well = |member: &MemberStatus| member.health == HEALTHY;
         let healthy = voters.iter().filter(|member| is_well(member)).count();
         let spec = self.spec();
@@ -203,6 +245,7 @@ async fn follow(
     api: Api<EtcdMemberReplacement>,
     name: &str,
     longest: Duration,
+    watch: &str,
 ) -> anyhow::Result<Exit> {
     let mut last = String::new();
     let mut changes = watcher::watch_object(api, name).default_backoff().boxed();
@@ -212,7 +255,7 @@ async fn follow(
             let status = object.status.unwrap_or_default();
             let line = line(&status);
             if line != last {
-                terminal::print(&line)?;
+                terminal::print(&terminal::fit(&line))?;
                 last = line;
             }
             if let Some(phase) = status.phase.filter(|phase| phase.is_over()) {
@@ -223,8 +266,7 @@ async fn follow(
     };
     match tokio::time::timeout(longest, watched).await {
         Err(_) => {
-            let more =
-                format!("not done in {} s; it continues: kubectl get emr {name}", longest.as_secs_f64());
+            let more = format!("not done in {} s; it continues: {watch}", longest.as_secs_f64());
             terminal::print_error(&more);
             Ok(Exit::Timeout)
         }

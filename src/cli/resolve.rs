@@ -24,10 +24,10 @@ const NO_DISPUTE: &str =
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "CLUSTER")]
+    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::cluster)]
     cluster: String,
     /// The member whose data are right, such as main-1. `diff --members` shows what each one has.
-    #[arg(long, value_name = "MEMBER")]
+    #[arg(long, value_name = "MEMBER", value_parser = crate::object_name::member)]
     keep: String,
     /// Only show which members would be rebuilt.
     #[arg(long)]

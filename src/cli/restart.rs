@@ -25,10 +25,10 @@ const NOTABLE_WAIT: Duration = Duration::from_secs(15);
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "CLUSTER")]
+    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::cluster)]
     cluster: String,
     /// Members to restart, such as main-1; default: all.
-    #[arg(value_name = "MEMBER")]
+    #[arg(value_name = "MEMBER", value_parser = crate::object_name::member)]
     members: Vec<String>,
     /// Return when all of them have restarted and every member is healthy, or when this time is over.
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]

@@ -39,6 +39,8 @@ impl Ink {
 
 /// Minimum width for wrapped sentences. In a narrower column the terminal wraps the lines.
 const NARROWEST: usize = 30;
+/// The same for the last column of a table.
+const NARROWEST_COLUMN: usize = 40;
 
 impl Style {
     pub(crate) fn paint(&self, text: &str, ink: Ink) -> String {
@@ -74,7 +76,7 @@ impl Style {
         for word in text.split(' ') {
             match lines.last_mut() {
                 Some(line) if line.is_empty() => line.push_str(word),
-                Some(line) if line.chars().count() + 1 + word.chars().count() <= room => {
+                Some(line) if columns(line) + 1 + columns(word) <= room => {
                     line.push(' ');
                     line.push_str(word);
                 }
@@ -82,6 +84,24 @@ impl Style {
             }
         }
         lines.join(&format!("\n{}", " ".repeat(indent)))
+    }
+
+    /// Wraps each line below its label or indent. A line that is only a command stays whole, so that it can be copied.
+    pub(crate) fn wrap_lines(&self, text: &str) -> String {
+        let wrapped = |line: &str| {
+            let words = line.trim_start();
+            if self.width.is_none_or(|width| columns(line) <= width)
+                || line.starts_with("    ")
+                || words.starts_with("kubectl ")
+            {
+                return line.to_owned();
+            }
+            let after_label = words.split_once("  ").map(|(_, rest)| rest.trim_start());
+            let rest = words.strip_prefix("- ").or(after_label).unwrap_or(words);
+            let label = line.strip_suffix(rest).unwrap_or_default();
+            format!("{label}{}", self.wrap(rest, columns(label)))
+        };
+        text.split('\n').map(wrapped).collect::<Vec<_>>().join("\n")
     }
 
     /// The age in kubectl's format: `3s`, `12m`, `5h`, `40d`.
@@ -98,17 +118,30 @@ impl Style {
     }
 }
 
+/// The columns that a text takes on a terminal. Colours take none.
+pub(crate) fn columns(text: &str) -> usize {
+    let mut parts = text.split('\x1b');
+    let first = parts.next().unwrap_or_default();
+    let others = parts.map(|part| part.split_once('m').map_or(part, |(_, shown)| shown));
+    std::iter::once(first).chain(others).map(|part| part.chars().count()).sum()
+}
+
+/// A stored time without the fraction of its second.
+pub(crate) fn whole_seconds(time: &str) -> String {
+    time.parse::<Timestamp>().map_or_else(|_| printable(time), |time| format!("{time:.0}"))
+}
+
 pub(crate) type Cell = (String, Ink);
 
 /// Formats a table with aligned columns, two spaces apart, without spaces at the end of a line. The last column may
-/// have sentences: they are wrapped, and do not count for the width.
+/// have sentences: they are wrapped, and go below their row if the column is too narrow for that.
 pub(crate) fn table(rows: &[Vec<Cell>], style: &Style) -> String {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|(text, _)| text.chars().count()).max().unwrap_or(0)
     };
-    let widths: Vec<usize> = (0..columns).map(width).collect();
-    let indent: usize = widths.iter().take(columns.saturating_sub(1)).map(|width| width + 2).sum();
+    let widths: Vec<usize> = (0..count).map(width).collect();
+    let indent: usize = widths.iter().take(count.saturating_sub(1)).map(|width| width + 2).sum();
     let mut drawn = String::new();
     for row in rows {
         let mut line = String::new();
@@ -118,7 +151,12 @@ pub(crate) fn table(rows: &[Vec<Cell>], style: &Style) -> String {
                 gap += width + 2;
                 continue;
             }
-            let last = column + 1 == columns;
+            let last = column + 1 == count;
+            let room = style.width.map(|width| width.saturating_sub(indent));
+            if last && column > 0 && room.is_some_and(|room| room < columns(text).min(NARROWEST_COLUMN)) {
+                line = format!("{line}\n  {}", style.paint(&style.wrap(text, 2), *ink));
+                continue;
+            }
             let shown = if last { style.wrap(text, indent) } else { text.clone() };
             line.push_str(&" ".repeat(gap));
             line.push_str(&style.paint(&shown, *ink));
@@ -158,6 +196,18 @@ mod tests {
     #[test]
     fn what_comes_from_outside_cannot_steer_the_terminal() {
         assert_eq!(printable("panic:\n\x1b[2Jgone\t"), "panic:  [2Jgone");
+    }
+
+    #[test]
+    fn lines_are_wrapped_below_their_labels_and_commands_stay_whole() {
+        let style = Style { color: true, ascii: false, width: Some(40), now: Timestamp::UNIX_EPOCH };
+        let command = "  kubectl quorate recover main --survivor=main-0 --lost=main-1\n";
+        assert_eq!(style.wrap_lines(command), command);
+        assert_eq!(
+            style.wrap_lines("Clients   get no answer until the data are restored\n"),
+            "Clients   get no answer until the data\n          are restored\n"
+        );
+        assert_eq!(columns(&format!("a {} c", style.paint("bb", Ink::Bad))), 6);
     }
 
     #[test]

@@ -76,6 +76,16 @@ pub(crate) fn style() -> Style {
     Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() }
 }
 
+/// The same with the terminal's width.
+pub(crate) fn fitting_style() -> Style {
+    Style { width: width(), ..style() }
+}
+
+/// Wraps the lines of a text to the terminal, if there is one.
+pub(crate) fn fit(text: &str) -> String {
+    fitting_style().wrap_lines(text)
+}
+
 pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }

@@ -22,7 +22,7 @@ const MOST_NAMED: usize = 10;
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     name: String,
     #[command(flatten)]
     connection: connect::Options,

@@ -12,7 +12,7 @@ use crate::style::printable;
 use crate::terminal;
 
 const OPERATORS: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
-const USUAL_NAMESPACE: &str = "quorate-system";
+pub(crate) const USUAL_NAMESPACE: &str = "quorate-system";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {

@@ -21,7 +21,7 @@ use crate::client::strays::sift;
 use crate::client::target::Target;
 use crate::client::wire::Reply;
 use crate::engine::lag::Lag;
-use crate::engine::machine::{Command, Event, GapCheck, Machine, Mode, Phase, RunSettings, View};
+use crate::engine::machine::{Command, Event, GapCheck, Machine, Mode, Phase, Refusal, RunSettings, View};
 use crate::engine::pace::{Pace, Pacer};
 use crate::keyspace::{InvalidKeyspace, Keyspace, Side};
 use crate::stop::Stop;
@@ -460,7 +460,12 @@ impl<'a> Session<'a> {
                 );
             }
             Event::Refused(refusal) => {
-                tracing::info!(?refusal, "the target refused a request; sending a different one");
+                let cause = match refusal {
+                    Refusal::TooManyOperations => "it had more operations than --max-txn-ops",
+                    Refusal::TooLarge => "it had more bytes than --max-request-bytes",
+                    Refusal::NoLease => "one of its leases does not exist",
+                };
+                tracing::info!(cause, "the target refused a request; sending a different one");
             }
             Event::Lease(_, silent) => self.note_leases(*silent, problem),
             // The answer was too large, or this endpoint gives none.

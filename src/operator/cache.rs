@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use kube::Resource;
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::observed::own_keys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -73,7 +75,7 @@ impl Cache {
             return Ok(known);
         }
         let mut found = request.await?;
-        found.trim();
+        found.trim(kind);
         if let Ok(json) = serde_json::to_string(&found)
             && let Some(answers) = lock(&self.0).get_mut(kind).filter(|answers| answers.events == events)
         {
@@ -85,25 +87,35 @@ impl Cache {
 
 /// The answer to a get or a list.
 pub(crate) trait Found: Serialize + DeserializeOwned {
-    /// Removes the lists of managed fields, which are half of an object.
-    fn trim(&mut self);
+    /// Removes the lists of managed fields, which are half of an object, as far as no rule reads them.
+    fn trim(&mut self, kind: &str);
 }
 
 impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
-    fn trim(&mut self) {
-        self.iter_mut().for_each(trim);
+    fn trim(&mut self, kind: &str) {
+        for object in self.iter_mut() {
+            trim(kind, object);
+        }
     }
 }
 
 impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
-    fn trim(&mut self) {
-        self.iter_mut().for_each(trim);
+    fn trim(&mut self, kind: &str) {
+        for object in self.iter_mut() {
+            trim(kind, object);
+        }
     }
 }
 
-fn trim(object: &mut impl Resource) {
+fn trim(kind: &str, object: &mut impl Resource) {
+    let with_keys = [ObjectKind::Service, ObjectKind::ConfigMap, ObjectKind::PersistentVolumeClaim];
+    let needs_keys = with_keys.iter().any(|with| with.name() == kind);
     for entry in object.meta_mut().managed_fields.iter_mut().flatten() {
-        entry.fields_v1 = None;
+        if needs_keys && entry.subresource.is_none() {
+            own_keys::trim(entry);
+        } else {
+            entry.fields_v1 = None;
+        }
     }
 }
 

@@ -25,8 +25,6 @@ use crate::permit::WritePermit;
 
 /// No cluster is repaired for so long after the holder's node has failed.
 const LONGEST_DURATION: Duration = Duration::from_mins(5);
-/// Name of the Lease.
-const NAME: &str = "quorate-operator";
 
 /// The times of the leader election. With these the [`WritePermit`] ends at least a second before the Lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,14 +174,14 @@ impl Candidate {
     async fn release_if_held(&self) -> bool {
         self.authority.revoke();
         let release = async {
-            let Some(mut lease) = self.leases.get_opt(NAME).await? else { return Ok(false) };
+            let Some(mut lease) = self.leases.get_opt(names::LEASE).await? else { return Ok(false) };
             let spec = lease.spec.get_or_insert_default();
             if spec.holder_identity.as_ref() != Some(&self.identity) {
                 return Ok(false);
             }
             spec.holder_identity = None;
             spec.lease_duration_seconds = Some(1);
-            self.leases.replace(NAME, &parameters(), &lease).await?;
+            self.leases.replace(names::LEASE, &parameters(), &lease).await?;
             Ok(true)
         };
         self.in_time(Box::pin(release)).await.unwrap_or_else(|error| {
@@ -204,13 +202,15 @@ impl Candidate {
     }
 
     async fn take(&mut self) -> Result<bool, LeadError> {
-        let Some(lease) = self.in_time(self.leases.get_opt(NAME)).await? else {
+        let Some(lease) = self.in_time(self.leases.get_opt(names::LEASE)).await? else {
             return written(self.in_time(self.leases.create(&parameters(), &self.renewed(None))).await);
         };
         if !self.is_free(&lease) {
             return Ok(false);
         }
-        written(self.in_time(self.leases.replace(NAME, &parameters(), &self.renewed(Some(lease)))).await)
+        written(
+            self.in_time(self.leases.replace(names::LEASE, &parameters(), &self.renewed(Some(lease)))).await,
+        )
     }
 
     fn is_free(&mut self, lease: &Lease) -> bool {
@@ -234,7 +234,7 @@ impl Candidate {
     }
 
     fn renewed(&self, lease: Option<Lease>) -> Lease {
-        let metadata = ObjectMeta { name: Some(NAME.to_owned()), ..ObjectMeta::default() };
+        let metadata = ObjectMeta { name: Some(names::LEASE.to_owned()), ..ObjectMeta::default() };
         let mut lease = lease.unwrap_or(Lease { metadata, spec: None });
         let before = lease.spec.take().unwrap_or_default();
         let now = MicroTime(jiff::Timestamp::now());

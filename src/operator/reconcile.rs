@@ -268,7 +268,8 @@ pub(crate) async fn write_status<K: Kind>(
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let version = object.resource_version();
     context.cache().inspect(|cache| cache.forget(&K::kind(&())));
-    let version = put_status::<K>(context, (&namespace, &name), version.as_deref(), &after).await?;
+    let version =
+        put_status::<K>(context, (&namespace, &name), version.as_deref(), &after).await?.resource_version;
     if let Some(object) = context.view.object.as_ref().filter(|_| only_reports) {
         object.has_reported(version.clone());
     }

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures::future::BoxFuture;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ObjectMeta, Patch, PatchParams, Preconditions};
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Resource, ResourceExt};
 use quorate_api::reason::Reason;
@@ -139,13 +139,13 @@ pub(crate) async fn end_trial(
 }
 
 /// Writes the status of one of our objects, if it has not changed since it was read. Otherwise another operator, or a user,
-/// was faster, and the caller looks again. Returns the object's new resourceVersion.
+/// was faster, and the caller looks again. Returns the object's new metadata.
 pub(crate) async fn put_status<K>(
     context: &Context,
     (namespace, name): (&str, &str),
     resource_version: Option<&str>,
     status: &impl Serialize,
-) -> Result<Option<String>, ApplyError>
+) -> Result<ObjectMeta, ApplyError>
 where
     K: Resource<DynamicType = ()>,
 {
@@ -162,7 +162,7 @@ where
     let parameters = PatchParams::apply(names::MANAGER).force();
     let request = Box::pin(api.patch_status(name, &parameters, &patch));
     let written = report(context, "write the status of", format!("{kind} {name}"), request).await?;
-    Ok(written.resource_version())
+    Ok(written.metadata)
 }
 
 /// The apiserver's message, without the rest of its answer.

@@ -150,7 +150,7 @@ pub(crate) enum Stopped<'a> {
     #[error("spec.state is Hibernated, and the members are being stopped. These Pods have not ended yet: {}. If that lasts, check their disks and nodes.", .0.join(", "))]
     Stopping(Vec<&'a str>),
     #[error(
-        "The members are stopped for the EtcdRestore {0}. To restart the cluster with its current data, delete that EtcdRestore."
+        "The members are stopped for the EtcdRestore {0}, which goes on by itself. Only to cancel it and keep the current data, delete that EtcdRestore."
     )]
     ForRestore(&'a str),
     #[error("No member runs, because spec.startFrom replaces the data. It is tested first.")]

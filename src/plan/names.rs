@@ -37,7 +37,9 @@ pub const REPLACES: &str = "quorate.dev/replaces";
 pub const SIZE: &str = "quorate.dev/size";
 /// Annotation on a volume: the storage class and access mode that the spec asked for, or [`OWN`] if the replacement named its own.
 pub const STORAGE: &str = "quorate.dev/storage";
-/// Value of [`STORAGE`] that no edit of the spec changes.
+/// Annotation on a volume whose replacement chose its size or class: what the spec asked for at that time. A later edit of the spec applies to the volume, too.
+pub const INSTEAD_OF: &str = "quorate.dev/instead-of";
+/// Value of [`STORAGE`] for a class that a replacement has chosen.
 pub const OWN: &str = "own";
 /// Annotation on a volume: hash of the `spec.storage.metadata` that it has.
 pub const METADATA: &str = "quorate.dev/metadata";
@@ -143,6 +145,8 @@ pub const USER: &str = "quorate.dev/user";
 pub const USER_UID: &str = "quorate.dev/user-uid";
 /// Kubernetes' label for the Service of an EndpointSlice.
 pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// Name of the Lease that the active replica of the operator holds.
+pub const LEASE: &str = "quorate-operator";
 /// Field manager of the operator.
 pub const MANAGER: &str = "quorate";
 

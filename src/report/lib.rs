@@ -28,6 +28,11 @@ pub fn counted(number: impl TryInto<i64>, noun: &str) -> String {
     format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
+/// The same without separators, for lines in which scripts read the number.
+pub fn counted_plainly(number: impl TryInto<i64>, noun: &str) -> String {
+    counted(number, noun).replace(',', "")
+}
+
 #[cfg(test)]
 mod tests {
     use super::grouped;

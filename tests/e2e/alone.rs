@@ -10,7 +10,9 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::operator::Operator;
-use crate::support::{cluster_tool, eventually, identities, kill_in_pod, measured, story_alone};
+use crate::support::{
+    cluster_tool, eventually, identities, kill_in_pod, kubectl, measured, quorate, story_alone,
+};
 
 /// After a restart of the apiserver the operator must see an edit within this time.
 const SEEN_WITHIN: Duration = Duration::from_secs(30);
@@ -151,6 +153,59 @@ async fn a_replica_that_keeps_crashing_loses_the_lease_to_a_healthy_one() {
         eventually("the other replica holds the lease", has_moved).await;
         story.create(json!({"replicas": 1})).await;
         story.healthy().await;
+    })
+    .await;
+}
+
+/// Stops all replicas of the operator until it is dropped.
+struct NoOperator(String);
+
+impl NoOperator {
+    fn run(arguments: &[&str]) -> String {
+        kubectl(&[&["-n", "quorate-system"], arguments, &["deployment/quorate-operator"]].concat())
+    }
+
+    fn begin() -> Self {
+        let stopped = Self(Self::run(&["get", "-o", "jsonpath={.spec.replicas}"]));
+        Self::run(&["scale", "--replicas=0"]);
+        stopped
+    }
+}
+
+impl Drop for NoOperator {
+    fn drop(&mut self) {
+        Self::run(&["scale", &format!("--replicas={}", self.0)]);
+    }
+}
+
+#[tokio::test]
+async fn the_status_is_outdated_while_no_operator_runs() {
+    story_alone("outdated", async |story| {
+        story.create(json!({})).await;
+        story.healthy().await;
+        let run = |verb: &str| quorate(&[verb, "ec/main", "-n", &story.namespace]);
+        eventually("health exits with 0", async || (run("health").0 == Some(0)).then_some(())).await;
+        let stopped = NoOperator::begin();
+        let operators = ["-n", "quorate-system", "get", "pods", "-o", "name"];
+        eventually("the operator has ended", async || kubectl(&operators).is_empty().then_some(())).await;
+        let begun = Instant::now();
+        kubectl(&["-n", &story.namespace, "delete", "pod", "main-1", "--wait=false"]);
+        let (code, line, _) = run("health");
+        measured(&format!(
+            "health without an operator, after {:.1} s: {line}",
+            begun.elapsed().as_secs_f64()
+        ));
+        assert!(code == Some(1) && line.contains("OUTDATED"), "{code:?} {line}");
+        let shows_member = async || Some(run("status").1).filter(|text| text.contains("main-1 is down"));
+        let screen = eventually("status names the member", shows_member).await;
+        measured(&format!("status, after {:.1} s:\n{screen}", begun.elapsed().as_secs_f64()));
+        assert!(
+            screen.contains("2/3 voters healthy") && screen.contains("no operator is running"),
+            "{screen}"
+        );
+        assert_eq!(story.status().await.ready.as_deref(), Some("3/3"));
+        drop(stopped);
+        eventually("health exits with 0 again", async || (run("health").0 == Some(0)).then_some(())).await;
     })
     .await;
 }

@@ -210,3 +210,28 @@ async fn an_edit_that_harms_members_reaches_only_the_clusters_with_a_slot() {
     })
     .await;
 }
+
+/// The apiserver counts the create as another manager than the later applies.
+#[tokio::test]
+async fn what_objects_were_created_with_goes_with_the_spec() {
+    story("removed", async |story| {
+        let own = json!({"example.org/own": "1"});
+        let service = json!({"type": "NodePort", "annotations": own});
+        let metadata = json!({"labels": own, "annotations": own});
+        story
+            .create(json!({"replicas": 1, "access": {"service": service}, "storage": {"metadata": metadata}}))
+            .await;
+        story.healthy().await;
+        let run = |arguments: &[&str]| kubectl(&[&["-n", &story.namespace], arguments].concat());
+        let objects = || run(&["get", "service/main", "pvc/main-0", "-o", "yaml"]);
+        run(&["annotate", "service/main", "pvc/main-0", "example.org/theirs=1"]);
+        assert_eq!(objects().matches("example.org/own").count(), 3);
+        story.patch(json!({"access": null, "storage": {"metadata": null}})).await;
+        let left =
+            eventually("the entries are gone", async || Some(objects()).filter(|all| !all.contains("/own")))
+                .await;
+        assert!(left.matches("example.org/theirs").count() == 2 && !left.contains("nodePort"), "{left}");
+        story.healthy().await;
+    })
+    .await;
+}

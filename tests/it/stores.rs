@@ -131,7 +131,7 @@ async fn a_key_that_is_added_reaches_the_running_follower_which_keeps_its_last_c
     let file = root.path().join("new");
     let fetch = ["backup", "fetch", store.to_str().unwrap(), file.to_str().unwrap(), "--at=latest"];
     let (code, output) = with_credentials(&[("AGE_IDENTITY", SECRET)], &fetch);
-    assert!(code == Some(0) && output.contains(&format!("Revision {revision}, 1 keys")), "{output}");
+    assert!(code == Some(0) && output.contains(&format!("Revision {revision}, 1 key,")), "{output}");
 }
 
 #[tokio::test]

@@ -121,6 +121,10 @@ pub(crate) fn evict(world: &mut World, name: &str) -> bool {
 
 /// Answers the operator's request for an eviction.
 pub(crate) fn asked(world: &mut World, request: &Request) -> (u16, String) {
+    // The real controller counts while the operator repeats its eviction. Only the search needs the worst case.
+    if world.transcript.is_some() {
+        count(world);
+    }
     let (code, answer) = if let Some(refusal) = world.api.forbids(request) {
         refusal
     } else {

@@ -23,6 +23,8 @@
 //! - [`next_pod`]: each cause of a restart against each obstacle to the next Pod
 //! - [`restore`]: a backup in the place of a cluster's data, with a crash after each write
 //! - [`restores`]: an EtcdRestore, with its own reconcile beside that of the cluster
+//! - [`every_field`]: an edit of each field of the spec, against a cluster that was created with the result
+//! - [`transcripts`]: all that a user sees during the most common operations and faults
 //! - [`upgrade`]: a cluster as the first release left it
 //! - [`bugs`]: planners that break an invariant; the search must find each of them. [`scripted_bugs`] come with their
 //!   stories, and [`bug_table`] lists both in docs/contributing/simulator.md
@@ -48,6 +50,7 @@ mod disruption;
 mod edits;
 mod etcd;
 mod events;
+mod every_field;
 mod guests;
 mod handover_invariants;
 mod held_steps;
@@ -68,6 +71,8 @@ mod size_bugs;
 mod status;
 mod story;
 mod strangers;
+mod transcript;
+mod transcripts;
 mod upgrade;
 mod watches;
 
@@ -162,6 +167,8 @@ pub(crate) struct World {
     pub(crate) witness: Witness,
     /// What happened, for the reader of a failure.
     pub(crate) journal: Vec<String>,
+    /// What a user has seen, if that is recorded.
+    pub(crate) transcript: Option<transcript::Transcript>,
     pub(crate) violation: Option<String>,
 }
 
@@ -208,6 +215,7 @@ impl World {
             next_address: 1,
             witness: Witness::default(),
             journal: Vec::new(),
+            transcript: None,
             violation: None,
         };
         let class = json!({"provisioner": "world", "allowVolumeExpansion": true});

@@ -463,6 +463,10 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
         let word = |field: &str| request.body[field].as_str().unwrap_or_default();
         if !word("note").is_empty() {
             world.note(&format!("  {}: {}", word("reason"), word("note")));
+            let time = world.timestamp();
+            if let Some(transcript) = &mut world.transcript {
+                transcript.add_event(&request.body, time);
+            }
         }
         return world.api.respond(request, &now);
     }
@@ -482,6 +486,12 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
         world.wrote += 1;
         world.note(&what);
         kubelet::restored(world);
+        let time = world.timestamp();
+        if let Some((transcript, cluster)) =
+            world.transcript.as_mut().zip(world.api.get("EtcdCluster", super::CLUSTER))
+        {
+            transcript.add_status(cluster, time);
+        }
     }
     remember(world, request, code, &answer);
     invariants::after_effect(world, before.as_ref().filter(|_| !may_end_service));

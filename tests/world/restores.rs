@@ -44,8 +44,37 @@ struct Story {
 
 /// A cluster whose spec still names the backup from which it once started, and an EtcdRestore for it.
 fn run_story(story: impl AsyncFnOnce(&mut Story)) {
-    let from = json!({"store": {"claimName": "backups"}});
-    run_with(formed(3, "3.6", false), &from, "/backups/checked.db", story);
+    run_with(formed(3, "3.6", false), &from_backup(), BACKUP, story);
+}
+
+const BACKUP: &str = "/backups/checked.db";
+const SURVIVOR: &str = r#"{"claimName":"main-0","readOnly":true}"#;
+
+fn from_backup() -> Value {
+    json!({"store": {"claimName": "backups"}})
+}
+
+fn from_survivor() -> Value {
+    json!({"survivor": "main-0"})
+}
+
+/// The world after a restore without faults.
+pub(super) fn restored(world: World) -> World {
+    completed(world, &from_backup(), BACKUP)
+}
+
+/// The world after a recovery from main-0 without faults.
+pub(super) fn recovered(world: World) -> World {
+    completed(world, &from_survivor(), SURVIVOR)
+}
+
+fn completed(world: World, from: &Value, source: &'static str) -> World {
+    let mut after = None;
+    run_with(world, from, source, async |story| {
+        story.ends(false, "Complete", true).await;
+        after = Some(lock(&story.world).clone());
+    });
+    after.unwrap()
 }
 
 /// The same for a recovery from main-0, after these faults.
@@ -54,7 +83,7 @@ fn run_recovery(faults: &[Act], story: impl AsyncFnOnce(&mut Story)) {
     let (report, world) = run_story_from(formed(3, "3.6", false), &acts, checked_plan);
     assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
     let world = lock(&world).clone();
-    run_with(world, &json!({"survivor": "main-0"}), r#"{"claimName":"main-0","readOnly":true}"#, story);
+    run_with(world, &from_survivor(), SURVIVOR, story);
 }
 
 fn majority_wiped() -> [Act; 2] {
@@ -322,6 +351,23 @@ fn a_recovery_starts_from_its_survivor_also_if_the_operator_crashes_after_every_
             assert!(story.has_reported("the volume main-0") && !story.has_reported("spec.state"));
         });
     }
+}
+
+#[test]
+fn a_recovery_waits_for_a_status_that_is_older_than_the_loss_of_quorum() {
+    let faults = [majority_wiped().as_slice(), &[Act::Wait(3000)]].concat();
+    let (_, world) = run_story_from(formed(3, "3.6", false), &faults, checked_plan);
+    let world = lock(&world).clone();
+    assert!(super::status::is_ready(&world.cluster().unwrap()["status"]));
+    run_with(world, &from_survivor(), SURVIVOR, async |story| {
+        story.operators[0].passes_over::<EtcdRestore>(NAME, None).await;
+        let status = lock(&story.world).api.get("EtcdRestore", NAME).unwrap()["status"].clone();
+        assert!(
+            status["phase"].is_null() && status["summary"].to_string().contains("is older than"),
+            "{status}"
+        );
+        story.ends(false, "Complete", true).await;
+    });
 }
 
 #[test]

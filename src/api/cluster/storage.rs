@@ -43,8 +43,7 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "ExistingVolumes::is_default")]
     pub existing_volumes: ExistingVolumes,
 
-    /// Additional labels and annotations of the members' PersistentVolumeClaims. An edit takes effect at once; an entry that is
-    /// removed stays on the claims that were created with it.
+    /// Additional labels and annotations of the members' PersistentVolumeClaims. An edit takes effect at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<VolumeMetadata>,
 }

@@ -97,6 +97,7 @@ impl Where {
 pub(super) fn named(mut what: Vec<PathBuf>, target: &Target) -> anyhow::Result<(Option<String>, PathBuf)> {
     let path = what.pop().unwrap_or_default();
     let name = what.pop().and_then(|name| name.into_os_string().into_string().ok());
+    let name = name.as_deref().map(crate::object_name::cluster).transpose().map_err(Problem::Usage)?;
     if let Some(more) = what.pop() {
         let what = format!("{} is one argument too many: NAME and FILE are enough", more.display());
         return Err(Problem::Usage(what).into());

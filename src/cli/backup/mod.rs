@@ -65,8 +65,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Receive(arguments) => receive(arguments).await,
         Command::List { place, output } => {
             let place = place.open()?;
-            if place.name.is_some() {
-                return Err(Problem::Usage("name a directory or bucket to list".to_owned()).into());
+            if let Some(name) = &place.name {
+                let message = format!(
+                    "name a directory or bucket to list. For the backups of an EtcdCluster, run: kubectl quorate backups {name}"
+                );
+                return Err(Problem::Usage(message).into());
             }
             list::list(&place, output).await
         }

@@ -46,7 +46,7 @@ pub(crate) struct ScheduleChoice {
 #[derive(clap::Args, Debug)]
 pub(crate) struct ClusterName {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     name: String,
     #[command(flatten)]
     choice: ScheduleChoice,
@@ -105,8 +105,10 @@ impl ClusterName {
                 continue;
             };
             output.text(&format!(
-                "EtcdBackup {}: {file} of {time}, revision {revision}, {keys} keys, {size}.\n",
-                backup.name_any()
+                "EtcdBackup {}: {file} of {}, revision {revision}, {}, {size}.\n",
+                backup.name_any(),
+                crate::style::whole_seconds(time),
+                quorate_report::counted_plainly(*keys, "key")
             ))?;
         }
         Ok(exit)

@@ -118,5 +118,9 @@ pub(super) fn describe(Snapshot { contents, bytes, metadata, .. }: &Snapshot) ->
 
 pub(super) fn describe_contents(revision: i64, keys: usize, bytes: u64, corrupt_alarm: bool) -> String {
     let alarm = if corrupt_alarm { format!(" It {UNDER_ALARM}.") } else { String::new() };
-    format!("Revision {revision}, {keys} keys, {}.{alarm}", format_bytes(bytes))
+    format!(
+        "Revision {revision}, {}, {}.{alarm}",
+        quorate_report::counted_plainly(keys, "key"),
+        format_bytes(bytes)
+    )
 }

@@ -36,7 +36,7 @@ use crate::{clusters, connect, terminal};
 #[command(mut_arg("impersonated", |flag| flag.alias(None).long(connect::AS_USER)))]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     name: String,
     #[command(flatten)]
     connection: connect::Options,

@@ -30,12 +30,12 @@ use crate::output::Output;
 use crate::reach::{Members, MetricsUrls, Target};
 use crate::style::{Ink, Style, printable};
 use crate::terminal::Appearance;
-use crate::{clusters, problem, status, terminal};
+use crate::{problem, status, terminal};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
-    #[arg(value_name = "NAME", required_unless_present = "endpoints", conflicts_with = "endpoints")]
+    #[arg(value_name = "NAME", required_unless_present = "endpoints", conflicts_with = "endpoints", value_parser = crate::object_name::cluster)]
     name: Option<String>,
     /// How long to measure; from 1s to 1h. etcd probes its peers every 30 s.
     #[arg(long, value_name = "DURATION", default_value = "35s", value_parser = super::top::interval)]
@@ -70,7 +70,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (mut unchecked, mut pods, mut kubernetes) = (Vec::new(), Vec::new(), None);
     if let Some(name) = name {
         let host = target.connection.open().await?;
-        let cluster = clusters::read(&host, name).await?;
+        let cluster = status::freshness::read_one(&host, name).await?;
         facts.schedules = status::backups::schedules(&host, name).await.ok();
         let members =
             format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
@@ -116,6 +116,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let mut report = Report::of(&facts);
     report.unchecked.extend(unchecked);
     report.advice.extend(advice);
+    if let Some(cause) = facts.cluster.as_ref().and_then(status::outdated) {
+        report.add(Check::Outdated, format!("The status of the EtcdCluster is out of date: {cause}."));
+    }
     for id in fences {
         let evidence =
             format!("the mirror {id:?} has removed permissions to write, and no EtcdMirror of it is found");

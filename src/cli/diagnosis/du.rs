@@ -35,7 +35,7 @@ const KEYS: usize = 5;
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster. A follower sends a snapshot, which needs room in the temporary directory.
-    #[arg(value_name = "NAME", required_unless_present_any = ["from", "endpoints"], conflicts_with = "endpoints")]
+    #[arg(value_name = "NAME", required_unless_present_any = ["from", "endpoints"], conflicts_with = "endpoints", value_parser = crate::object_name::cluster)]
     name: Option<String>,
     /// Read this snapshot or copy of member/snap/db instead; or the newest backup in this directory or bucket.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["schedule", "backup"])]

@@ -102,6 +102,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             .into());
         }
     };
+    let name = name.map(|name| crate::object_name::cluster(name)).transpose().map_err(Problem::Usage)?;
+    let name = name.as_ref();
     let Key(key) = text.parse().map_err(|why| Problem::Usage(format!("the key cannot be read: {why}")))?;
     if key.is_empty() {
         return Err(Problem::Usage("the key is empty".to_owned()).into());

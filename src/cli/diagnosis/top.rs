@@ -38,7 +38,7 @@ const BEHIND: i64 = 20;
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     name: Option<String>,
     /// Time that each screen covers; from 1s to 1h.
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = interval)]

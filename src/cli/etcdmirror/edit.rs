@@ -17,7 +17,7 @@ use crate::{connect, git, terminal};
 #[derive(clap::Args, Debug)]
 pub(crate) struct MirrorName {
     /// Name of the EtcdMirror.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::mirror)]
     pub(super) name: String,
     #[command(flatten)]
     pub(super) connection: connect::Options,

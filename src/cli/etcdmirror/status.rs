@@ -19,13 +19,14 @@ use super::edit::get;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::{connect, terminal};
+use crate::style::whole_seconds;
+use crate::{connect, object_name, terminal};
 
 /// Arguments of `status`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArguments {
-    /// Name of the EtcdMirror.
-    #[arg(value_name = "NAME", required_unless_present = "agent")]
+    /// Name of the EtcdMirror; default: all in the namespace.
+    #[arg(value_name = "NAME", value_parser = object_name::mirror)]
     name: Option<String>,
     /// Instead of an EtcdMirror, ask an agent that runs with --config: the URL of its --listen address, such as http://127.0.0.1:8080.
     #[arg(long, value_name = "URL", conflicts_with = "name", value_parser = agent_address)]
@@ -52,14 +53,23 @@ pub(super) async fn show(arguments: &StatusArguments) -> anyhow::Result<Exit> {
     let (whole, text, exit) = if let Some(address) = agent {
         let (whole, status) = ask(address).await?;
         (whole, facts(address, &status, None), verdict(&status))
-    } else {
-        let object = get(&connection.open().await?, name.as_deref().unwrap_or_default()).await?;
+    } else if let Some(name) = name {
+        let object = get(&connection.open().await?, name).await?;
         (json!(object), details(&object), verdict(&object.status.unwrap_or_default()))
+    } else {
+        let host = connection.open().await?;
+        let all = host.objects::<EtcdMirror>().labelled("").await?;
+        if all.is_empty() {
+            terminal::print_error(&format!("There is no EtcdMirror in namespace {}.", host.namespace));
+        }
+        let worst = Exit::worst(all.iter().map(|object| verdict(&object.status.clone().unwrap_or_default())));
+        let list = json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": all});
+        (list, all.iter().map(details).collect::<Vec<_>>().join("\n"), worst)
     };
     if output.is_json() {
         output.json(&whole)?;
     } else {
-        terminal::print(&text)?;
+        terminal::print(&terminal::fit(&text))?;
     }
     Ok(exit)
 }
@@ -135,10 +145,13 @@ fn facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) ->
     line(
         "Verified",
         status.verification.as_ref().map(|last| match last.missing + last.extra + last.different {
-            0 => format!("equal at {}, {}", last.time, counted(last.keys, "key")),
+            0 => format!("equal at {}, {}", whole_seconds(&last.time), counted(last.keys, "key")),
             _ => format!(
                 "DIFFERENT at {}: {} missing, {} extra, {} different",
-                last.time, last.missing, last.extra, last.different
+                whole_seconds(&last.time),
+                last.missing,
+                last.extra,
+                last.different
             ),
         }),
     );
@@ -147,7 +160,7 @@ fn facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) ->
         status.last_resync.as_ref().map(|last| {
             format!(
                 "{}: {} put, {} deleted, {}",
-                last.time,
+                whole_seconds(&last.time),
                 number(last.puts),
                 number(last.deletes),
                 last.reason
@@ -236,7 +249,7 @@ fn steps(switch: &SwitchStatus) -> String {
     let mut text = format!("{} -> {}: {}", switch.from, switch.to, names.collect::<Vec<_>>().join(", "));
     if let Some(finished) = &switch.finished_at {
         // Writing to a String cannot fail.
-        if write!(text, "; {} at {finished}", switch.step).is_err() {
+        if write!(text, "; {} at {}", switch.step, whole_seconds(finished)).is_err() {
             return text;
         }
     }

@@ -81,7 +81,7 @@ pub(super) enum Action {
 #[derive(clap::Args, Debug)]
 pub(super) struct Unfence {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     pub(super) cluster: String,
     /// Name of the mirror inside etcd.
     #[arg(long, value_name = "NAME", default_value = "default")]

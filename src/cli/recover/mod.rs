@@ -8,7 +8,7 @@ mod inspect;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
+use kube::ResourceExt as _;
 use quorate_api::cluster::ClusterState;
 use quorate_api::condition::{READY, is_true};
 use quorate_api::restore::RestoreFrom;
@@ -19,14 +19,14 @@ use quorate_plan::restore::recovery;
 use quorate_plan::restore::recovery::{VolumeEvidence, Voter};
 use serde_json::json;
 
-use crate::connect::{Options, positive};
+use crate::connect::{Host, Options, positive};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::restore::in_place::{InPlace, consequences, has_ended, requested, wrong_id};
 use crate::status;
-use crate::style::{Ink, Style, printable, table};
-use crate::terminal::quoted;
+use crate::style::{Ink, printable, table};
+use crate::terminal::{self, fit, quoted};
 
 /// Time in which a volume on a running node is read.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_mins(1);
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     name: String,
     /// The members that the plan lists as lost; confirms that they are gone permanently.
     #[arg(long, value_name = "MEMBERS", value_delimiter = ',', requires = "gives_up")]
@@ -116,12 +116,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return Err(Problem::Other(message).into());
     }
     let present = target.present()?;
-    if has_quorum(found) {
+    if still_has_quorum(host, found).await? {
         return needs_nothing(name, *output);
     }
     output.text("First each member's volume is read, in a Pod of its own.\n")?;
     let members = read_volumes(&target, image.as_deref(), *patience).await?;
-    if has_quorum(&target.cluster().await?) {
+    if still_has_quorum(host, &target.cluster().await?).await? {
         return needs_nothing(name, *output);
     }
     output.text(&format!("\n{}\n", evidence(&members)))?;
@@ -132,7 +132,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     // A missing permission to list them does not hold up a recovery.
     let schedules = status::backups::schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
-    output.text(&plan.message(name, backup.as_ref()))?;
+    output.text(&fit(&plan.message(name, backup.as_ref())))?;
     output.text(&consequences(found, "", &target.mirrors().await))?;
     output.text("\n")?;
     let (source, names) = (&plan.source.status.name, plan.lost.join(","));
@@ -184,11 +184,16 @@ async fn recover(
 fn evidence(members: &[Voter]) -> String {
     let cells = |row: [String; 6]| row.map(|text| (printable(&text), Ink::Plain)).to_vec();
     let rows: Vec<_> = recovery::evidence(members).into_iter().map(cells).collect();
-    table(&rows, &Style { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH })
+    table(&rows, &terminal::fitting_style())
 }
 
 fn has_quorum(cluster: &EtcdCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY))
+}
+
+/// The status says so, and the Pods do not contradict it.
+async fn still_has_quorum(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<bool> {
+    Ok(has_quorum(cluster) && status::serves(&status::freshness::read_one(host, &cluster.name_any()).await?))
 }
 
 fn needs_nothing(name: &str, output: Output) -> anyhow::Result<Exit> {

@@ -309,13 +309,13 @@ fn backup(from: &StartFrom) -> String {
 pub(crate) fn consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str) -> String {
     let (name, present) = (cluster.name_any(), cluster.cluster_id().unwrap_or_default());
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
-    format!(
+    terminal::fit(&format!(
         "Replaces  the data of {name}: cluster ID {present}\n\
          {discards}\
          Volumes   the old ones are kept{kept}\n\
          Clients   get no answer until the data are restored, because all members stop\n\
          Mirrors   {mirrors}\n"
-    )
+    ))
 }
 
 fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {

@@ -32,7 +32,7 @@ use crate::terminal::quoted;
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     name: String,
     #[command(flatten)]
     source: Source,

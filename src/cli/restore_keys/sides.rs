@@ -23,7 +23,7 @@ use crate::reach::{Members, Target};
 #[derive(clap::Args, Debug)]
 pub(crate) struct Sides {
     /// Name of the EtcdCluster; left out with --endpoints.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     pub(crate) name: Option<String>,
     /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a directory or bucket, for the newest one in it.
     /// Default: the store of the cluster's EtcdBackupSchedule.

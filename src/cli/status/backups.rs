@@ -36,7 +36,7 @@ async fn list<K: Resource<DynamicType = ()> + DeserializeOwned>(host: &Host) -> 
 /// What the schedules and EtcdBackups of a cluster say.
 pub(super) struct Backups {
     pub(super) line: String,
-    /// The message of a schedule that is stalled, does not keep the changes, or will fill its volume.
+    /// The message of a schedule that is stalled or paused, does not keep the changes, or will fill its volume.
     pub(super) problem: Option<String>,
     /// The schedules' last backups.
     pub(super) last: Vec<BackupMade>,
@@ -54,7 +54,9 @@ pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Ba
         };
         let problem = find(STALLED, "True")
             .or_else(|| find(CHANGES_KEPT, "False"))
-            .or_else(|| find(STORE_TOO_SMALL, "True"))?;
+            .or_else(|| find(STORE_TOO_SMALL, "True"))
+            // A schedule also pauses while its cluster hibernates.
+            .or_else(|| find(PAUSED, "True").filter(|_| one.spec.paused))?;
         Some(printable(&format!("EtcdBackupSchedule {}: {}", one.name_any(), problem.message)))
     });
     let line = if !told.is_empty() {

@@ -2,6 +2,7 @@
 
 pub(super) mod backups;
 pub(super) mod fleet;
+pub(super) mod freshness;
 mod render;
 mod show;
 mod summary;
@@ -10,9 +11,10 @@ mod watch;
 use self::render::Related;
 pub(crate) use self::show::Arguments;
 use self::show::Output;
-pub(crate) use self::summary::{verdict, worst};
-use crate::clusters::{get, list, none, understand};
+pub(crate) use self::summary::{outdated, serves, verdict, worst};
+use crate::clusters::none;
 use crate::exit::Exit;
+use crate::style::Style;
 use crate::terminal;
 
 /// Shows the clusters, and returns the exit code of the worst one.
@@ -21,18 +23,25 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if arguments.watch {
         return watch::execute(&host, &arguments).await;
     }
-    let Some(name) = &arguments.name else {
-        let objects = list(&host, arguments.scope(&host)).await?;
-        if objects.is_empty() && arguments.output == Output::Table {
-            terminal::print_error(&none(&host, arguments.all_namespaces).await);
-            return Ok(Exit::Done);
-        }
-        let related = match objects.as_slice() {
-            [only] if !arguments.all_namespaces => arguments.related(&host, &understand(only)?).await,
-            _ => Related::default(),
-        };
-        return arguments.show_all(&objects, &related);
+    let (objects, clusters) =
+        freshness::read(&host, arguments.scope(&host), arguments.name.as_deref()).await?;
+    if objects.is_empty() && arguments.output == Output::Table {
+        terminal::print_error(&none(&host, arguments.all_namespaces).await);
+        return Ok(Exit::Done);
+    }
+    let related = match clusters.as_slice() {
+        [only] if !arguments.all_namespaces => arguments.related(&host, only).await,
+        _ => Related::default(),
     };
-    let object = get(&host, name).await?;
-    arguments.show(&object, &arguments.related(&host, &understand(&object)?).await)
+    terminal::print(&arguments.text(&objects, &clusters, &related)?)?;
+    Ok(worst(&clusters))
+}
+
+/// What `status` prints for a cluster on a terminal with so many columns. The simulator's transcripts record it.
+pub fn screen(cluster: &quorate_api::EtcdCluster, now: jiff::Timestamp, columns: usize) -> String {
+    render::details(
+        cluster,
+        &Related::default(),
+        &Style { color: false, ascii: false, width: Some(columns), now },
+    )
 }

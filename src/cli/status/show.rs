@@ -6,20 +6,17 @@ use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdCluster;
 use serde_json::{Value, json};
 
+use super::backups;
 use super::fleet::Fleet;
 use super::render::{self, Related};
-use super::summary::worst;
-use super::{backups, summary};
-use crate::clusters::understand;
 use crate::connect::{self, Host};
-use crate::exit::Exit;
 use crate::fences::orphans;
 use crate::terminal::{self, Appearance};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
     pub(super) name: Option<String>,
     /// Show the EtcdClusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with_all = ["name", "namespace"])]
@@ -67,31 +64,26 @@ impl Arguments {
         }
     }
 
-    pub(super) fn show(&self, object: &DynamicObject, related: &Related) -> anyhow::Result<Exit> {
-        let cluster = understand(object)?;
-        let text = match self.output {
-            Output::Table => render::details(&cluster, related, &self.appearance.style()),
-            Output::Json => json_text(&plain(object)?)?,
-            Output::Yaml => yaml_text(&plain(object)?)?,
-            Output::Name => name_text(object),
+    /// A name asks for one object, and otherwise the objects are a list.
+    pub(super) fn text(
+        &self,
+        objects: &[DynamicObject],
+        clusters: &[EtcdCluster],
+        related: &Related,
+    ) -> anyhow::Result<String> {
+        let value = || match objects {
+            [named] if self.name.is_some() => plain(named),
+            objects => list_value(objects),
         };
-        terminal::print(&text)?;
-        Ok(summary::summarize(&cluster).exit())
+        match self.output {
+            Output::Table => Ok(self.table(clusters, related)),
+            Output::Json => json_text(&value()?),
+            Output::Yaml => yaml_text(&value()?),
+            Output::Name => Ok(objects.iter().map(name_text).collect()),
+        }
     }
 
-    /// Shows the result of a list: the details of a single cluster, else one row per cluster.
-    pub(super) fn show_all(&self, objects: &[DynamicObject], related: &Related) -> anyhow::Result<Exit> {
-        let clusters: Vec<EtcdCluster> = objects.iter().map(understand).collect::<anyhow::Result<_>>()?;
-        let text = match self.output {
-            Output::Table => self.table(&clusters, related),
-            Output::Json => json_text(&list_value(objects)?)?,
-            Output::Yaml => yaml_text(&list_value(objects)?)?,
-            Output::Name => objects.iter().map(name_text).collect(),
-        };
-        terminal::print(&text)?;
-        Ok(worst(&clusters))
-    }
-
+    /// The details of a single cluster, else one row per cluster.
     pub(super) fn table(&self, clusters: &[EtcdCluster], related: &Related) -> String {
         match clusters {
             [only] if !self.all_namespaces => render::details(only, related, &self.appearance.style()),

@@ -19,14 +19,22 @@ pub(super) enum State {
     /// Not serving.
     Unavailable,
     Deleting,
+    /// A restore or a recovery replaces the data.
+    Restoring,
     /// Not serving yet.
     Starting,
     /// The operator has not reported anything yet.
     Pending,
+    /// The operator's last report does not hold any more, or no operator runs.
+    Outdated,
     /// Serving, with something wrong.
     Degraded,
     /// Serving with healthy voters, while members join or leave.
     Scaling,
+    /// Serving with enough healthy voters, while a member is replaced.
+    Replacing,
+    /// Serving, while the member that a roll-out restarts is down.
+    Updating,
     /// `spec.handover` is set.
     Handover,
     /// All members are stopped, as the spec says.
@@ -46,10 +54,14 @@ impl State {
             Self::Stalled => "STALLED",
             Self::Unavailable => "UNAVAILABLE",
             Self::Deleting => "DELETING",
+            Self::Restoring => "RESTORING",
             Self::Starting => "STARTING",
             Self::Pending => "PENDING",
+            Self::Outdated => "OUTDATED",
             Self::Degraded => "DEGRADED",
             Self::Scaling => "SCALING",
+            Self::Replacing => "REPLACING",
+            Self::Updating => "UPDATING",
             Self::Handover => "HANDOVER",
             Self::Asleep => "ASLEEP",
             Self::Paused => "PAUSED",
@@ -130,6 +142,9 @@ pub(super) fn all_members(status: &EtcdClusterStatus) -> Vec<MemberStatus> {
     status.members.iter().cloned().chain(guests().map(guest)).chain(others.map(foreign)).collect()
 }
 
+/// Type and reason of the condition that the command line adds to its own copy of an outdated status.
+pub(super) const OUTDATED: &str = "Outdated";
+
 /// `members[].health` of a healthy member.
 pub(super) const HEALTHY: &str = "Healthy";
 
@@ -160,6 +175,11 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     if cluster.metadata.deletion_timestamp.is_some() {
         return verdict(State::Deleting, "being deleted");
     }
+    if find(status, OUTDATED).is_some() {
+        let has_majority = Voters::of(status).is_some_and(|voters| voters.tolerance().is_some());
+        let phrase = status.summary.clone().unwrap_or_default();
+        return Summary { state: State::Outdated, serving: serving && has_majority, phrase };
+    }
     let has_members = status.members.iter().any(votes);
     if find(status, condition::HANDOVER).is_some()
         && !is(status, condition::STALLED, "True")
@@ -173,6 +193,9 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
             (false, false) => "no member serves".to_owned(),
         };
         return Summary { state: State::Handover, serving: serving || guests_serve, phrase };
+    }
+    if let Some((state, phrase)) = operation(cluster, status, serving) {
+        return Summary { state, serving, phrase };
     }
     if serving {
         return running(status);
@@ -204,7 +227,9 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
         Some(_) if status.cluster_id.is_none() && is(status, condition::PAUSED, "True") => {
             verdict(State::Paused, PAUSED_EARLY)
         }
-        Some(_) if status.cluster_id.is_none() => {
+        Some(_)
+            if status.cluster_id.is_none() || status.reason == Some(Reason::Bootstrapping.to_string()) =>
+        {
             verdict(State::Starting, &format!("bootstrap, {}", progress(cluster, status)))
         }
         Some(ready) if ready.reason == Reason::Recovering.to_string() => {
@@ -215,6 +240,45 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
             verdict(State::Unavailable, &what)
         }
     }
+}
+
+/// The operation that the operator names in its headline, unless something else is wrong, too.
+fn operation(cluster: &EtcdCluster, status: &EtcdClusterStatus, serving: bool) -> Option<(State, String)> {
+    let reason = Reason::parse(status.reason.as_deref()?)?;
+    let has_other_trouble = is(status, condition::STALLED, "True")
+        || is(status, condition::CERTIFICATES_VALID, "False")
+        || find(status, condition::DATA_CONSISTENT)
+            .is_some_and(|data| data.reason == Reason::DataDiffer.to_string())
+        || !status.alarms.is_empty();
+    if has_other_trouble {
+        return None;
+    }
+    if !serving {
+        return (reason == Reason::RestoreRunning)
+            .then(|| (State::Restoring, "not serving until the data are restored".to_owned()));
+    }
+    let voters = Voters::of(status)?;
+    let margin = if voters.total > 1 && voters.tolerance() == Some(0) {
+        "one failure from outage".to_owned()
+    } else {
+        capacity(Some(voters))
+    };
+    let is_one_down = voters.healthy + 1 == voters.total;
+    let has_enough = status.ready_replicas >= cluster.spec.replicas;
+    let (state, work) = if reason == Reason::RestoreRunning {
+        (State::Restoring, "; the other members join")
+    } else if reason == Reason::Replacing && has_enough {
+        (State::Replacing, "")
+    } else if reason == Reason::Replacing {
+        (State::Degraded, "; a member is being replaced")
+    } else if reason == Reason::RollingOut && is_one_down {
+        (State::Updating, "")
+    } else if reason == Reason::Scaling && is_one_down && has_enough {
+        (State::Scaling, "")
+    } else {
+        return None;
+    };
+    Some((state, format!("serving, {margin}{work}")))
 }
 
 /// The state of a cluster that serves.
@@ -322,12 +386,17 @@ pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String) {
     (verdict.state.word(), verdict.phrase)
 }
 
+pub(crate) fn serves(cluster: &EtcdCluster) -> bool {
+    summarize(cluster).serving
+}
+
+/// What speaks against the status, if it is marked as outdated.
+pub(crate) fn outdated(cluster: &EtcdCluster) -> Option<String> {
+    let summary = summarize(cluster);
+    (summary.state == State::Outdated).then_some(summary.phrase)
+}
+
 /// The exit code for several clusters.
 pub(crate) fn worst(clusters: &[EtcdCluster]) -> Exit {
-    let exits = clusters.iter().map(|cluster| summarize(cluster).exit());
-    exits.fold(Exit::Done, |worst, exit| match (worst, exit) {
-        (Exit::Unavailable, _) | (_, Exit::Unavailable) => Exit::Unavailable,
-        (Exit::Degraded, _) | (_, Exit::Degraded) => Exit::Degraded,
-        (worst, _) => worst,
-    })
+    Exit::worst(clusters.iter().map(|cluster| summarize(cluster).exit()))
 }

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use jiff::Timestamp;
-use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use quorate_api::EtcdCluster;
 
+use super::freshness::{Freshness, PAUSE};
 use super::render::{self, Related};
 use super::show::{Arguments, Output, json_text, name_text, plain, yaml_text};
 use super::summary::worst;
-use crate::clusters::{RESOURCE, missing, objects, understand};
+use crate::clusters::{Key, RESOURCE, key, missing, objects, understand};
 use crate::connect::Host;
 use crate::exit::Exit;
 use crate::problem::{Problem, Request, classify};
@@ -23,8 +24,9 @@ use crate::terminal;
 /// Clears the screen and goes to its upper left corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// Namespace and name.
-type Key = (String, String);
+/// The Pods of more clusters than these are listed only after [`LONG_PAUSE`].
+const FEW_CLUSTERS: usize = 20;
+const LONG_PAUSE: Duration = Duration::from_secs(30);
 
 /// The clusters that are shown.
 #[derive(Default)]
@@ -34,6 +36,7 @@ struct Scene {
     complete: bool,
     /// The line that was last printed for each cluster: not every change of the status changes the line.
     printed: BTreeMap<Key, String>,
+    freshness: Freshness,
 }
 
 /// Shows changes until Ctrl-C, and returns the exit code of the last state.
@@ -61,11 +64,17 @@ async fn follow(
     let mut scene = Scene::default();
     let mut interrupted = pin!(tokio::signal::ctrl_c());
     let mut first_answer = pin!(tokio::time::sleep(host.timeout));
+    let mut next_look = pin!(tokio::time::sleep(Duration::ZERO));
     loop {
         let event = tokio::select! {
             event = events.next() => event,
             _ = &mut interrupted => return Ok(scene),
             () = &mut first_answer, if !scene.complete => return Err(host.late().into()),
+            () = &mut next_look, if scene.complete => {
+                scene.check_freshness(host, arguments).await?;
+                next_look.set(tokio::time::sleep(if scene.objects.len() > FEW_CLUSTERS { LONG_PAUSE } else { PAUSE }));
+                continue;
+            }
         };
         match event {
             None => return Ok(scene),
@@ -139,6 +148,7 @@ impl Scene {
             Event::Apply(object) => {
                 let changed = key(&object);
                 self.objects.insert(changed.clone(), object);
+                self.freshness.forget(&changed);
                 Some(vec![changed])
             }
             Event::Delete(object) => {
@@ -150,7 +160,24 @@ impl Scene {
     }
 
     fn clusters(&self) -> anyhow::Result<Vec<EtcdCluster>> {
-        self.objects.values().map(understand).collect()
+        self.objects.values().map(|object| self.marked(object)).collect()
+    }
+
+    fn marked(&self, object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
+        let mut cluster = understand(object)?;
+        self.freshness.mark(&mut cluster);
+        Ok(cluster)
+    }
+
+    /// An operator that has stopped causes no event.
+    async fn check_freshness(&mut self, host: &Host, arguments: &Arguments) -> anyhow::Result<()> {
+        let stored = self.objects.values().map(understand).collect::<anyhow::Result<Vec<_>>>()?;
+        let has_changed = self.freshness.look(host, arguments.scope(host), &stored).await;
+        if has_changed && arguments.output == Output::Table {
+            let all: Vec<Key> = self.objects.keys().cloned().collect();
+            self.show(host, &all, arguments).await?;
+        }
+        Ok(())
     }
 
     async fn show(&mut self, host: &Host, changed: &[Key], arguments: &Arguments) -> anyhow::Result<()> {
@@ -161,7 +188,7 @@ impl Scene {
             let text = match (self.objects.get(key), arguments.output) {
                 (None, Output::Table) => format!("{}/{} was deleted", key.0, key.1),
                 (None, _) => continue,
-                (Some(object), Output::Table) => render::line(&understand(object)?),
+                (Some(object), Output::Table) => render::line(&self.marked(object)?),
                 (Some(object), Output::Json) => json_text(&plain(object)?)?,
                 (Some(object), Output::Yaml) => format!("---\n{}", yaml_text(&plain(object)?)?),
                 (Some(object), Output::Name) => name_text(object),
@@ -187,8 +214,4 @@ impl Scene {
         let seen = Timestamp::now();
         terminal::print(&format!("{CLEAR}{details}\nLast change at {seen:.0}. Press Ctrl-C to stop.\n"))
     }
-}
-
-fn key(object: &DynamicObject) -> Key {
-    (object.namespace().unwrap_or_default(), object.name_any())
 }

@@ -8,7 +8,6 @@ use quorate_api::condition::{
 use quorate_api::reason::Reason;
 use quorate_api::user::SIGNED_TOKENS;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
-use quorate_etcd::address::own_client_url;
 
 use super::agreement::{Data, split, voters};
 use super::facts::{Facts, Member};
@@ -23,7 +22,10 @@ pub(super) fn check(facts: &Facts, report: &mut Report) {
     together(facts, report);
     blindness(facts, report);
     leases(facts, report);
-    let Some(cluster) = &facts.cluster else { return foreign(facts, report) };
+    let Some(cluster) = &facts.cluster else {
+        let unchecked = "backups, placement and the limits of containers, which only an EtcdCluster shows";
+        return report.unchecked.push(unchecked.to_owned());
+    };
     conditions(cluster, report);
     auth(cluster, report);
     match facts.schedules.as_deref() {
@@ -53,7 +55,10 @@ fn leases(facts: &Facts, report: &mut Report) {
     let count = |member: &Member| member.metrics.as_ref().ok()?.1.whole("etcd_debugging_mvcc_keys_total");
     match (&facts.leases, facts.members.iter().find_map(count)) {
         (Ok(leases), Some(keys)) if *leases >= keys.saturating_add(UNUSED_LEASES) => {
-            report.add(Check::UnusedLeases, format!("etcd has at least {leases} leases for {keys} keys."));
+            report.add(
+                Check::UnusedLeases,
+                format!("etcd has at least {leases} leases for {}.", quorate_report::counted(keys, "key")),
+            );
         }
         (Err(why), Some(_)) => report.unchecked.push(format!("the number of leases: {why}")),
         (Ok(_), _) | (Err(_), None) => {}
@@ -139,33 +144,4 @@ fn problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {
         format!("lacks the backup that was due at {}", due.filter(|due| now.duration_since(*due) > OVERDUE)?)
     };
     Some(format!("The EtcdBackupSchedule {name} {problem}."))
-}
-
-fn foreign(facts: &Facts, report: &mut Report) {
-    report
-        .unchecked
-        .push("backups, placement and the limits of containers, which only an EtcdCluster shows".to_owned());
-    let answers = || facts.members.iter().filter_map(|member| member.answer.as_ref().ok());
-    let Some(listed) = answers().find_map(|answer| answer.quorum.as_ref()).map(|quorum| &quorum.members)
-    else {
-        return report.unchecked.push(
-            "the member list and the network, which need quorum and the permission to read all keys"
-                .to_owned(),
-        );
-    };
-    match listed.iter().filter(|member| !member.learner).count() {
-        1 => report.add(Check::FewVoters, "The only voter is a single point of failure.".to_owned()),
-        voters if voters % 2 == 0 => report
-            .add(Check::FewVoters, format!("{voters} voters survive no more failures than {}.", voters - 1)),
-        _ => {}
-    }
-    if facts.members.len() < listed.len() {
-        let others = listed.iter().filter(|member| answers().all(|answer| answer.member_id != member.id));
-        let others: Vec<&str> = others
-            .map(|member| {
-                own_client_url(&member.peer_urls, &member.client_urls).unwrap_or(&member.name).as_str()
-            })
-            .collect();
-        report.unchecked.push(format!("{}: add them to --endpoints", others.join(", ")));
-    }
 }

@@ -73,11 +73,14 @@ pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
     }
 }
 
+fn has_serving_member(facts: &Facts) -> bool {
+    let serves = |answer: &Answer| answer.leader.is_some() && answer.quorum.is_some();
+    facts.members.iter().any(|member| member.answer.as_ref().is_ok_and(serves))
+}
+
 /// That is critical only if no other member serves.
 fn without_leader(facts: &Facts, name: &str, report: &mut Report) {
-    if facts.members.iter().any(|other| {
-        other.answer.as_ref().is_ok_and(|other| other.leader.is_some() && other.quorum.is_some())
-    }) {
+    if has_serving_member(facts) {
         report.add(
             Check::SilentMember,
             format!("{name} does not reach the leader, and the others have quorum without it."),
@@ -93,9 +96,14 @@ impl Checks<'_> {
     }
 
     fn status(&mut self) {
-        let Answer { leader, version, errors, .. } = self.answer;
+        let Answer { leader, learner, quorum, version, errors, .. } = self.answer;
         if leader.is_none() {
             without_leader(self.facts, self.name, self.report);
+        } else if quorum.is_none() && !learner && has_serving_member(self.facts) {
+            self.add(
+                Check::SilentMember,
+                "it tells its status, but cannot read with quorum as the others do",
+            );
         }
         for (alarm, check) in [("NOSPACE", Check::NoSpaceAlarm), ("CORRUPT", Check::CorruptAlarm)] {
             if errors.iter().any(|error| error.contains(&format!("alarm:{alarm}"))) {

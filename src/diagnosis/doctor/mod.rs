@@ -2,10 +2,12 @@
 
 pub mod agreement;
 pub mod certificates;
+mod clients;
 mod cluster;
 mod facts;
 mod gateway;
 mod member;
+mod member_list;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -18,9 +20,11 @@ impl Report {
         let mut report = Self::default();
         for member in &facts.members {
             member::check(facts, member, &mut report);
+            clients::check(facts, member, &mut report);
         }
         certificates::check(facts, &mut report);
         cluster::check(facts, &mut report);
+        member_list::check(facts, &mut report);
         report.advice.extend(gateway::advice(facts).map(str::to_owned));
         report.findings.sort_by_key(|finding| !finding.check.is_critical());
         report

@@ -8,6 +8,10 @@ pub enum Check {
     NoLeader,
     SilentMember,
     SplitCluster,
+    UnstartedMember,
+    PeerUnreachable,
+    WrongAddress,
+    MixedVersions,
     NoSpaceAlarm,
     CorruptAlarm,
     SlowDisk,
@@ -15,6 +19,9 @@ pub enum Check {
     SlowRequests,
     SlowWatchers,
     HeavyReads,
+    FailedRequests,
+    FrequentLogins,
+    Leak,
     UnusedLeases,
     AbandonedCopies,
     LeaderChanges,
@@ -29,6 +36,7 @@ pub enum Check {
     NoMetrics,
     FewVoters,
     NoBackup,
+    Outdated,
     /// A condition that the operator has set, or would set.
     Status(Reason),
 }
@@ -89,7 +97,18 @@ impl Check {
             (command("du"), command("top"), setting("spec.quotaBackend", "--quota-backend-bytes"));
         match self {
             Self::NoLeader | Self::SilentMember | Self::SplitCluster if cluster.is_some() => format!("{} names the next step.", command("status")),
-            Self::NoLeader | Self::SilentMember => "Check that the members run and reach each other, and read their logs.".to_owned(),
+            Self::NoLeader | Self::SilentMember => "Check that the members run and reach each other, and read their logs. One that has started without quorum answers only at its --listen-metrics-urls: give those with --metrics.".to_owned(),
+            Self::UnstartedMember => format!("Start that member, or remove it: {}.", match cluster {
+                Some(cluster) => format!("`kubectl quorate ctl {cluster} -- member remove ID`"),
+                None => "`etcdctl member remove ID`".to_owned(),
+            }),
+            Self::PeerUnreachable => "Check that this peer runs, and the firewalls and certificates between the two. Their logs name the error.".to_owned(),
+            Self::WrongAddress => "Give each member an address that leads to it alone, in --advertise-client-urls. `etcdctl member update` changes a peer URL.".to_owned(),
+            Self::MixedVersions => "Finish the upgrade, one member at a time. Until then etcd has only the features of the older version.".to_owned(),
+            Self::FailedRequests => "The clients' logs have etcd's words. InvalidArgument mostly means a request above --max-request-bytes or --max-txn-ops, or a wrong password; ResourceExhausted a full or overloaded etcd.".to_owned(),
+            Self::FrequentLogins => "Each login costs much CPU. Let the clients keep their connections, or give them certificates in place of passwords.".to_owned(),
+            Self::Leak => format!("A client opens watches or connections and does not close them, until etcd runs out of memory or files. Restart one client at a time to find it; {top} shows when the watchers drop."),
+            Self::Outdated => "Check the operator: `kubectl get pods -A -l app.kubernetes.io/name=quorate`.".to_owned(),
             Self::NoSpaceAlarm => format!(
                 "{du} shows what fills it. Delete keys or revoke leases, compact and defragment, or raise {quota}.{}",
                 setting("", " Once it is below the quota, run `etcdctl alarm disarm`.")

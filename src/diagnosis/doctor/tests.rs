@@ -238,3 +238,78 @@ fn a_port_that_grpc_shares_is_advice_and_no_finding() {
     assert!(report.findings.is_empty() && report.advice[0].contains("--listen-client-http-urls"));
     assert!(Report::of(&facts("", "")).advice.is_empty());
 }
+
+#[test]
+fn what_clients_do_is_found_only_beyond_ordinary_use() {
+    let calls = |code: &str, method: &str, count: u32| {
+        format!("grpc_server_handled_total{{grpc_code=\"{code}\",grpc_method=\"{method}\"}} {count}\n")
+    };
+    let watches = |watchers: u32, streams: u32| {
+        format!(
+            "etcd_debugging_mvcc_watcher_total {watchers}\netcd_debugging_mvcc_watch_stream_total {streams}"
+        )
+    };
+    let lost = |active: u8| {
+        format!(
+            "etcd_network_peer_sent_failures_total{{To=\"2\"}} 40\netcd_network_active_peers{{Remote=\"2\"}} {active}"
+        )
+    };
+    let none = String::new;
+    for (before, after, expected) in [
+        (none(), calls("InvalidArgument", "Put", 9) + &calls("OK", "Put", 9), "FailedRequests"),
+        (none(), calls("Unavailable", "Put", 9) + &calls("OK", "Put", 9000), ""),
+        (none(), calls("Unavailable", "Watch", 900), ""),
+        (none(), "etcd_server_proposals_failed_total 20".to_owned(), "FailedRequests"),
+        (none(), calls("OK", "Authenticate", 200), "FrequentLogins"),
+        (none(), calls("OK", "Authenticate", 50), ""),
+        (watches(20_000, 20_000), watches(20_500, 20_500), "Leak"),
+        (watches(20_000, 2), watches(20_000, 2), "Leak"),
+        (watches(20_000, 5_000), watches(20_050, 5_000), ""),
+        (watches(100, 1), watches(900, 1), ""),
+        (none(), "process_open_fds 906\nprocess_max_fds 1024".to_owned(), "Leak"),
+        (none(), "process_open_fds 906\nprocess_max_fds 65536".to_owned(), ""),
+        (none(), lost(0), "PeerUnreachable"),
+        (none(), lost(1), ""),
+    ] {
+        assert_eq!(found(&facts(&before, &after)), expected, "{after}");
+    }
+}
+
+#[test]
+fn each_anomaly_of_the_member_list_is_found() {
+    let with = |urls: [(&str, &str); 3]| {
+        let mut facts = facts("", "");
+        let listed = &mut facts.members[0].answer.as_mut().unwrap().quorum.as_mut().unwrap().members;
+        for (member, (peer, clients)) in listed.iter_mut().zip(urls) {
+            member.peer_urls = vec![format!("http://{peer}:2380")];
+            member.client_urls =
+                clients.split_whitespace().map(|host| format!("http://{host}:2379")).collect();
+            if clients.is_empty() {
+                member.name.clear();
+            }
+        }
+        found(&facts)
+    };
+    assert_eq!(with([("a", "a all"), ("b", "b all"), ("c", "c all")]), "");
+    assert_eq!(
+        with([("127.0.0.1", "127.0.0.1"), ("127.0.0.2", "127.0.0.2"), ("localhost", "localhost")]),
+        ""
+    );
+    assert_eq!(with([("a", "a"), ("b", "b"), ("c", "")]), "UnstartedMember");
+    assert_eq!(with([("a", "a"), ("b", "a"), ("c", "c")]), "WrongAddress");
+    assert_eq!(with([("a", "0.0.0.0"), ("b", "b"), ("c", "c")]), "WrongAddress");
+    assert_eq!(with([("localhost", "a"), ("b", "b"), ("c", "c")]), "WrongAddress");
+}
+
+#[test]
+fn a_member_that_cannot_read_or_runs_another_minor_is_found() {
+    let beside = |change: fn(&mut Answer)| {
+        let (mut all, mut other) = (facts("", ""), facts("", ""));
+        change(other.members[0].answer.as_mut().unwrap());
+        all.members.append(&mut other.members);
+        found(&all)
+    };
+    assert_eq!(beside(|_| ()), "");
+    assert_eq!(beside(|answer| answer.quorum = None), "SilentMember");
+    assert_eq!(beside(|answer| answer.version = "3.7.5".to_owned()), "MixedVersions");
+}

@@ -351,7 +351,8 @@ impl Agent {
             self.state().known.notice = None;
         }
         if duty != Duty::Act {
-            tracing::info!(?duty, "the agent does not copy");
+            tracing::info!("the agent does not copy");
+            tracing::debug!(?duty, "its duty");
             // The other agent may close a later fence, which this one must not lift.
             let mut state = self.state();
             (state.open_switch, state.known.switching) = (None, false);

@@ -102,7 +102,10 @@ impl Examiner<'_> {
             };
             let (is_new, is_slow) = (verdict(&before) != verdict(&after), after.slow.is_some());
             if is_new {
-                tracing::info!(slow = ?after.slow, without_clients = ?after.without_clients, short_of_memory = ?after.short_of_memory, "the members were measured");
+                let slow = after.slow.as_ref().map_or("", |slow| slow.member.as_str());
+                let [without_clients, short_of_memory] = [&after.without_clients, &after.short_of_memory]
+                    .map(|names| names.iter().map(String::as_str).collect::<Vec<_>>().join(","));
+                tracing::info!(slow, without_clients, short_of_memory, "the members were measured");
             }
             *lock(&self.findings.examination) = after;
             if is_new {

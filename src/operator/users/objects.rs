@@ -268,7 +268,8 @@ pub(super) async fn report(
     }
     user.metadata.resource_version =
         put_status::<EtcdUser>(context, (&namespace, &name), user.resource_version().as_deref(), &status)
-            .await?;
+            .await?
+            .resource_version;
     let note = |reason: &str| Some((Reason::parse(reason)?, status.conditions.first()?.message.clone()));
     let mut notes: Vec<_> = status
         .reason

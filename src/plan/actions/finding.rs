@@ -28,6 +28,7 @@ pub struct Finding {
 impl Finding {
     /// The apiserver has refused a write to the object `object`.
     pub fn refused(desired: &Desired, object: &str, why: &str, remedy: &str) -> Self {
+        let why = why.trim_end_matches('.');
         let message =
             format!("Kubernetes refuses a write: {why}. {remedy} The operator tries again within 30 s.");
         let member = object.strip_suffix("-tls").unwrap_or(object);

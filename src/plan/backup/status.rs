@@ -275,7 +275,8 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             (
                 Reason::BackupDone,
                 format!(
-                    "{file} has revision {revision}, {keys} keys, {size}{encrypted}. {proof}{more}{drill}{left}{unreadable}"
+                    "{file} has revision {revision}, {}, {size}{encrypted}. {proof}{more}{drill}{left}{unreadable}",
+                    quorate_report::counted_plainly(keys, "key")
                 ),
             )
         }

@@ -3,16 +3,21 @@
 //! **Invariant:** every selector has the UID of the EtcdCluster, because Pods of an earlier one may still run. Only while such
 //! Pods are adopted do the Services select both UIDs, so that they never lack endpoints.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use quorate_etcd::flags::{CLIENT_PORT, GATEWAY_PORT, METRICS_PORT, PEER_PORT, url};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::common::digest;
+use super::common::{digest, name_of};
 use super::metadata;
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::names;
-use crate::observed::Inputs;
+use crate::observed::own_keys::{Section, own_keys, removal};
+use crate::observed::{Inputs, Observed};
 use crate::tls::pem::only_certificates;
+
+const MEMBER_ENDPOINTS: &str = "memberEndpoints";
 
 /// All manifests of this file, as (kind, manifest).
 pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
@@ -24,6 +29,25 @@ pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(Obj
         (ObjectKind::PodDisruptionBudget, disruption_budget(inputs, budget)),
         (ObjectKind::ConfigMap, connection(inputs, authority)),
     ]
+}
+
+/// The merge patch that removes the annotations and data which the operator has set on an object, and which its manifest lacks.
+pub(crate) fn without_former_keys(observed: &Observed, kind: ObjectKind, manifest: &Value) -> Option<Value> {
+    let name = name_of(manifest);
+    let found = observed.children.get(&(kind, name.clone()))?;
+    let entries = Vec::<ManagedFieldsEntry>::deserialize(found.pointer("/metadata/managedFields")?).ok()?;
+    let has = |object: &Value, section: Section, key: &str| {
+        object.pointer(section.pointer()).is_some_and(|map| map.get(key).is_some())
+    };
+    let mut former = own_keys(&entries);
+    // No label comes from the spec. The members are unknown during a restore, while Pods that refer to their key must still start.
+    former.retain(|(section, key)| {
+        *section != Section::Labels
+            && key != MEMBER_ENDPOINTS
+            && has(found, *section, key)
+            && !has(manifest, *section, key)
+    });
+    removal(&name, found.pointer("/metadata/resourceVersion")?.as_str()?, &former)
 }
 
 /// While Pods are adopted, some have the earlier UID and some the new one, so none is named.
@@ -192,7 +216,7 @@ fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> 
     let service = format!("{}.{}.svc", desired.name, desired.namespace);
     let endpoint = url(tls, &service, CLIENT_PORT);
     let mut data = serde_json::Map::new();
-    // An apply does not remove a key that the ConfigMap was created with.
+    // The key stays when the gateway returns to the client port, so that Pods which refer to it still start.
     let found = observed.children.get(&(ObjectKind::ConfigMap, names::connection(&desired.name)));
     let earlier = found.and_then(|found| found.pointer("/data/gatewayEndpoints")).map(|_| CLIENT_PORT);
     if let Some(port) = desired.gateway().map(|_| GATEWAY_PORT).or(earlier) {
@@ -205,7 +229,7 @@ fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> 
     if !voters.is_empty() {
         let urls: Vec<String> =
             voters.iter().map(|name| url(tls, &desired.address(name), CLIENT_PORT)).collect();
-        data.insert("memberEndpoints".to_owned(), urls.join(",").into());
+        data.insert(MEMBER_ENDPOINTS.to_owned(), urls.join(",").into());
     }
     // Members go on serving while the Secret with their CA is missing or damaged, so their clients keep that CA.
     let published = || Some(only_certificates(found?.pointer("/data/ca.crt")?.as_str()?));

@@ -12,7 +12,9 @@ use super::common::digest;
 use super::{labels, owner};
 use crate::desired::Desired;
 use crate::names;
+use crate::observed::Inputs;
 use crate::observed::member_volume::{Intent, Volume, VolumeState, access_mode, asked_of};
+use crate::observed::own_keys::{Section, removal};
 
 /// Special properties of a new volume.
 #[derive(Default)]
@@ -46,6 +48,9 @@ pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Speci
     if let Some(size) = own_size {
         annotations.insert(names::SIZE, size.clone());
     }
+    if own_size.or(other_class).is_some() {
+        annotations.insert(names::INSTEAD_OF, format!("{} {}", storage.size, asked_of(storage)));
+    }
     if !special.node_selector.is_empty() {
         annotations.insert(names::NODE_SELECTOR, json!(special.node_selector).to_string());
     }
@@ -70,6 +75,19 @@ pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Speci
 /// Hash of the user's labels and annotations for volumes.
 pub(crate) fn metadata_hash(desired: &Desired) -> Option<String> {
     desired.spec.storage.metadata.as_ref().map(|metadata| digest(&json!(metadata).to_string()))
+}
+
+/// The merge patch that removes what a volume has from an earlier `spec.storage.metadata`.
+pub(crate) fn without_former_metadata(inputs: Inputs, member: &str, volume: &Volume) -> Option<Value> {
+    let mut former = inputs.observed.internal().volume_keys.get(member)?.clone();
+    let (mut labels, mut annotations) = Default::default();
+    add_metadata(inputs.desired, &mut labels, &mut annotations);
+    former.retain(|(section, key)| match section {
+        Section::Labels => !labels.contains_key(key),
+        Section::Annotations => !annotations.contains_key(key.as_str()),
+        Section::Data => false,
+    });
+    removal(member, &volume.resource_version, &former)
 }
 
 fn add_metadata<'a>(

@@ -8,6 +8,7 @@ use quorate_api::cluster::{AccessMode, StorageSpec};
 use quorate_api::quantity::parse_bytes;
 use quorate_etcd::{ClusterId, MemberId};
 
+use super::own_keys::{OwnKeys, own_keys};
 use super::record::Record;
 use crate::desired::Desired;
 use crate::names;
@@ -141,6 +142,33 @@ impl Volume {
             delete_after: annotation(names::DELETE_AFTER).and_then(|text| text.parse().ok()),
         }
     }
+}
+
+/// Reads a claim. The size or class that its replacement has chosen holds only until that field of the spec is edited.
+pub fn volume_after_edits(claim: &PersistentVolumeClaim, desired: &Desired) -> Volume {
+    let (mut volume, storage) = (Volume::of(claim), &desired.spec.storage);
+    let Some((size, asked)) =
+        claim.annotations().get(names::INSTEAD_OF).and_then(|text| text.split_once(' '))
+    else {
+        return volume;
+    };
+    if parse_bytes(size).ok() != parse_bytes(&storage.size).ok() {
+        volume.own_size = false;
+    }
+    if volume.asked.as_deref() == Some(names::OWN) && asked != asked_of(storage) {
+        volume.asked = Some(asked.to_owned());
+    }
+    volume
+}
+
+/// The labels and annotations that a claim has from `spec.storage.metadata`, and the annotation with their hash.
+pub fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
+    let mut keys = own_keys(claim.managed_fields());
+    // The CRD keeps these prefixes for the operator's own keys.
+    keys.retain(|(_, key)| {
+        key == names::METADATA || !(key.starts_with("quorate.dev/") || key.starts_with("app.kubernetes.io/"))
+    });
+    keys
 }
 
 /// The size of a volume in bytes. Some file systems grow only when the next Pod starts; such a volume counts as grown.

@@ -12,6 +12,7 @@ pub mod member_pod;
 pub mod member_volume;
 pub mod nat;
 pub mod next_pod;
+pub mod own_keys;
 mod pod_reader;
 pub mod read_limits;
 pub mod record;

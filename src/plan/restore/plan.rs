@@ -3,11 +3,12 @@
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use quorate_api::backup::{BackupStore, StartFrom};
-use quorate_api::cluster::ClusterState;
+use quorate_api::cluster::{ClusterState, EtcdClusterStatus};
 use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestorePhase as Phase};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
+use quorate_etcd::quorum::quorum;
 use quorate_report::backup::fetched::{FetchReport, Fetched};
 use serde_json::Value;
 
@@ -39,6 +40,8 @@ pub struct Observed {
     pub order: Option<RestoreOrder>,
     /// The members that have a Pod.
     pub members: Vec<String>,
+    /// During the check of a survivor.
+    pub pods: Option<PodCount>,
     /// During the check: the volumes that go as soon as no Pod uses them.
     pub deleted_volumes: Vec<String>,
     /// During the check: the volumes of this EtcdCluster, by its UID.
@@ -55,6 +58,14 @@ pub struct Observed {
     pub log: Option<Result<String, String>>,
 }
 
+/// What the kubelets report of the members.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PodCount {
+    /// Those in which etcd runs.
+    pub running: usize,
+    pub ready: usize,
+}
+
 /// The one write of a reconcile.
 #[derive(Debug, PartialEq)]
 pub enum Next {
@@ -66,6 +77,8 @@ pub enum Next {
     Pin(CheckedBackup),
     Order(RestoreOrder),
     Report(Phase, String),
+    /// Reports what the check waits for. It sets no phase, since any phase means that a survivor has passed.
+    Wait(String),
     /// Reports what a user has to solve; then the restore goes on.
     Stall(Reason, String),
     Rest,
@@ -103,6 +116,10 @@ pub fn next(restore: &EtcdRestore, observed: &Observed, installation: &Installat
         (_, Some(source)) => {
             carry_out(restore, observed, &source, now).unwrap_or_else(|why| ends(Phase::Failed, why))
         }
+        (_, None) if awaits_status(restore, observed, now) => Next::Wait(format!(
+            "The status of {} is older than the state of its Pods. The check begins when the operator has updated it.",
+            task.cluster
+        )),
         (_, None) => check(restore, observed, own, installation, now)
             .unwrap_or_else(|why| ends(Phase::Rejected, format!("{why}. Nothing was changed"))),
     }
@@ -151,6 +168,26 @@ fn is_ready(cluster: &EtcdCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY))
 }
 
+/// Whether the status would refuse a recovery by a claim that the Pods contradict. It is not overruled, because it is also what stops
+/// a recovery if the cluster regains quorum.
+fn awaits_status(restore: &EtcdRestore, observed: &Observed, now: Timestamp) -> bool {
+    let status = observed.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
+    let (Some(status), Some(pods)) = (status, observed.pods) else { return false };
+    let needed = quorum(status.members.iter().filter(|member| !member.joining).count());
+    let is_contradicted =
+        (claims_quorum(status) && pods.running < needed) || (is_unreachable(status) && pods.ready < needed);
+    is_contradicted && restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) <= STOPPING)
+}
+
+/// Under an alarm a cluster with quorum is not Ready.
+fn claims_quorum(status: &EtcdClusterStatus) -> bool {
+    is_true(&status.conditions, READY) || status.ready_replicas > 0
+}
+
+fn is_unreachable(status: &EtcdClusterStatus) -> bool {
+    status.conditions.iter().any(|one| one.type_ == READY && one.reason == Reason::Unreachable.to_string())
+}
+
 /// The cluster, if it has the data that are discarded and no other restore.
 fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
     let (name, given) = (&restore.spec.cluster_ref.name, &restore.spec.gives_up);
@@ -177,15 +214,10 @@ fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdC
         ));
     }
     if let Some(status) = cluster.status.as_ref().filter(|_| restore.spec.from.survivor.is_some()) {
-        // Under an alarm a cluster with quorum is not Ready.
-        if is_ready(cluster) || status.ready_replicas > 0 {
+        if claims_quorum(status) {
             return Err(format!("{name} has quorum, so it needs no recovery and keeps its data"));
         }
-        if status
-            .conditions
-            .iter()
-            .any(|one| one.type_ == READY && one.reason == Reason::Unreachable.to_string())
-        {
+        if is_unreachable(status) {
             return Err(format!(
                 "{name} may have quorum, because its Pods are ready. Let the operator reach them first"
             ));

@@ -3,6 +3,7 @@
 mod changes;
 mod conditions;
 mod guests;
+mod headline;
 mod members;
 mod repairs;
 mod roll_out;
@@ -85,7 +86,7 @@ pub fn status(
     note_source(&mut status, observed);
     let statements = statements(before, &summary, now);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
-    set_summary(&mut status, &statements);
+    set_summary(&mut status, headline::headline(before, &summary, &statements).as_ref());
     status
 }
 
@@ -109,7 +110,7 @@ pub fn before_record(stored: &EtcdClusterStatus, observed: &Observed, now: Times
         statement_of(READY, false, Reason::MemberDown, "No member can read with quorum.".to_owned());
     *ready = statement.condition(ready.observed_generation, Time(now));
     if !condition::is_true(&status.conditions, STALLED) {
-        set_summary(&mut status, &[statement]);
+        set_summary(&mut status, Some(&statement));
     }
     status
 }
@@ -188,7 +189,7 @@ pub fn invalid(
     statements.push(statement_of(READY, false, Reason::InvalidSpec, message));
     let mut status = before.clone();
     status.observed_generation = Some(generation);
-    set_summary(&mut status, &statements);
+    set_summary(&mut status, statements.first());
     status.conditions = condition::set(&before.conditions, &statements, generation, now);
     status
 }

@@ -76,6 +76,6 @@ pub(crate) enum Departure<'a> {
     Replaced(&'a str),
     #[error("{0} must leave, because its data differ")]
     Discarded(&'a str),
-    #[error("{} leave, because spec.replicas is {wanted}", .names.join(" and "))]
+    #[error("{} {}, because spec.replicas is {wanted}", .names.join(" and "), if .names.len() == 1 { "leaves" } else { "leave" })]
     ScaledDown { names: &'a [&'a str], wanted: usize },
 }

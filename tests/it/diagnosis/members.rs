@@ -135,3 +135,27 @@ async fn a_snapshot_under_the_alarm_corrupt_is_named() {
     let (_, listed) = report(&["backup", "list", store]).await;
     assert_eq!(column(&listed["timelines"][0]["backups"], "corruptAlarm"), [true, false]);
 }
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn a_voter_that_never_started_and_a_leak_of_watches_are_found() {
+    let etcd = Etcd::start(Settings::of("3.6").members(2)).await;
+    let client = etcd.client().await;
+    // No member listens there, and none can while the port is held.
+    let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let peer_url = format!("http://{}", held.local_addr().unwrap());
+    quorate_pair::programs::until("etcd takes the voter", async || {
+        client.cluster_client().member_add([peer_url.clone()], None).await.is_ok()
+    })
+    .await;
+    let mut first = etcd_client::Client::connect([url(&etcd, 0)], None).await.unwrap();
+    let mut stream = first.watch("/0", None).await.unwrap();
+    for number in 1..10_100 {
+        stream.watch(format!("/{number}"), None).await.unwrap();
+        assert!(stream.message().await.unwrap().unwrap().created());
+    }
+    let doctor = of(&etcd, &["doctor", "--interval=1s"]).await;
+    let found = column(&doctor["findings"], "finding");
+    assert!(found.contains(&json!("UnstartedMember")) && found.contains(&json!("Leak")), "{doctor:#}");
+    assert!(doctor.to_string().contains("needs 2 of the 2 other voters"), "{doctor:#}");
+}

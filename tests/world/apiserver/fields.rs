@@ -2,7 +2,10 @@
 //! key, some maps are replaced as a whole, and a field is removed when the last manager that owned it no longer sends
 //! it.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
+
+use quorate_plan::names;
+use serde_json::{Map, Value, json};
 
 /// Maps that are replaced as a whole (`+mapType=atomic`, `+structType=atomic`).
 const ATOMIC: [&str; 2] = ["selector", "nodeSelector"];
@@ -150,4 +153,47 @@ pub(super) fn patch(live: &mut Value, change: &Value) {
         }
     }
     *live = Value::Object(object);
+}
+
+/// The maps whose owners the operator reads.
+const SECTIONS: [&str; 3] = ["/metadata/labels", "/metadata/annotations", "/data"];
+
+/// No manager owns a key that was removed.
+pub(super) fn release_removed(managers: &mut BTreeMap<String, Value>, live: &Value) {
+    for section in SECTIONS {
+        for keys in managers.values_mut().filter_map(|fields| fields.pointer_mut(section)?.as_object_mut()) {
+            keys.retain(|key, _| live.pointer(section).is_some_and(|live| live.get(key).is_some()));
+        }
+    }
+}
+
+/// Writes the part of `managedFields` that the operator reads, for objects that it has created.
+pub(super) fn publish(object: &mut Value, managers: &BTreeMap<String, Value>) {
+    let is_read = matches!(object["kind"].as_str(), Some("Service" | "ConfigMap" | "PersistentVolumeClaim"));
+    if !is_read || !managers.contains_key("update") {
+        return;
+    }
+    let entry = |(manager, fields): (&String, &Value)| {
+        let [labels, annotations, data] = SECTIONS.map(|section| {
+            let keys = fields.pointer(section).and_then(Value::as_object).into_iter().flat_map(Map::keys);
+            keys.map(|key| (format!("f:{key}"), json!({}))).collect::<Map<_, _>>()
+        });
+        json!({
+            "manager": names::MANAGER,
+            "operation": if manager == "apply" { "Apply" } else { "Update" },
+            "fieldsV1": {"f:metadata": {"f:labels": labels, "f:annotations": annotations}, "f:data": data},
+        })
+    };
+    object["metadata"]["managedFields"] = managers.iter().map(entry).collect();
+}
+
+/// A Service that becomes a ClusterIP loses the fields of its former type (`dropTypeDependentFields`).
+pub(super) fn drop_with_type(object: &mut Value) {
+    if object["kind"] != "Service" || object["spec"]["type"] != "ClusterIP" {
+        return;
+    }
+    patch(object, &json!({"spec": {"loadBalancerClass": null}}));
+    for port in object["spec"]["ports"].as_array_mut().into_iter().flatten() {
+        patch(port, &json!({"nodePort": null}));
+    }
 }

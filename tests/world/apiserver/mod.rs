@@ -358,6 +358,7 @@ impl Apiserver {
                 policy.rewrite(key.0, &mut object);
             }
         }
+        fields::publish(&mut object, &applied_fields);
         self.objects.insert(key, Arc::new(Object { value: object, applied_fields, text: OnceLock::new() }));
         Ok(())
     }
@@ -405,13 +406,19 @@ impl Apiserver {
     fn patch(&mut self, key: &Key, body: &Value) -> Result<(), Answer> {
         agrees(&self.objects.get(key).ok_or_else(not_found)?.value, &body["metadata"])?;
         let policies = self.policies.clone();
+        let mut all = self.objects[key].applied_fields.clone();
         self.change(key, |object| {
             fields::patch(object, body);
+            fields::release_removed(&mut all, object);
             keep_strings(object);
             for policy in &policies {
                 policy.rewrite(key.0, object);
             }
+            fields::publish(object, &all);
         });
+        if let Some(object) = self.objects.get_mut(key) {
+            Arc::make_mut(object).applied_fields = all;
+        }
         Ok(())
     }
 
@@ -453,12 +460,14 @@ impl Apiserver {
             let others: Vec<&Value> = all.values().collect();
             fields::take_back(object, &before, &now, &others, "");
             fields::merge(object, &now, "");
+            fields::drop_with_type(object);
             keep_strings(object);
             for policy in &policies {
                 policy.rewrite(key.0, object);
             }
+            all.insert(MANAGER.to_owned(), now);
+            fields::publish(object, &all);
         });
-        all.insert(MANAGER.to_owned(), now);
         if let Some(object) = self.objects.get_mut(&key) {
             Arc::make_mut(object).applied_fields = all;
         }

@@ -1,7 +1,7 @@
 //! Clusters as text: details of one, an overview of many, and a line for a change. Pure.
 
 #[cfg(test)]
-mod samples;
+pub(super) mod samples;
 #[cfg(test)]
 mod tests;
 
@@ -20,8 +20,8 @@ use quorate_plan::versions::defects::KnownDefects;
 use quorate_report::grouped;
 
 use super::backups::Backups;
-use super::summary::{HEALTHY, State, Summary, Voters, all_members, find, summarize, votes};
-use crate::style::{Cell, Ink, Style, printable, table};
+use super::summary::{HEALTHY, OUTDATED, State, Summary, Voters, all_members, find, summarize, votes};
+use crate::style::{Cell, Ink, Style, columns, printable, table};
 
 /// Width of the labels.
 const LABEL: usize = 10;
@@ -47,10 +47,7 @@ pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -
         ("Leader", leader(status, backups)),
         ("DB", db(status, style)),
         ("Backup", backups.map(|backups| backups.line.clone())),
-        (
-            "Started",
-            status.restored_from.as_ref().map(|from| style.wrap(&printable(&from.to_string()), LABEL)),
-        ),
+        ("Started", status.restored_from.as_ref().map(|from| printable(&from.to_string()))),
         ("Alarms", alarms(status, style)),
         ("Fence", fence(status)),
         ("Repair", last_repair(status, style)),
@@ -60,6 +57,7 @@ pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -
     ];
     for (label, line) in lines {
         if let Some(line) = line {
+            let line = if line.contains('\n') { line } else { style.wrap(&line, LABEL) };
             text.push_str(&labelled(label, &line));
         }
     }
@@ -124,9 +122,11 @@ pub(super) fn line(cluster: &EtcdCluster) -> String {
         summary.state.word(),
         summary.phrase
     );
-    match cluster.status.as_ref().and_then(|status| abnormal(status).into_iter().next()) {
-        Some(worst) => format!("{text}. {}", sentence(worst)),
-        None => text,
+    let Some(status) = &cluster.status else { return text };
+    match (headline(status), abnormal(status).first()) {
+        (Some((_, summary)), _) => format!("{text}. {}", printable(summary)),
+        (None, Some(worst)) => format!("{text}. {}", sentence(worst)),
+        (None, None) => text,
     }
 }
 
@@ -136,6 +136,10 @@ fn ink(state: State) -> Ink {
         State::Deleting
         | State::Starting
         | State::Pending
+        | State::Outdated
+        | State::Restoring
+        | State::Replacing
+        | State::Updating
         | State::Degraded
         | State::Handover
         | State::Scaling
@@ -177,10 +181,7 @@ fn header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> String {
     let state = format!("{} {}", style.symbol("●", "*"), summary.state.word());
     let (before, after) =
         (parts.join("  "), format!("{} - {}", style.paint(&state, ink(summary.state)), summary.phrase));
-    // The colour of the name takes no room.
-    let length = before.replacen(&name, &cluster.name_any(), 1).chars().count()
-        + format!("  {state} - {}", summary.phrase).chars().count();
-    if style.width.is_some_and(|width| length > width) {
+    if style.width.is_some_and(|width| columns(&before) + 2 + columns(&after) > width) {
         format!("{before}\n{}", style.wrap(&after, 0))
     } else {
         format!("{before}  {after}")
@@ -308,7 +309,13 @@ fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
     let observed = status.observed_generation.filter(|generation| *generation >= 0)?;
     let mut parts = Vec::new();
     let newest = cluster.metadata.generation.unwrap_or(observed);
-    match find(status, condition::UP_TO_DATE) {
+    // During a repair or a restore the members are too few for the spec, which nobody has edited.
+    let is_edit = |condition: &&Condition| {
+        condition.reason != Reason::Scaling.to_string()
+            || status.reason.as_ref() == Some(&condition.reason)
+            || headline(status).is_none()
+    };
+    match find(status, condition::UP_TO_DATE).filter(is_edit) {
         _ if observed < newest => parts.push("changed, not seen by the operator yet".to_owned()),
         Some(condition) if condition.status == "True" => parts.push("up to date".to_owned()),
         Some(condition) => parts.push(format!("not everywhere yet ({})", printable(&condition.reason))),
@@ -341,7 +348,7 @@ fn members(status: &EtcdClusterStatus, style: &Style) -> String {
     let mut rows = vec![headings(&["MEMBER", "ROLE", "HEALTH", "NODE", "VERSION", "DB"], style)];
     let told = status.members.iter().any(|member| member.message.is_some());
     for member in &all_members(status) {
-        let mut row = member_row(member);
+        let mut row = member_row(member, status);
         if told {
             row.push((member.message.as_deref().map(printable).unwrap_or_default(), Ink::Plain));
         }
@@ -362,7 +369,7 @@ fn handover(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String>
     Some(format!("goal {goal:?}; {undo}"))
 }
 
-fn member_row(member: &MemberStatus) -> Vec<Cell> {
+fn member_row(member: &MemberStatus, status: &EtcdClusterStatus) -> Vec<Cell> {
     let or_dash = |text: Option<&str>| match text.map(printable).filter(|text| !text.is_empty()) {
         Some(text) => (text, Ink::Plain),
         None => ("-".to_owned(), Ink::Faint),
@@ -371,6 +378,12 @@ fn member_row(member: &MemberStatus) -> Vec<Cell> {
         HEALTHY if member.unverified => ("unverified".to_owned(), Ink::Warning),
         HEALTHY => ("ok".to_owned(), Ink::Good),
         "" => ("-".to_owned(), Ink::Faint),
+        reason if reason == Reason::Scaling.to_string() && !votes(member) => {
+            ("joining".to_owned(), Ink::Warning)
+        }
+        reason if reason == Reason::Hibernated.to_string() && headline(status).is_some() => {
+            ("stopped".to_owned(), Ink::Warning)
+        }
         reason => (printable(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad }),
     };
     let db = member.db_size.and_then(|bytes| u64::try_from(bytes).ok()).map(format_bytes);
@@ -409,6 +422,10 @@ fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
         (condition::UP_TO_DATE, "True"),
         (condition::RECONCILING, "False"),
     ];
+    // The advice of an outdated status may be wrong by now.
+    if let Some(outdated) = find(status, OUTDATED) {
+        return vec![outdated];
+    }
     let known = WEIGHT
         .iter()
         .filter_map(|(type_, normal)| find(status, type_).filter(|condition| condition.status != *normal));
@@ -440,6 +457,34 @@ fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
         found.insert(0, roll_out);
     }
     found
+}
+
+/// The reasons by which the conditions describe the steps of an operation.
+fn is_mechanism(condition: &Condition) -> bool {
+    let mechanisms = [
+        Reason::Scaling,
+        Reason::Recovering,
+        Reason::MemberDown,
+        Reason::Hibernated,
+        Reason::Bootstrapping,
+        Reason::Replacing,
+    ];
+    Reason::parse(&condition.reason).is_some_and(|reason| mechanisms.contains(&reason))
+}
+
+/// The operator's summary, if it names an operation of which the worst condition describes only a step.
+fn headline(status: &EtcdClusterStatus) -> Option<(Reason, &str)> {
+    let (reason, worst) = (Reason::parse(status.reason.as_deref()?)?, *abnormal(status).first()?);
+    let operations = [
+        Reason::Replacing,
+        Reason::RestoreRunning,
+        Reason::Bootstrapping,
+        Reason::Scaling,
+        Reason::RollingOut,
+    ];
+    let says_more = worst.reason != reason.to_string() || reason == Reason::Replacing;
+    (operations.contains(&reason) && is_mechanism(worst) && says_more)
+        .then_some((reason, status.summary.as_deref()?))
 }
 
 /// Whether a condition only repeats what another one, or the spec, already says.
@@ -479,17 +524,26 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
     };
     // Handover stays true through all stages, so its time is not that of the message.
     let age = |condition: &Condition| {
-        if condition.type_ == condition::HANDOVER {
+        if [condition::HANDOVER, OUTDATED].contains(&condition.type_.as_str()) {
             String::new()
         } else {
             format!(" ({})", style.since(condition.last_transition_time.0))
         }
     };
-    let mut text = String::new();
-    for (place, condition) in others.iter().enumerate() {
+    let (mut text, headline) = (String::new(), headline(status));
+    let others = others.iter().filter(|condition| headline.is_none() || !is_mechanism(condition));
+    for (place, condition) in others.enumerate() {
         let label = if place == 0 { "Also" } else { "" };
         let told = sentence(condition) + &age(condition);
         text.push_str(&labelled(label, &style.wrap(&told, LABEL)));
+    }
+    if let Some((reason, summary)) = headline {
+        text.push_str(&labelled("What now", &style.wrap(&printable(summary), LABEL)));
+        if !summary.ends_with(&worst.message) {
+            text.push_str(&labelled("Details", &style.wrap(&printable(&worst.message), LABEL)));
+        }
+        return text
+            + &labelled("", &style.paint(&format!("More: kubectl quorate explain {reason}"), Ink::Faint));
     }
     let whole = sentence(worst);
     let ends = |at: &usize| {
@@ -533,6 +587,10 @@ fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
         | State::Starting
         | State::Handover
         | State::Pending
+        | State::Outdated
+        | State::Restoring
+        | State::Replacing
+        | State::Updating
         | State::Scaling => "Check again in a few seconds.",
         State::Healthy | State::Undecided | State::Paused | State::Asleep => "Nothing to do.",
     }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::style::Style;
 
 /// The time of the output is 40 days after the creation of the clusters.
-pub(super) fn style() -> Style {
+pub(crate) fn style() -> Style {
     Style { color: false, ascii: false, width: None, now: at("2026-02-10T00:00:00Z") }
 }
 
@@ -73,7 +73,7 @@ fn status(ready: &str, members: &[Value], conditions: &[Value]) -> Value {
     })
 }
 
-pub(super) fn healthy() -> EtcdCluster {
+pub(crate) fn healthy() -> EtcdCluster {
     let members = [
         member("main-0", "follower", "worker-1"),
         member("main-1", "leader", "worker-2"),

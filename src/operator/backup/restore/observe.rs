@@ -13,7 +13,8 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::restore::CONTAINER;
 use quorate_plan::mirror::observed::using;
 use quorate_plan::names;
-use quorate_plan::restore::plan::{Observed, is_checked, pod_name, store_of};
+use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::restore::plan::{Observed, PodCount, is_checked, pod_name, store_of};
 
 use crate::backup::references;
 use crate::cluster::restore_order::has_orphan;
@@ -61,6 +62,10 @@ pub(super) async fn observe(
         }
         return Ok(observed);
     }
+    if restore.spec.from.survivor.is_some() {
+        observed.pods =
+            Some(count(&task.cluster, &read("Pods", pods.list(&selector)).await?.items, context.now()));
+    }
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &task.namespace);
     let claims = read("volumes", claims.list(&selector)).await?.items;
     let deleted = claims.iter().filter(|claim| claim.metadata.deletion_timestamp.is_some());
@@ -89,6 +94,15 @@ pub(super) async fn observe(
         observed.log = Some(read("the log", pods.logs(&pod, &end)).await.map_err(|error| chain(&error)));
     }
     Ok(observed)
+}
+
+fn count(cluster: &str, pods: &[Pod], now: jiff::Timestamp) -> PodCount {
+    let members = pods.iter().filter(|pod| names::serial(cluster, &pod.name_any()).is_some());
+    let members: Vec<MemberPod> = members.map(|pod| MemberPod::of(pod, now)).collect();
+    PodCount {
+        running: members.iter().filter(|pod| pod.running).count(),
+        ready: members.iter().filter(|pod| pod.ready && !pod.deleting).count(),
+    }
 }
 
 async fn named<K: Kind>(context: &Context, task: &Task, name: &str) -> Result<Option<K>, ObserveError> {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use quorate_api::EtcdRestore;
-use quorate_api::condition::{READY, STALLED};
+use quorate_api::condition::{READY, RECONCILING, STALLED};
 use quorate_api::reason::Reason;
 use quorate_api::restore::{RestorePhase, RestoreStatus};
 use quorate_plan::backup::task::HasTask as _;
@@ -90,6 +90,11 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
         Next::Rest => return Ok(Pass::Done(Action::AwaitChange)),
         Next::Report(phase, message) => {
             write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
+            return Ok(Pass::Done(Action::Wait(SOON)));
+        }
+        Next::Wait(message) => {
+            let status = with_condition(restore, RECONCILING, Reason::RestoreRunning, &message, now);
+            write_status(context, restore, status).await?;
             return Ok(Pass::Done(Action::Wait(SOON)));
         }
         Next::Pin(backup) => {

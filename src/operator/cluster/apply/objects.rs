@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
+use kube::core::PartialObjectMetaExt as _;
 use quorate_api::replacement::EtcdMemberReplacement;
 use quorate_plan::actions::{Precondition, StatusUpdate};
 use quorate_plan::desired::Desired;
@@ -23,7 +24,7 @@ use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::read::read;
 use crate::write;
-use crate::write::{api, put_status, write};
+use crate::write::{api, publish, put_status, write};
 
 /// Result of a write that was not refused.
 pub(crate) enum Done {
@@ -88,12 +89,16 @@ pub(crate) async fn write_replacement_status(
     namespace: &str,
     update: &StatusUpdate,
 ) -> Result<(), ApplyError> {
-    let StatusUpdate { name, resource_version, status, note: _ } = update;
+    let StatusUpdate { name, resource_version, status, note } = update;
     // It is a record, on which later steps depend.
     context.may_write()?;
-    put_status::<EtcdMemberReplacement>(context, (namespace, name), Some(resource_version), status)
-        .await
-        .map(drop)
+    let written =
+        put_status::<EtcdMemberReplacement>(context, (namespace, name), Some(resource_version), status)
+            .await?;
+    // The EtcdCluster gets the same event, and keeps it when the replacement is deleted.
+    publish(context, &written.into_response_partial::<EtcdMemberReplacement>(), Vec::from_iter(note.clone()))
+        .await;
+    Ok(())
 }
 
 /// Server-side apply to an observed object.

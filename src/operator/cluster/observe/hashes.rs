@@ -283,7 +283,8 @@ impl HashRounds {
             Reply::Together(compared, _) => {
                 let compared = compared?;
                 if is_large(observed) {
-                    tracing::info!(result = ?compare(&compared.hashes), "the members' {} were compared", compared.subject);
+                    let are_equal = compare(&compared.hashes) == Comparison::Equal;
+                    tracing::info!(are_equal, "the members' {} were compared", compared.subject);
                 }
                 let of_voter = |id: &MemberId| Some((*id, *compared.hashes.get(id)?));
                 let hashes = voters
@@ -330,7 +331,11 @@ impl HashRounds {
         }
         match self.unconfirmed.replace(found.clone()) {
             None => {
-                tracing::warn!(groups = ?found, "the members' hashes differ; a second round must confirm that");
+                let ids = |group: &BTreeSet<MemberId>| {
+                    group.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+                };
+                let groups = found.iter().map(ids).collect::<Vec<_>>().join(" against ");
+                tracing::warn!(groups, "the members' hashes differ; a second round must confirm that");
                 Ok(false)
             }
             Some(first) if first == *found => Ok(true),

@@ -39,8 +39,9 @@ use quorate_plan::observed::fleet::Fleet;
 use quorate_plan::observed::guests::Guests;
 use quorate_plan::observed::internal::InternalObservations;
 use quorate_plan::observed::member_pod::{MemberPod, spread_restart_requests};
-use quorate_plan::observed::member_volume::Volume;
+use quorate_plan::observed::member_volume::{Volume, keys_from_spec, volume_after_edits};
 use quorate_plan::observed::nat::{Translated, translated};
+use quorate_plan::observed::own_keys::OwnKeys;
 use quorate_plan::observed::read_limits::{pod_limits, read_limits};
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
@@ -98,7 +99,7 @@ pub(super) async fn observe_with_request(
     comparison_request: Option<String>,
 ) -> Result<Observed, ObserveError> {
     let mut record = Record::of(status);
-    let ((pods, pod_details), volumes, (children, mut taken), replacements) = tokio::try_join!(
+    let ((pods, pod_details), (volumes, volume_keys), (children, mut taken), replacements) = tokio::try_join!(
         pods(context, desired),
         volumes(context, desired, &record),
         children(context, desired),
@@ -144,6 +145,7 @@ pub(super) async fn observe_with_request(
         read_limits: pod_details.read_limits,
         files: ObservedFiles { loaded: pod_details.loaded_files, ..files },
         comparison_request,
+        volume_keys,
         ..InternalObservations::default()
     };
     let (inspection, survey) = tokio::join!(
@@ -568,7 +570,7 @@ async fn volumes(
     context: &Context,
     desired: &Desired,
     record: &Record,
-) -> Result<BTreeMap<String, Volume>, ObserveError> {
+) -> Result<(BTreeMap<String, Volume>, BTreeMap<String, OwnKeys>), ObserveError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &desired.namespace);
     let claims = async |what: &str, parameters: ListParams| {
         let request = async {
@@ -578,7 +580,7 @@ async fn volumes(
         };
         let claims = cached(context, ObjectKind::PersistentVolumeClaim.name(), what, request).await?;
         Ok::<BTreeMap<_, _>, ObserveError>(
-            claims.iter().map(|claim| (claim.name_any(), Volume::of(claim))).collect(),
+            claims.into_iter().map(|claim| (claim.name_any(), claim)).collect(),
         )
     };
     let (own, foreign) = (format!("{}={}", names::CLUSTER, desired.name), format!("!{}", names::CLUSTER));
@@ -595,7 +597,10 @@ async fn volumes(
                 .extend(claims(&name, ListParams::default().fields(&format!("metadata.name={name}"))).await?);
         }
     }
-    Ok(found)
+    let read = |(name, claim): (String, PersistentVolumeClaim)| {
+        ((name.clone(), volume_after_edits(&claim, desired)), (name, keys_from_spec(&claim)))
+    };
+    Ok(found.into_iter().map(read).unzip())
 }
 
 pub(crate) fn is_member_name<K: ResourceExt>(desired: &Desired, object: &K) -> bool {

@@ -31,7 +31,10 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         }
         let notes =
             [Reason::DefragmentationFailed, Reason::MemberIll].map(|reason| summary.first_of(&[reason]));
-        let mut sentences = vec![format!("All {wanted} members are healthy.")];
+        let mut sentences = vec![match wanted {
+            1 => "The only member is healthy.".to_owned(),
+            _ => format!("All {wanted} members are healthy."),
+        }];
         sentences.extend(notes.into_iter().flatten().map(|finding| finding.message.clone()));
         return statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" "));
     }

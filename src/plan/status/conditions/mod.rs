@@ -47,8 +47,8 @@ pub(super) fn statements(before: &EtcdClusterStatus, summary: &Summary, now: Tim
 }
 
 /// Sets the summary, and the reason at its beginning.
-pub(crate) fn set_summary(status: &mut EtcdClusterStatus, statements: &[Statement]) {
-    let (reason, summary) = condition::headline(worst(statements));
+pub(crate) fn set_summary(status: &mut EtcdClusterStatus, headline: Option<&Statement>) {
+    let (reason, summary) = condition::headline(headline);
     (status.reason, status.summary) = (Some(reason), Some(summary));
 }
 

@@ -5,6 +5,7 @@ use quorate_api::cluster::{EtcdClusterStatus, ExistingVolumes};
 use quorate_api::condition::{READY, Statement};
 use quorate_api::reason::Reason;
 use quorate_etcd::quorum::quorum;
+use quorate_report::counted;
 
 use crate::actions::finding::{Finding, WAITS};
 use crate::facts::access::is_closed;
@@ -20,7 +21,10 @@ fn starting(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Op
     let desired = summary.inputs.desired;
     let message = "The members start on their kept volumes, as soon as their former Pods have ended.";
     let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
-        None => desired.adopt.is_some() || before.reason == Some(Reason::Hibernated.to_string()),
+        None => {
+            desired.adopt.is_some()
+                || before.conditions.iter().any(|one| one.reason == Reason::Hibernated.to_string())
+        }
         // The user has answered the question about the volumes.
         Some(ready) if ready.reason == Reason::ForeignVolume.to_string() => {
             desired.adopt.is_some() || desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
@@ -99,7 +103,8 @@ fn outage(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Opti
         let holds_up =
             |finding: &&Finding| finding.member.is_some() || finding.reason == Reason::SecretDamaged;
         let of_member = || summary.findings.iter().find(holds_up);
-        let message = format!("The bootstrap of {} members is under way.", summary.names.len().max(1));
+        let message =
+            format!("The bootstrap of {} is under way.", counted(summary.names.len().max(1), "member"));
         return Some(match summary.stalled().or_else(|| summary.refused()).or_else(of_member) {
             Some(finding) => citing(READY, false, finding),
             None => statement_of(READY, false, Reason::Bootstrapping, message),

@@ -1,6 +1,7 @@
 //! The condition UpToDate: whether all that the user has asked for is done.
 
 use quorate_api::condition::{Statement, UP_TO_DATE};
+use quorate_api::quantity::parse_bytes;
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
@@ -98,10 +99,34 @@ fn of_spec(summary: &Summary) -> Statement {
     let mut message = "All members run the observed spec.".to_owned();
     if !minor.is_empty() {
         message = format!(
-            "{message} {} were created by another release of Quorate, or with another spec.placement: their next restart changes that (kubectl quorate restart {}).",
+            "{message} An upgrade of Quorate, and an edit of spec.placement or of how the image is pulled, reach these Pods only at their next restart: {} (kubectl quorate restart {}).",
             minor.join(", "),
             desired.name
         );
     }
+    let volumes = other_volumes(summary);
+    if !volumes.is_empty() {
+        message = format!(
+            "{message} These volumes differ from spec.storage until their members are replaced: {volumes}."
+        );
+    }
     statement_of(UP_TO_DATE, true, Reason::Healthy, message)
+}
+
+/// The volumes with a size or class that a new one would not get. No volume shrinks, a replacement can choose both, and a spec without
+/// a class moves no member.
+fn other_volumes(summary: &Summary) -> String {
+    let Inputs { desired, observed } = summary.inputs;
+    let (size, class) = (parse_bytes(&desired.volume_size()).ok(), &desired.spec.storage.storage_class_name);
+    let difference = |name: &String| {
+        let volume = observed.volumes.get(name)?;
+        let was_named = volume.asked.as_deref().is_some_and(|asked| !asked.starts_with("-/"));
+        let mut has =
+            Vec::from_iter((parse_bytes(&volume.requested).ok() != size).then(|| volume.requested.clone()));
+        if was_named && volume.storage_class != *class {
+            has.push(format!("the class {}", volume.storage_class.as_deref().unwrap_or_default()));
+        }
+        (!has.is_empty()).then(|| format!("{name} has {}", has.join(" and ")))
+    };
+    summary.names.iter().filter_map(difference).collect::<Vec<_>>().join(", ")
 }

@@ -21,7 +21,7 @@ pub(crate) enum Scaling<'a> {
     CannotShrink { voters: usize, wanted: usize, healthy: usize },
     #[error("{voters} voters instead of {wanted}: the change waits, because {why}.")]
     Held { voters: usize, wanted: usize, why: Stays },
-    #[error("{voters} voters instead of {wanted}: {} leave next.", .names.join(" and "))]
+    #[error("{voters} voters instead of {wanted}: {} {} next.", .names.join(" and "), if .names.len() == 1 { "leaves" } else { "leave" })]
     Shrinking { voters: usize, wanted: usize, names: &'a [&'a str] },
     #[error("{0}: it leaves next.")]
     ReplacedLeaves(Departure<'a>),
@@ -57,6 +57,6 @@ pub(crate) enum JoinerState<'a> {
     #[error("{0} is a learner, and its data are compared with the others'")]
     Compared(&'a str),
     /// It lacks so many log entries.
-    #[error("{0} is a learner and lacks {1} entries")]
+    #[error("{} is a learner and {}", .0, match .1 { 0 => "has the data".to_owned(), 1 => "lacks 1 entry".to_owned(), count => format!("lacks {count} entries") })]
     Lags(&'a str, u64),
 }

@@ -75,6 +75,10 @@ pub(crate) fn record(member: &Instance, volume: &Volume, plan: &mut Plan) {
         && (volume.metadata == volumes::metadata_hash(desired)
             || volume.metadata.is_some() && desired.spec.storage.metadata.is_none());
     if unchanged && volume.requested == size {
+        let patch = volumes::without_former_metadata(member.inputs, name, volume);
+        plan.ensure.extend(
+            patch.map(|manifest| Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest }),
+        );
         return;
     }
     // A larger size is requested separately, because a quota may refuse it, and then the record must be written all the

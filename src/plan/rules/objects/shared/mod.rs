@@ -6,7 +6,7 @@ mod user_cas;
 
 use self::certificates::{certificates, secret_problem, unknown_ca};
 use self::user_cas::{ca_problems, note_loaded_files};
-use crate::actions::Draft;
+use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::budget;
 use crate::manifests::network;
@@ -32,6 +32,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     };
     plan.findings.extend(taken_names(inputs));
     for (kind, manifest) in network::all(inputs, &budget::wanted(inputs, roster), trust.as_deref()) {
+        let (planned, removal) = (plan.ensure.len(), network::without_former_keys(observed, kind, &manifest));
         want(observed, kind, manifest, plan);
+        // The patch names the resourceVersion, which an apply would change.
+        if plan.ensure.len() == planned {
+            plan.ensure.extend(removal.map(|manifest| Ensure::Apply { kind, manifest }));
+        }
     }
 }

@@ -1,0 +1,336 @@
+//! Holds the stored status of clusters against their Pods and against the operator's Lease, as far as the user may read them.
+//!
+//! The operator needs a moment to report a change, and the clock of this machine may be wrong. So a status counts as outdated
+//! only if it is doubtful at two looks, between which the Lease was not renewed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::ResourceExt as _;
+use kube::api::{DynamicObject, ListParams};
+use quorate_api::reason::Reason;
+use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
+use quorate_plan::names;
+
+use super::summary::{HEALTHY, OUTDATED, Voters, find};
+use crate::clusters::{Key, get, key, list, understand};
+use crate::connect::Host;
+use crate::problem::Problem;
+use crate::style::printable;
+use crate::version::USUAL_NAMESPACE;
+
+/// Time between two looks. The operator asks every member, and renews its Lease, every 2 s.
+pub(super) const PAUSE: Duration = Duration::from_secs(3);
+/// The operator may see that a new etcd serves before its kubelet does.
+const FIRST_PROBES: SignedDuration = SignedDuration::from_secs(30);
+
+/// Reads the cluster of this name, or all in the scope. Returns them as they are stored, and with the marks of outdated ones.
+pub(crate) async fn read(
+    host: &Host,
+    scope: Option<&str>,
+    name: Option<&str>,
+) -> anyhow::Result<(Vec<DynamicObject>, Vec<EtcdCluster>)> {
+    let mut freshness = Freshness::default();
+    let mut look = async || {
+        let objects = match name {
+            Some(name) => vec![get(host, name).await?],
+            None => list(host, scope).await?,
+        };
+        let mut clusters = objects.iter().map(understand).collect::<anyhow::Result<Vec<_>>>()?;
+        freshness.look(host, scope, &clusters).await;
+        for cluster in &mut clusters {
+            freshness.mark(cluster);
+        }
+        anyhow::Ok(((objects, clusters), !freshness.doubted.is_empty()))
+    };
+    let (first, is_doubtful) = look().await?;
+    if !is_doubtful {
+        return Ok(first);
+    }
+    tokio::time::sleep(PAUSE).await;
+    Ok(look().await?.0)
+}
+
+/// The same for one cluster.
+pub(crate) async fn read_one(host: &Host, name: &str) -> anyhow::Result<EtcdCluster> {
+    let (_, mut clusters) = read(host, Some(&host.namespace), Some(name)).await?;
+    clusters.pop().ok_or_else(|| anyhow::anyhow!("the EtcdCluster {name} could not be read"))
+}
+
+/// What the looks so far have shown.
+#[derive(Default)]
+pub(super) struct Freshness {
+    /// The resourceVersions of the Leases at the last look.
+    lease_versions: Option<Vec<Option<String>>>,
+    /// The clusters whose status was doubtful at the last look.
+    doubted: BTreeSet<Key>,
+    outdated: BTreeMap<Key, Doubt>,
+}
+
+/// What speaks against a status.
+#[derive(Debug, PartialEq, Eq)]
+struct Doubt {
+    lacks_operator: bool,
+    /// The members that run according to the status, each with what its Pod shows instead.
+    down: BTreeMap<String, String>,
+}
+
+/// What Kubernetes knows without the operator.
+struct Evidence {
+    /// `None` if they cannot be read.
+    pods: Option<BTreeMap<Key, Pod>>,
+    /// One for each installation of the operator; none if they cannot be read.
+    leases: Vec<Lease>,
+    now: Timestamp,
+}
+
+impl Freshness {
+    /// Returns whether the result differs from that of the last look.
+    pub(super) async fn look(&mut self, host: &Host, scope: Option<&str>, clusters: &[EtcdCluster]) -> bool {
+        if clusters.iter().all(|cluster| reported(cluster).is_none()) {
+            return false;
+        }
+        let (pods, leases) = tokio::join!(pods(host, scope, clusters), leases(host));
+        self.judge(clusters, &Evidence { pods, leases, now: Timestamp::now() })
+    }
+
+    fn judge(&mut self, clusters: &[EtcdCluster], evidence: &Evidence) -> bool {
+        let versions: Vec<_> = evidence.leases.iter().map(Lease::resource_version).collect();
+        let lacks_operator = !versions.is_empty()
+            && evidence.leases.iter().all(|lease| has_expired(lease, evidence.now))
+            && self.lease_versions.as_ref().is_none_or(|before| *before == versions);
+        let mut doubts = BTreeMap::new();
+        for cluster in clusters {
+            let Some(status) = reported(cluster) else { continue };
+            let down = evidence.contradicted(cluster, status);
+            if lacks_operator || !down.is_empty() {
+                doubts.insert(key(cluster), Doubt { lacks_operator, down });
+            }
+        }
+        let doubted_before = std::mem::replace(&mut self.doubted, doubts.keys().cloned().collect());
+        doubts.retain(|cluster, _| doubted_before.contains(cluster));
+        let has_changed = doubts != self.outdated;
+        (self.outdated, self.lease_versions) = (doubts, Some(versions));
+        has_changed
+    }
+
+    /// The cluster has changed, so the Pods must be held against its new status.
+    pub(super) fn forget(&mut self, cluster: &Key) {
+        if self.outdated.get(cluster).is_some_and(|doubt| !doubt.lacks_operator) {
+            self.outdated.remove(cluster);
+        }
+    }
+
+    /// Corrects an outdated status by what the Pods show, and adds the condition [`OUTDATED`].
+    pub(super) fn mark(&self, cluster: &mut EtcdCluster) {
+        let (Some(doubt), Some(status)) = (self.outdated.get(&key(cluster)), &mut cluster.status) else {
+            return;
+        };
+        for member in &mut status.members {
+            let Some(state) = doubt.down.get(&member.name) else { continue };
+            member.health = Reason::MemberDown.to_string();
+            member.message = Some(state.clone());
+            "unknown".clone_into(&mut member.role);
+            status.leader.take_if(|leader| *leader == member.name);
+        }
+        if let Some(Voters { total, healthy }) = Voters::of(status) {
+            status.ready = Some(format!("{healthy}/{total}"));
+        }
+        status.reason = Some(OUTDATED.to_owned());
+        status.summary = Some(doubt.phrase());
+        status.conditions.push(Condition {
+            type_: OUTDATED.to_owned(),
+            status: "True".to_owned(),
+            reason: OUTDATED.to_owned(),
+            message: doubt.advice(),
+            last_transition_time: Time(Timestamp::UNIX_EPOCH),
+            observed_generation: None,
+        });
+    }
+}
+
+impl Doubt {
+    fn phrase(&self) -> String {
+        let names = self.down.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let down = format!("{names} {} down", if self.down.len() == 1 { "is" } else { "are" });
+        match (self.down.is_empty(), self.lacks_operator) {
+            (true, _) => "no operator is running".to_owned(),
+            (false, true) => format!("{down}, and no operator is running"),
+            (false, false) => format!("{down}, which the operator has not reported"),
+        }
+    }
+
+    fn advice(&self) -> String {
+        let cause = if self.lacks_operator {
+            "No operator renews its Lease, so this is its last report, and nothing is repaired."
+        } else {
+            "The operator's last report is older than the state of the Pods, so it is overloaded or restarts."
+        };
+        format!("{cause} Check its Pods: kubectl get pods -A -l app.kubernetes.io/name=quorate")
+    }
+}
+
+impl Evidence {
+    fn contradicted(&self, cluster: &EtcdCluster, status: &EtcdClusterStatus) -> BTreeMap<String, String> {
+        let Some(pods) = &self.pods else { return BTreeMap::new() };
+        let namespace = cluster.namespace().unwrap_or_default();
+        let mut down = BTreeMap::new();
+        for member in &status.members {
+            let pod = pods.get(&(namespace.clone(), member.name.clone()));
+            // An alarm may fail the readiness probe of a member that answers the operator.
+            down.extend(
+                describe_failure(pod, status.alarms.is_empty(), self.now)
+                    .map(|why| (member.name.clone(), why)),
+            );
+        }
+        // With this reason the status claims that a majority of the Pods is ready.
+        let is_unreachable = find(status, condition::READY)
+            .is_some_and(|ready| ready.reason == Reason::Unreachable.to_string());
+        let lacks_majority =
+            Voters::of(status).is_some_and(|voters| status.members.len() - down.len() < voters.quorum());
+        if !(is_unreachable && lacks_majority) {
+            down.retain(|name, _| {
+                status.members.iter().any(|member| member.name == *name && member.health == HEALTHY)
+            });
+        }
+        down
+    }
+}
+
+/// The status, once the operator has reported a condition.
+fn reported(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
+    cluster.status.as_ref().filter(|status| !status.conditions.is_empty())
+}
+
+/// A sentence, if the Pod shows that its member does not serve.
+fn describe_failure(pod: Option<&Pod>, heeds_probe: bool, now: Timestamp) -> Option<String> {
+    let Some(pod) = pod else { return Some("Its Pod is gone.".to_owned()) };
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let etcd = containers.find(|container| container.name == "etcd");
+    let state = etcd.and_then(|etcd| etcd.state.as_ref());
+    let Some(running) = state.and_then(|state| state.running.as_ref()) else {
+        let reason = state.and_then(|state| state.waiting.as_ref()?.reason.as_deref());
+        let reason = reason.map(|reason| format!(" ({})", printable(reason))).unwrap_or_default();
+        return Some(format!("etcd does not run in its Pod{reason}."));
+    };
+    let is_new =
+        running.started_at.as_ref().is_some_and(|started| now.duration_since(started.0) < FIRST_PROBES);
+    let is_ready = etcd.is_some_and(|etcd| etcd.ready);
+    (heeds_probe && !is_new && !is_ready).then(|| "etcd fails its readiness probe.".to_owned())
+}
+
+fn has_expired(lease: &Lease, now: Timestamp) -> bool {
+    let spec = lease.spec.clone().unwrap_or_default();
+    let duration = SignedDuration::from_secs(spec.lease_duration_seconds.unwrap_or_default().into());
+    spec.holder_identity.is_none_or(|holder| holder.is_empty())
+        || spec.renew_time.is_none_or(|renewed| now.duration_since(renewed.0) > duration)
+}
+
+async fn pods(host: &Host, scope: Option<&str>, clusters: &[EtcdCluster]) -> Option<BTreeMap<Key, Pod>> {
+    let selector = match clusters {
+        [only] => format!("{},{}={}", names::MEMBER, names::CLUSTER, only.name_any()),
+        _ => names::MEMBER.to_owned(),
+    };
+    let pods = host.objects_in::<Pod>(scope).labelled(&selector).await.ok()?;
+    Some(pods.into_iter().map(|pod| (key(&pod), pod)).collect())
+}
+
+/// Those of all namespaces. A user who may not list these gets that of the usual one.
+async fn leases(host: &Host) -> Vec<Lease> {
+    let named = ListParams::default().fields(&format!("metadata.name={}", names::LEASE));
+    match host.objects_in(None).list(&named).await {
+        Err(Problem::Forbidden(_)) => {
+            Vec::from_iter(host.objects_in(Some(USUAL_NAMESPACE)).find(names::LEASE).await.ok().flatten())
+        }
+        found => found.unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+    use serde_json::{Value, json};
+
+    use super::super::render::{Related, details, samples};
+    use super::super::summary::summarize;
+    use super::*;
+    use crate::exit::Exit;
+
+    fn ago(seconds: i64) -> Timestamp {
+        samples::style().now - SignedDuration::from_secs(seconds)
+    }
+
+    fn running(seconds: i64, is_ready: bool) -> Value {
+        json!({"state": {"running": {"startedAt": ago(seconds)}}, "ready": is_ready})
+    }
+
+    /// The containers of main-0 and so on; and the resourceVersion and the age of the Lease.
+    fn evidence(containers: &[Value], (version, age): (&str, i64)) -> Evidence {
+        let pod = |(container, number): (&Value, usize)| {
+            let mut container = container.clone();
+            container["name"] = "etcd".into();
+            let metadata = json!({"name": format!("main-{number}"), "namespace": "default"});
+            let pod = json!({"metadata": metadata, "status": {"containerStatuses": [container]}});
+            let pod: Pod = serde_json::from_value(pod).unwrap();
+            (key(&pod), pod)
+        };
+        let spec = json!({"holderIdentity": "a", "leaseDurationSeconds": 15, "renewTime": ago(age)});
+        let lease =
+            serde_json::from_value(json!({"metadata": {"resourceVersion": version}, "spec": spec})).unwrap();
+        Evidence {
+            pods: Some(containers.iter().zip(0..).map(pod).collect()),
+            leases: vec![lease],
+            now: ago(0),
+        }
+    }
+
+    fn after(looks: &[&Evidence]) -> EtcdCluster {
+        let (mut freshness, mut cluster) = (Freshness::default(), samples::healthy());
+        for evidence in looks {
+            freshness.judge(std::slice::from_ref(&cluster), evidence);
+        }
+        freshness.mark(&mut cluster);
+        cluster
+    }
+
+    fn verdict(looks: &[&Evidence]) -> (&'static str, Exit) {
+        let summary = summarize(&after(looks));
+        (summary.state.word(), summary.exit())
+    }
+
+    #[test]
+    fn a_crash_loop_that_the_operator_has_not_reported_is_shown() {
+        let crashing = json!({"state": {"waiting": {"reason": "CrashLoopBackOff"}}});
+        let seen = evidence(&[running(900, true), crashing, running(900, true)], ("1", 1));
+        assert_eq!(verdict(&[&seen]), ("HEALTHY", Exit::Done), "the operator gets a moment");
+        assert_eq!(verdict(&[&seen, &seen]), ("OUTDATED", Exit::Degraded));
+        expect![[""]].assert_eq(&details(&after(&[&seen, &seen]), &Related::default(), &samples::style()));
+    }
+
+    #[test]
+    fn without_a_majority_of_pods_the_cluster_is_unavailable() {
+        let seen = evidence(&[running(900, true), running(900, false)], ("1", 1));
+        assert_eq!(verdict(&[&seen, &seen]), ("OUTDATED", Exit::Unavailable));
+    }
+
+    #[test]
+    fn a_lease_has_expired_only_if_it_does_not_change() {
+        let pods = [running(900, true), running(900, true), running(900, true)];
+        let [old, renewed] = ["1", "2"].map(|version| evidence(&pods, (version, 60)));
+        assert_eq!(verdict(&[&old, &old]), ("OUTDATED", Exit::Degraded));
+        assert_eq!(verdict(&[&old, &renewed]), ("HEALTHY", Exit::Done), "only the clocks differ");
+    }
+
+    #[test]
+    fn a_kubelet_that_is_behind_and_missing_permissions_change_nothing() {
+        let starting = evidence(&[running(900, true), running(900, true), running(5, false)], ("1", 1));
+        let unknown = Evidence { pods: None, leases: Vec::new(), now: ago(0) };
+        for seen in [starting, unknown] {
+            assert_eq!(verdict(&[&seen, &seen]), ("HEALTHY", Exit::Done));
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The checks of etcd's member list, and of the connections between its members.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use quorate_etcd::address::{Address, own_client_url};
+use quorate_etcd::quorum::quorum;
+use quorate_etcd::survey::{Answer, ListedMember};
+
+use super::facts::Facts;
+use super::report::{Check, Report};
+
+/// etcd's documentation recommends no more, since every write goes to each of them.
+const MOST_VOTERS: usize = 7;
+/// Fewer messages are lost when a peer restarts.
+const LOST_MESSAGES: f64 = 5.0;
+
+fn answers(facts: &Facts) -> impl Iterator<Item = &Answer> {
+    facts.members.iter().filter_map(|member| member.answer.as_ref().ok())
+}
+
+pub(super) fn check(facts: &Facts, report: &mut Report) {
+    let is_foreign = facts.cluster.is_none();
+    let Some(listed) = answers(facts).find_map(|answer| answer.quorum.as_ref()).map(|quorum| &quorum.members)
+    else {
+        let unchecked =
+            "the member list and the network, which need quorum and the permission to read all keys";
+        return report.unchecked.extend(is_foreign.then(|| unchecked.to_owned()));
+    };
+    unstarted(listed, is_foreign, report);
+    connections(facts, listed, report);
+    // The operator chooses all this, and its conditions tell when it is changing it.
+    if is_foreign {
+        size(listed, report);
+        addresses(listed, report);
+        versions(facts, report);
+        not_asked(facts, listed, report);
+    }
+}
+
+/// A member gets its name in the list when it has started for the first time.
+fn has_started(member: &ListedMember) -> bool {
+    !member.name.is_empty()
+}
+
+fn unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Report) {
+    let voters = || listed.iter().filter(|member| !member.learner);
+    let (all, started) = (voters().count(), voters().filter(|member| has_started(member)).count());
+    // The operator's own members are such learners for a moment.
+    for member in listed.iter().filter(|member| !has_started(member) && (is_foreign || !member.learner)) {
+        let (role, effect) = if member.learner {
+            ("learner", "It may keep another learner from being added".to_owned())
+        } else {
+            (
+                "voter",
+                format!(
+                    "It counts for the quorum, which needs {} of the {started} other voters",
+                    quorum(all)
+                ),
+            )
+        };
+        let urls = member.peer_urls.join(", ");
+        report.add(
+            Check::UnstartedMember,
+            format!("The {role} {} at {urls} was added and has never started. {effect}.", member.id),
+        );
+    }
+}
+
+/// While a member is silent, that is the finding.
+fn connections(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
+    if facts.members.iter().any(|member| member.answer.is_err()) {
+        return;
+    }
+    for member in &facts.members {
+        let Ok((before, now)) = &member.metrics else { continue };
+        let lost = now.since(before).by_member("etcd_network_peer_sent_failures_total", "To");
+        let active = now.by_member("etcd_network_active_peers", "Remote");
+        for peer in listed.iter().filter(|peer| has_started(peer)) {
+            let is_connected = active.get(&peer.id).is_some_and(|active| *active > 0.0);
+            if let Some(lost) = lost.get(&peer.id).filter(|lost| **lost >= LOST_MESSAGES && !is_connected) {
+                let (name, urls) = (&peer.name, peer.peer_urls.join(", "));
+                report.add(
+                    Check::PeerUnreachable,
+                    format!(
+                        "{}: it is not connected to {name} at {urls}, and could not send it {lost} messages.",
+                        member.name
+                    ),
+                );
+            }
+        }
+    }
+}
+
+fn size(listed: &[ListedMember], report: &mut Report) {
+    let voters = listed.iter().filter(|member| !member.learner).count();
+    if voters == 1 {
+        report.add(Check::FewVoters, "The only voter is a single point of failure.".to_owned());
+    } else if voters > 0 && voters % 2 == 0 {
+        report
+            .add(Check::FewVoters, format!("{voters} voters survive no more failures than {}.", voters - 1));
+    }
+    if voters > MOST_VOTERS {
+        report
+            .advice
+            .push(format!("Every write goes to all {voters} voters. Five are enough for two failures."));
+    }
+    for learner in listed.iter().filter(|member| member.learner && has_started(member)) {
+        report.advice.push(format!(
+            "{} is a learner, so it does not count for the quorum. `etcdctl member promote {}` lets it vote.",
+            learner.name, learner.id
+        ));
+    }
+}
+
+fn addresses(listed: &[ListedMember], report: &mut Report) {
+    let is_local = |url: &String| {
+        let host = Address::of_url(url).map(|address| address.name).unwrap_or_default();
+        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
+    };
+    let is_on_one_host = listed.iter().flat_map(|member| &member.peer_urls).all(is_local);
+    for member in listed.iter().filter(|member| has_started(member)) {
+        let others = || listed.iter().filter(|other| other.id != member.id);
+        let is_shared = |url: &String| others().any(|other| other.client_urls.contains(url));
+        let (name, clients) = (&member.name, member.client_urls.join(", "));
+        let mut add = |evidence: String| report.add(Check::WrongAddress, evidence);
+        if !is_on_one_host && member.peer_urls.iter().all(is_local) {
+            add(format!(
+                "{name} has the peer URL {}, which other hosts cannot reach.",
+                member.peer_urls.join(", ")
+            ));
+        }
+        if clients.is_empty() {
+            continue;
+        }
+        if !is_on_one_host && member.client_urls.iter().all(is_local) {
+            add(format!("{name} advertises only {clients} to clients, which other hosts cannot reach."));
+        } else if member.client_urls.iter().all(is_shared) {
+            add(format!("{name} advertises only {clients} to clients, as another member does."));
+        }
+    }
+    let names = || listed.iter().filter(|member| has_started(member)).map(|member| &member.name);
+    if names().collect::<BTreeSet<_>>().len() < names().count() {
+        report.advice.push(
+            "Several members have the same --name, so logs and tools do not tell them apart.".to_owned(),
+        );
+    }
+}
+
+fn versions(facts: &Facts, report: &mut Report) {
+    let minors: BTreeSet<&str> =
+        answers(facts).filter_map(|answer| Some(answer.version.rsplit_once('.')?.0)).collect();
+    if minors.len() > 1 {
+        report.add(
+            Check::MixedVersions,
+            format!("The members run etcd {}.", Vec::from_iter(minors).join(" and ")),
+        );
+    }
+}
+
+fn not_asked(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
+    let started = || listed.iter().filter(|member| has_started(member));
+    if facts.members.len() >= started().count() {
+        return;
+    }
+    let others = started().filter(|member| answers(facts).all(|answer| answer.member_id != member.id));
+    let others: Vec<&str> = others
+        .map(|member| own_client_url(&member.peer_urls, &member.client_urls).unwrap_or(&member.name).as_str())
+        .collect();
+    report.unchecked.push(format!("{}: add them to --endpoints", others.join(", ")));
+}

@@ -1,0 +1,133 @@
+//! `status.reason` and `status.summary`, which `kubectl get` shows. They name what the user has asked for or suffers. The conditions
+//! name the mechanism: a repair scales the cluster, and a restore hibernates it.
+
+use jiff::SignedDuration;
+use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, STALLED, Statement};
+use quorate_api::reason::Reason;
+
+use super::conditions::worst;
+use super::summary::Summary;
+use crate::facts::replacement::Running;
+use crate::facts::restore;
+use crate::facts::scaling::leaving;
+use crate::mode::Mode;
+
+/// A member whose new Pod does not serve after this time is down, not restarting.
+const RESTART: SignedDuration = SignedDuration::from_mins(5);
+
+/// The most serious statement, in the words of the operation that explains it.
+pub(super) fn headline(
+    before: &EtcdClusterStatus,
+    summary: &Summary,
+    statements: &[Statement],
+) -> Option<Statement> {
+    let worst = worst(statements)?;
+    if worst.type_ == STALLED || summary.beside_guests().is_some() {
+        return Some(worst.clone());
+    }
+    let (reason, message) = restore(summary, worst.reason)
+        .or_else(|| replacement(summary, worst.reason))
+        .or_else(|| first_start(before, summary, worst.reason))
+        .or_else(|| planned_absence(summary, worst.reason))
+        .or_else(|| member_trouble(summary, worst, statements))
+        .unwrap_or_else(|| (worst.reason, worst.message.clone()));
+    Some(Statement { reason, message, ..worst.clone() })
+}
+
+type Headline = Option<(Reason, String)>;
+
+/// The voters that do not serve.
+fn absent<'a>(summary: &'a Summary) -> Vec<&'a str> {
+    let joining = &summary.inputs.observed.record.joining;
+    let serves = |name: &str| summary.healthy.iter().any(|(healthy, _)| *healthy == name);
+    summary
+        .names
+        .iter()
+        .filter(|name| !joining.contains(*name) && !serves(name))
+        .map(String::as_str)
+        .collect()
+}
+
+fn restore(summary: &Summary, mechanism: Reason) -> Headline {
+    let observed = summary.inputs.observed;
+    let subject = match restore::ordered_by(summary.inputs.desired) {
+        Some(name) => format!("The EtcdRestore {name}"),
+        None if summary.cluster.mode == Mode::RestoreTest
+            && restore::test_failure(summary.inputs).is_none() =>
+        {
+            "spec.startFrom".to_owned()
+        }
+        None => return None,
+    };
+    let stage = if mechanism == Reason::Bootstrapping {
+        "the first member starts with the new ones"
+    } else if mechanism != Reason::Hibernated {
+        return None;
+    } else if observed.pods.is_empty() {
+        "the members are stopped, and the new ones are tested"
+    } else {
+        "the members are being stopped"
+    };
+    Some((Reason::RestoreRunning, format!("{subject} replaces the data: {stage}.")))
+}
+
+fn replacement(summary: &Summary, mechanism: Reason) -> Headline {
+    let Running { object, name, .. } = Running::of(summary.inputs.observed)?;
+    let mechanisms = [Reason::Replacing, Reason::Scaling, Reason::Recovering, Reason::MemberDown];
+    if !mechanisms.contains(&mechanism) || absent(summary).iter().any(|absent| *absent != name) {
+        return None;
+    }
+    let verb = if object.repair.is_some() { "repaired" } else { "replaced" };
+    Some((Reason::Replacing, format!("{name} is being {verb} by the EtcdMemberReplacement {}.", object.name)))
+}
+
+/// A bootstrap or a restore lasts until all members serve, unless the spec is edited before.
+fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason) -> Headline {
+    let desired = summary.inputs.desired;
+    let operation = Reason::parse(before.reason.as_deref()?)?;
+    let grows = mechanism == Reason::Scaling && summary.voters < desired.replicas;
+    let has_formed = summary.inputs.observed.record.cluster_id.is_some() && !summary.healthy.is_empty();
+    let goes_on = [Reason::Bootstrapping, Reason::RestoreRunning].contains(&operation)
+        && before.observed_generation == Some(desired.generation)
+        && has_formed
+        && (grows || (mechanism == Reason::Recovering && absent(summary).is_empty()));
+    let message = if grows {
+        format!(
+            "The cluster serves, and its other members join: {} of {} vote.",
+            summary.voters, desired.replicas
+        )
+    } else {
+        "etcd runs, and serves as soon as a Pod is ready for clients.".to_owned()
+    };
+    goes_on.then_some((operation, message))
+}
+
+/// The only voter that does not serve was stopped by the operator, to leave or to restart.
+fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
+    let observed = summary.inputs.observed;
+    let &[name] = absent(summary).as_slice() else { return None };
+    if ![Reason::Recovering, Reason::MemberDown].contains(&mechanism) {
+        return None;
+    }
+    let leaves = summary.cluster.roster.iter().flat_map(leaving).any(|member| member.name == name);
+    if leaves && summary.voters > summary.inputs.desired.replicas {
+        return Some((Reason::Scaling, format!("{name} leaves.")));
+    }
+    let restarts = observed.pods.get(name).is_none_or(|pod| {
+        let is_new = pod.created.is_some_and(|created| observed.now.duration_since(created) < RESTART);
+        let waits =
+            observed.roll_out.iter().flat_map(|roll_out| &roll_out.waiting).any(|waiting| waiting == name);
+        pod.deleting || (is_new && !waits && !pod.ended_recently)
+    });
+    (observed.roll_out.is_some() && restarts).then(|| (Reason::RollingOut, format!("{name} restarts.")))
+}
+
+/// `kubectl get` has a column with the number of healthy members, so the summary says which one is not, and why.
+fn member_trouble(summary: &Summary, worst: &Statement, statements: &[Statement]) -> Headline {
+    let members = statements.iter().find(|statement| statement.type_ == ALL_MEMBERS_HEALTHY)?;
+    let trouble = summary.trouble();
+    let is_count =
+        members.message == worst.message && !trouble.is_empty() && worst.message.ends_with(&trouble);
+    is_count.then_some((worst.reason, trouble))
+}
