@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use kube::Resource;
-use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::own_keys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -108,8 +107,7 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
 }
 
 fn trim(kind: &str, object: &mut impl Resource) {
-    let with_keys = [ObjectKind::Service, ObjectKind::ConfigMap, ObjectKind::PersistentVolumeClaim];
-    let needs_keys = with_keys.iter().any(|with| with.name() == kind);
+    let needs_keys = own_keys::KINDS.iter().any(|with| with.name() == kind);
     for entry in object.meta_mut().managed_fields.iter_mut().flatten() {
         if needs_keys && entry.subresource.is_none() {
             own_keys::trim(entry);

@@ -558,6 +558,15 @@ fn what_others_have_set_stays_when_the_spec_loses_its_metadata() {
 }
 
 #[test]
+fn a_refused_removal_holds_no_restart_up() {
+    let with = json!({"replicas": 1, "tls": {"mode": "Disabled"}, "storage": {"metadata": {"labels": {"own": "1"}}}});
+    let lines = "refuse patch PersistentVolumeClaim; set storage {}; log-level Debug; work 30; expect log-levels debug";
+    let (report, world) = run_story_from(created(&with), &acts(lines), checked_plan);
+    assert_eq!(report.violation, None, "{}", report.journal.join("\n"));
+    assert!(named_difference(&lock(&world)).is_some_and(|message| message.contains("refuses")));
+}
+
+#[test]
 fn the_size_and_class_of_a_replacement_hold_until_the_spec_is_edited() {
     let mut world = formed(1, "3.6", false);
     let spec = json!({"clusterRef": {"name": CLUSTER}, "member": "main-0", "storage": {"size": "7Gi", "storageClassName": "fast"}});

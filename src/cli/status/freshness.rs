@@ -27,6 +27,8 @@ use crate::version::USUAL_NAMESPACE;
 pub(super) const PAUSE: Duration = Duration::from_secs(3);
 /// The operator may see that a new etcd serves before its kubelet does.
 const FIRST_PROBES: SignedDuration = SignedDuration::from_secs(30);
+/// No operator writes so long after its last renewal.
+const LONGEST_LEASE: SignedDuration = SignedDuration::from_mins(5);
 
 /// Reads the cluster of this name, or all in the scope. Returns them as they are stored, and with the marks of outdated ones.
 pub(crate) async fn read(
@@ -66,8 +68,8 @@ pub(crate) async fn read_one(host: &Host, name: &str) -> anyhow::Result<EtcdClus
 pub(super) struct Freshness {
     /// The resourceVersions of the Leases at the last look.
     lease_versions: Option<Vec<Option<String>>>,
-    /// The clusters whose status was doubtful at the last look.
-    doubted: BTreeSet<Key>,
+    /// The clusters whose status was doubtful at the last look, with the members that seemed down.
+    doubted: BTreeMap<Key, BTreeSet<String>>,
     outdated: BTreeMap<Key, Doubt>,
 }
 
@@ -100,19 +102,24 @@ impl Freshness {
 
     fn judge(&mut self, clusters: &[EtcdCluster], evidence: &Evidence) -> bool {
         let versions: Vec<_> = evidence.leases.iter().map(Lease::resource_version).collect();
-        let lacks_operator = !versions.is_empty()
-            && evidence.leases.iter().all(|lease| has_expired(lease, evidence.now))
-            && self.lease_versions.as_ref().is_none_or(|before| *before == versions);
+        let is_unchanged = self.lease_versions.as_ref().is_none_or(|before| *before == versions);
+        let doubted_before = std::mem::take(&mut self.doubted);
         let mut doubts = BTreeMap::new();
         for cluster in clusters {
             let Some(status) = reported(cluster) else { continue };
-            let down = evidence.contradicted(cluster, status);
+            let has_operator = evidence.has_operator(cluster).map(|has| has || !is_unchanged);
+            let lacks_operator = has_operator == Some(false);
+            let mut down = evidence.contradicted(cluster, status, has_operator == Some(true));
+            if !lacks_operator && down.is_empty() {
+                continue;
+            }
+            self.doubted.insert(key(cluster), down.keys().cloned().collect());
+            let Some(down_before) = doubted_before.get(&key(cluster)) else { continue };
+            down.retain(|name, _| lacks_operator || down_before.contains(name));
             if lacks_operator || !down.is_empty() {
                 doubts.insert(key(cluster), Doubt { lacks_operator, down });
             }
         }
-        let doubted_before = std::mem::replace(&mut self.doubted, doubts.keys().cloned().collect());
-        doubts.retain(|cluster, _| doubted_before.contains(cluster));
         let has_changed = doubts != self.outdated;
         (self.outdated, self.lease_versions) = (doubts, Some(versions));
         has_changed
@@ -120,6 +127,9 @@ impl Freshness {
 
     /// The cluster has changed, so the Pods must be held against its new status.
     pub(super) fn forget(&mut self, cluster: &Key) {
+        if let Some(down) = self.doubted.get_mut(cluster) {
+            down.clear();
+        }
         if self.outdated.get(cluster).is_some_and(|doubt| !doubt.lacks_operator) {
             self.outdated.remove(cluster);
         }
@@ -175,17 +185,36 @@ impl Doubt {
 }
 
 impl Evidence {
-    fn contradicted(&self, cluster: &EtcdCluster, status: &EtcdClusterStatus) -> BTreeMap<String, String> {
+    /// `None` if no Lease tells. One that ended before the cluster's status was written belongs to a former installation.
+    fn has_operator(&self, cluster: &EtcdCluster) -> Option<bool> {
+        let of_status =
+            cluster.managed_fields().iter().filter(|entry| entry.subresource.as_deref() == Some("status"));
+        let written = of_status.filter_map(|entry| Some(entry.time.as_ref()?.0)).max();
+        let is_former = |lease: &&Lease| {
+            let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
+            renewed
+                .zip(written)
+                .is_some_and(|(renewed, written)| written.duration_since(renewed.0) > LONGEST_LEASE)
+        };
+        self.leases.iter().filter(|lease| !is_former(lease)).map(|lease| !has_expired(lease, self.now)).max()
+    }
+
+    fn contradicted(
+        &self,
+        cluster: &EtcdCluster,
+        status: &EtcdClusterStatus,
+        has_operator: bool,
+    ) -> BTreeMap<String, String> {
         let Some(pods) = &self.pods else { return BTreeMap::new() };
         let namespace = cluster.namespace().unwrap_or_default();
         let mut down = BTreeMap::new();
         for member in &status.members {
             let pod = pods.get(&(namespace.clone(), member.name.clone()));
-            // An alarm may fail the readiness probe of a member that answers the operator.
-            down.extend(
-                describe_failure(pod, status.alarms.is_empty(), self.now)
-                    .map(|why| (member.name.clone(), why)),
-            );
+            // A member may answer the operator although an alarm fails its readiness probe, or its kubelet is silent.
+            let is_silent = !has_operator && pod.is_some_and(is_on_silent_node);
+            let silence = is_silent.then(|| "Its node does not answer Kubernetes.".to_owned());
+            let failure = describe_failure(pod, status.alarms.is_empty(), self.now).or(silence);
+            down.extend(failure.map(|why| (member.name.clone(), why)));
         }
         // With this reason the status claims that a majority of the Pods is ready.
         let is_unreachable = find(status, condition::READY)
@@ -221,6 +250,14 @@ fn describe_failure(pod: Option<&Pod>, heeds_probe: bool, now: Timestamp) -> Opt
         running.started_at.as_ref().is_some_and(|started| now.duration_since(started.0) < FIRST_PROBES);
     let is_ready = etcd.is_some_and(|etcd| etcd.ready);
     (heeds_probe && !is_new && !is_ready).then(|| "etcd fails its readiness probe.".to_owned())
+}
+
+/// Kubernetes then changes the condition Ready, and nothing else of the Pod's status.
+fn is_on_silent_node(pod: &Pod) -> bool {
+    let conditions = || pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let has_gates = pod.spec.as_ref().is_some_and(|spec| spec.readiness_gates.is_some());
+    let is = |type_: &str, value: &str| conditions().any(|one| one.type_ == type_ && one.status == value);
+    is("Ready", "False") && is("ContainersReady", "True") && !has_gates
 }
 
 fn has_expired(lease: &Lease, now: Timestamp) -> bool {
@@ -323,6 +360,36 @@ mod tests {
         let [old, renewed] = ["1", "2"].map(|version| evidence(&pods, (version, 60)));
         assert_eq!(verdict(&[&old, &old]), ("OUTDATED", Exit::Degraded));
         assert_eq!(verdict(&[&old, &renewed]), ("HEALTHY", Exit::Done), "only the clocks differ");
+    }
+
+    #[test]
+    fn silent_nodes_count_unless_an_operator_can_ask_the_members() {
+        let pods = [running(900, true), running(900, true), running(900, true)];
+        for (age, expected) in [(60, ("OUTDATED", Exit::Unavailable)), (1, ("HEALTHY", Exit::Done))] {
+            let mut seen = evidence(&pods, ("1", age));
+            let conditions =
+                json!([{"type": "Ready", "status": "False"}, {"type": "ContainersReady", "status": "True"}]);
+            for pod in seen.pods.as_mut().unwrap().values_mut().skip(1) {
+                pod.status.as_mut().unwrap().conditions = serde_json::from_value(conditions.clone()).unwrap();
+            }
+            assert_eq!(verdict(&[&seen, &seen]), expected);
+        }
+    }
+
+    #[test]
+    fn the_lease_of_a_former_installation_tells_nothing() {
+        let mut cluster = samples::healthy();
+        cluster.metadata.managed_fields =
+            serde_json::from_value(json!([{"subresource": "status", "time": ago(600)}])).unwrap();
+        let has_operator = |age| evidence(&[], ("1", age)).has_operator(&cluster);
+        assert_eq!([1, 60, 6000].map(has_operator), [Some(true), Some(false), None]);
+    }
+
+    #[test]
+    fn two_members_that_are_down_one_after_the_other_are_no_doubt() {
+        let first = evidence(&[running(900, false), running(900, true), running(900, true)], ("1", 1));
+        let second = evidence(&[running(900, true), running(900, false), running(900, true)], ("2", 1));
+        assert_eq!(verdict(&[&first, &second]), ("HEALTHY", Exit::Done));
     }
 
     #[test]

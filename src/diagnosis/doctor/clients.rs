@@ -22,6 +22,8 @@ const FAILURES: [&str; 10] = [
     "Unauthenticated",
     "PermissionDenied",
 ];
+/// `etcdctl endpoint health` takes the first for success, and etcd's Go client ignores the second while auth is off.
+const EXPECTED: [(&str, &str); 2] = [("Range", "PermissionDenied"), ("Authenticate", "FailedPrecondition")];
 /// Fewer failures may be chance. They must also be a twentieth of the method's requests.
 const FEWEST_FAILURES: f64 = 5.0;
 /// Logins in a second. Each checks a password with bcrypt, which takes about a tenth of a second of CPU.
@@ -58,15 +60,18 @@ fn failures(interval: &Metrics, seconds: u64) -> Vec<String> {
     for method in METHODS {
         let label = format!("grpc_method=\"{method}\"");
         let all = interval.sum(HANDLED, &label);
-        for code in FAILURES {
+        for code in FAILURES.into_iter().filter(|code| !EXPECTED.contains(&(method, code))) {
             let failed = interval.sum(HANDLED, &format!("grpc_code=\"{code}\",{label}"));
             if failed >= FEWEST_FAILURES.max(all / 20.0) {
                 found.push(format!("{failed} of {all} {method} requests in {seconds} s ended with {code}"));
             }
         }
     }
-    let proposals =
-        interval.get("etcd_server_proposals_failed_total").filter(|failed| *failed >= FEWEST_FAILURES);
+    // etcd also counts a write whose client has given up.
+    let committed = interval.get("etcd_server_proposals_committed_total").unwrap_or_default();
+    let proposals = interval
+        .get("etcd_server_proposals_failed_total")
+        .filter(|failed| *failed >= FEWEST_FAILURES.max(committed / 20.0));
     found
         .extend(proposals.map(|failed| format!("{failed} writes in {seconds} s were not committed in time")));
     found

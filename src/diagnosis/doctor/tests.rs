@@ -259,6 +259,12 @@ fn what_clients_do_is_found_only_beyond_ordinary_use() {
         (none(), calls("InvalidArgument", "Put", 9) + &calls("OK", "Put", 9), "FailedRequests"),
         (none(), calls("Unavailable", "Put", 9) + &calls("OK", "Put", 9000), ""),
         (none(), calls("Unavailable", "Watch", 900), ""),
+        (none(), calls("PermissionDenied", "Range", 7), ""),
+        (
+            none(),
+            "etcd_server_proposals_failed_total 20\netcd_server_proposals_committed_total 9000".to_owned(),
+            "",
+        ),
         (none(), "etcd_server_proposals_failed_total 20".to_owned(), "FailedRequests"),
         (none(), calls("OK", "Authenticate", 200), "FrequentLogins"),
         (none(), calls("OK", "Authenticate", 50), ""),

@@ -8,7 +8,7 @@ use quorate_api::cluster::{AccessMode, StorageSpec};
 use quorate_api::quantity::parse_bytes;
 use quorate_etcd::{ClusterId, MemberId};
 
-use super::own_keys::{OwnKeys, own_keys};
+use super::own_keys::{OwnKeys, Section, own_keys};
 use super::record::Record;
 use crate::desired::Desired;
 use crate::names;
@@ -155,7 +155,8 @@ pub fn volume_after_edits(claim: &PersistentVolumeClaim, desired: &Desired) -> V
     if parse_bytes(size).ok() != parse_bytes(&storage.size).ok() {
         volume.own_size = false;
     }
-    if volume.asked.as_deref() == Some(names::OWN) && asked != asked_of(storage) {
+    let is_class_edited = asked.split('/').next() != asked_of(storage).split('/').next();
+    if volume.asked.as_deref() == Some(names::OWN) && is_class_edited {
         volume.asked = Some(asked.to_owned());
     }
     volume
@@ -164,6 +165,12 @@ pub fn volume_after_edits(claim: &PersistentVolumeClaim, desired: &Desired) -> V
 /// The labels and annotations that a claim has from `spec.storage.metadata`, and the annotation with their hash.
 pub fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
     let mut keys = own_keys(claim.managed_fields());
+    // A webhook may have removed a key from the create, and the operator still owns it.
+    keys.retain(|(section, key)| match section {
+        Section::Labels => claim.labels().contains_key(key),
+        Section::Annotations => claim.annotations().contains_key(key),
+        Section::Data => false,
+    });
     // The CRD keeps these prefixes for the operator's own keys.
     keys.retain(|(_, key)| {
         key == names::METADATA || !(key.starts_with("quorate.dev/") || key.starts_with("app.kubernetes.io/"))

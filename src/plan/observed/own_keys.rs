@@ -8,7 +8,12 @@ use std::collections::BTreeSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
 use serde_json::{Map, Value, json};
 
+use crate::kind::ObjectKind;
 use crate::names;
+
+/// The kinds that are created with keys from the spec, and then applied.
+pub const KINDS: [ObjectKind; 3] =
+    [ObjectKind::Service, ObjectKind::ConfigMap, ObjectKind::PersistentVolumeClaim];
 
 /// A map in an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,6 +81,11 @@ pub(crate) fn removal(name: &str, resource_version: &str, keys: &OwnKeys) -> Opt
     patch.insert("metadata".to_owned(), metadata.into());
     patch.extend(nulls(Section::Data).map(|data| ("data".to_owned(), data.into())));
     (!keys.is_empty()).then(|| patch.into())
+}
+
+/// Whether a write is such a patch. If it is refused, the object still has all that a member needs.
+pub fn is_removal(kind: ObjectKind, manifest: &Value) -> bool {
+    KINDS.contains(&kind) && manifest.get("kind").is_none()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use jiff::SignedDuration;
 use quorate_api::cluster::EtcdClusterStatus;
-use quorate_api::condition::{ALL_MEMBERS_HEALTHY, STALLED, Statement};
+use quorate_api::condition::{ALL_MEMBERS_HEALTHY, READY, STALLED, Statement};
 use quorate_api::reason::Reason;
 
 use super::conditions::worst;
@@ -13,7 +13,7 @@ use crate::facts::restore;
 use crate::facts::scaling::leaving;
 use crate::mode::Mode;
 
-/// A member whose new Pod does not serve after this time is down, not restarting.
+/// A member that does not serve after this time is down, not restarting.
 const RESTART: SignedDuration = SignedDuration::from_mins(5);
 
 /// The most serious statement, in the words of the operation that explains it.
@@ -27,7 +27,7 @@ pub(super) fn headline(
         return Some(worst.clone());
     }
     let (reason, message) = restore(summary, worst.reason)
-        .or_else(|| replacement(summary, worst.reason))
+        .or_else(|| replacement(summary, worst))
         .or_else(|| first_start(before, summary, worst.reason))
         .or_else(|| planned_absence(summary, worst.reason))
         .or_else(|| member_trouble(summary, worst, statements))
@@ -72,14 +72,33 @@ fn restore(summary: &Summary, mechanism: Reason) -> Headline {
     Some((Reason::RestoreRunning, format!("{subject} replaces the data: {stage}.")))
 }
 
-fn replacement(summary: &Summary, mechanism: Reason) -> Headline {
+fn replacement(summary: &Summary, worst: &Statement) -> Headline {
     let Running { object, name, .. } = Running::of(summary.inputs.observed)?;
     let mechanisms = [Reason::Replacing, Reason::Scaling, Reason::Recovering, Reason::MemberDown];
-    if !mechanisms.contains(&mechanism) || absent(summary).iter().any(|absent| *absent != name) {
+    if worst.type_ == READY
+        || !mechanisms.contains(&worst.reason)
+        || absent(summary).iter().any(|absent| *absent != name)
+    {
         return None;
     }
     let verb = if object.repair.is_some() { "repaired" } else { "replaced" };
-    Some((Reason::Replacing, format!("{name} is being {verb} by the EtcdMemberReplacement {}.", object.name)))
+    let operation = format!("{name} is being {verb} by the EtcdMemberReplacement {}", object.name);
+    Some((Reason::Replacing, with_obstacle(summary, &operation)))
+}
+
+/// Ends the sentence about an operation, with what keeps a new member from joining.
+fn with_obstacle(summary: &Summary, operation: &str) -> String {
+    let record = &summary.inputs.observed.record;
+    let routine = [Reason::Scaling, Reason::Recovering, Reason::MemberDown, Reason::Bootstrapping];
+    let of_joiner = record
+        .joining
+        .iter()
+        .filter_map(|name| summary.finding(name))
+        .find(|finding| !routine.contains(&finding.reason));
+    match of_joiner.or_else(|| summary.first_of(&[Reason::MembershipRefused])) {
+        Some(obstacle) => format!("{operation}, but: {}", obstacle.message),
+        None => format!("{operation}."),
+    }
 }
 
 /// A bootstrap or a restore lasts until all members serve, unless the spec is edited before.
@@ -93,9 +112,10 @@ fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason)
         && has_formed
         && (grows || (mechanism == Reason::Recovering && absent(summary).is_empty()));
     let message = if grows {
-        format!(
-            "The cluster serves, and its other members join: {} of {} vote.",
-            summary.voters, desired.replicas
+        let (voters, wanted) = (summary.voters, desired.replicas);
+        with_obstacle(
+            summary,
+            &format!("The cluster serves with {voters} of {wanted} voters, and the others join"),
         )
     } else {
         "etcd runs, and serves as soon as a Pod is ready for clients.".to_owned()
@@ -120,7 +140,14 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
             observed.roll_out.iter().flat_map(|roll_out| &roll_out.waiting).any(|waiting| waiting == name);
         pod.deleting || (is_new && !waits && !pod.ended_recently)
     });
-    (observed.roll_out.is_some() && restarts).then(|| (Reason::RollingOut, format!("{name} restarts.")))
+    let is_recent = observed
+        .record
+        .unhealthy_since
+        .get(name)
+        .is_none_or(|since| observed.now.duration_since(*since) < RESTART);
+    let rolls_out = observed.roll_out.is_some()
+        && summary.first_of(&[Reason::RollOutPending, Reason::RollOutStopped]).is_none();
+    (rolls_out && restarts && is_recent).then(|| (Reason::RollingOut, format!("{name} restarts.")))
 }
 
 /// `kubectl get` has a column with the number of healthy members, so the summary says which one is not, and why.
