@@ -170,6 +170,12 @@ async fn roll_out_and_mirror(story: &Story) {
     }
     wait(story, "ec/north", "Ready").await;
     apply(story, "EtcdCluster", "north", &json!({"replicas": 1, "logLevel": "Warn"}));
+    // The canary Pod gets a node. The member is not restarted while its own node would refuse its next Pod.
+    let names_taint =
+        async || story.cluster_named("north").await.status?.summary.filter(|text| text.contains(TAINT));
+    eventually("the roll-out waits for the taint", names_taint).await;
+    let placement = json!({"tolerations": [{"key": TAINT, "operator": "Exists"}]});
+    apply(story, "EtcdCluster", "north", &json!({"replicas": 1, "logLevel": "Warn", "placement": placement}));
     let sites = ["north", "south"].map(|name| json!({"name": name, "clusterRef": {"name": name}}));
     apply(story, "EtcdMirror", "dc", &json!({"sites": sites, "active": "north"}));
     for (object, condition) in [("ec/north", "UpToDate"), ("ec/north", "Ready"), ("em/dc", "Ready")] {

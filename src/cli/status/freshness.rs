@@ -145,7 +145,9 @@ impl Freshness {
             member.health = Reason::MemberDown.to_string();
             member.message = Some(state.clone());
             "unknown".clone_into(&mut member.role);
-            status.leader.take_if(|leader| *leader == member.name);
+            if status.leader.as_ref() == Some(&member.name) {
+                (status.leader, status.raft_term) = (Some("unknown".to_owned()), None);
+            }
         }
         if let Some(Voters { total, healthy }) = Voters::of(status) {
             status.ready = Some(format!("{healthy}/{total}"));
@@ -180,7 +182,7 @@ impl Doubt {
         } else {
             "The operator's last report is older than the state of the Pods, so it is overloaded or restarts."
         };
-        format!("{cause} Check its Pods: kubectl get pods -A -l app.kubernetes.io/name=quorate")
+        format!("{cause} Check it with `kubectl get pods -A -l app.kubernetes.io/name=quorate`.")
     }
 }
 
@@ -345,7 +347,22 @@ mod tests {
         let seen = evidence(&[running(900, true), crashing, running(900, true)], ("1", 1));
         assert_eq!(verdict(&[&seen]), ("HEALTHY", Exit::Done), "the operator gets a moment");
         assert_eq!(verdict(&[&seen, &seen]), ("OUTDATED", Exit::Degraded));
-        expect![[""]].assert_eq(&details(&after(&[&seen, &seen]), &Related::default(), &samples::style()));
+        expect![[r#"
+            main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● OUTDATED - main-1 is down, which the operator has not reported
+            Quorum    ■ □ ■  2/3 voters healthy, quorum 2, can lose 0
+            Leader    none (term 12)      Revision 18,233,412
+            DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
+            Spec      up to date      Certificates ok
+
+            MEMBER  ROLE      HEALTH      NODE      VERSION  DB
+            main-0  follower  ok          worker-1  3.6.18   212Mi
+            main-1  -         MemberDown  worker-2  3.6.18   212Mi  etcd does not run in its Pod (CrashLoopBackOff).
+            main-2  follower  ok          worker-3  3.6.18   212Mi
+
+            What now  Outdated: The operator's last report is older than the state of the Pods, so it is overloaded or restarts.
+            Details   Check its Pods: kubectl get pods -A -l app.kubernetes.io/name=quorate.
+                      More: kubectl quorate explain Outdated
+        "#]].assert_eq(&details(&after(&[&seen, &seen]), &Related::default(), &samples::style()));
     }
 
     #[test]

@@ -61,11 +61,11 @@ fn restore(summary: &Summary, mechanism: Reason) -> Headline {
         None => return None,
     };
     let stage = if mechanism == Reason::Bootstrapping {
-        "the first member starts with the new ones"
+        "the first member starts with the new data"
     } else if mechanism != Reason::Hibernated {
         return None;
     } else if observed.pods.is_empty() {
-        "the members are stopped, and the new ones are tested"
+        "the members are stopped, and the new data are tested"
     } else {
         "the members are being stopped"
     };

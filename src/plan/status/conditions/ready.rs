@@ -23,6 +23,8 @@ fn starting(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Op
     let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
         None => {
             desired.adopt.is_some()
+                || before.reason == Some(Reason::Hibernated.to_string())
+                // During a restore only the conditions have that reason.
                 || before.conditions.iter().any(|one| one.reason == Reason::Hibernated.to_string())
         }
         // The user has answered the question about the volumes.
