@@ -350,7 +350,7 @@ mod tests {
         expect![[r#"
             main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  ● OUTDATED - main-1 is down, which the operator has not reported
             Quorum    ■ □ ■  2/3 voters healthy, quorum 2, can lose 0
-            Leader    none (term 12)      Revision 18,233,412
+            Leader    unknown      Revision 18,233,412
             DB        ██░░░░░░░░░░░░░░░░░░░░░░  212Mi of 2Gi quota (10 %)
             Spec      up to date      Certificates ok
 
@@ -360,7 +360,7 @@ mod tests {
             main-2  follower  ok          worker-3  3.6.18   212Mi
 
             What now  Outdated: The operator's last report is older than the state of the Pods, so it is overloaded or restarts.
-            Details   Check its Pods: kubectl get pods -A -l app.kubernetes.io/name=quorate.
+            Details   Check it with `kubectl get pods -A -l app.kubernetes.io/name=quorate`.
                       More: kubectl quorate explain Outdated
         "#]].assert_eq(&details(&after(&[&seen, &seen]), &Related::default(), &samples::style()));
     }

@@ -3303,8 +3303,7 @@ spec:
                   metadata:
                     description: >-
                       Additional labels and annotations of the members' PersistentVolumeClaims. An
-                      edit takes effect at once; an entry that is removed stays on the claims that were
-                      created with it.
+                      edit takes effect at once.
                     nullable: true
                     properties:
                       annotations:
