@@ -38,6 +38,9 @@ pub(crate) struct Arguments {
     /// A reason, alert, condition, state or phase, such as QuorumLost; default: list all.
     #[arg(value_name = "WORD")]
     word: Option<String>,
+    /// Has no effect, so that an alias with a namespace works.
+    #[arg(short = 'n', long = "namespace", hide = true)]
+    _namespace: Option<String>,
 }
 
 pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
@@ -224,8 +227,17 @@ It is down.
             quoted(include_str!("status/summary.rs"), "Self::").filter(|word| *word == word.to_uppercase());
         let failures = quoted(include_str!("../etcd/failure.rs"), "            Self::")
             .filter(|word| *word != "Unknown");
-        let words: Vec<&str> =
-            states.chain(failures).chain(quoted(include_str!("../api/condition.rs"), "pub const")).collect();
+        let checks = include_str!("../diagnosis/doctor/report.rs").lines().map(str::trim);
+        let checks = checks.skip_while(|line| *line != "pub enum Check {").take_while(|line| *line != "}");
+        let checks = checks.filter_map(|line| line.strip_suffix(',')).filter(|word| !word.contains('('));
+        for cause in quorate_api::repair::RepairCause::ALL {
+            assert!(is_explained(&cause.to_string()), "{cause}");
+        }
+        let words: Vec<&str> = states
+            .chain(checks)
+            .chain(failures)
+            .chain(quoted(include_str!("../api/condition.rs"), "pub const"))
+            .collect();
         assert!(words.contains(&"DatabaseDamaged"), "{words:?}");
         assert!(words.contains(&"ASLEEP") && words.contains(&"BackupProven"), "{words:?}");
         for word in words.into_iter().map(str::to_owned).chain(super::words()) {

@@ -363,6 +363,8 @@ mod tests {
             ("quorate backup main", "quorate backup now main"),
             ("quorate -n prod get main", "quorate status"),
             ("quorate snapshot save", "quorate backup save"),
+            ("quorate backup list main -n prod", "quorate backups NAME"),
+            ("quorate status ec main", "quorate status ec/main"),
             ("quorate mirror dc", "quorate mirror status dc"),
         ] {
             let error = parsed(line).unwrap_err().to_string();

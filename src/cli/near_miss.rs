@@ -4,6 +4,8 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
+use crate::connect::PLACE;
+
 /// Adds a tip to the error about an unknown subcommand. `program` is the name by which the user has called this one.
 pub(crate) fn with_tip(mut error: clap::Error, arguments: &[OsString], program: &str) -> clap::Error {
     // `mirror` has flags of its own beside its subcommands, so a word there is an unknown argument.
@@ -21,6 +23,12 @@ pub(crate) fn with_tip(mut error: clap::Error, arguments: &[OsString], program: 
     let tip = match argument(1) {
         "backup" if is_name => {
             format!("`{program} backup now {word}` makes a backup, and `{program} backups {word}` lists them")
+        }
+        "backup" if argument(2) == "list" && PLACE.iter().any(|flag| word.starts_with(flag)) => {
+            format!("`{program} backups NAME` lists the backups of an EtcdCluster")
+        }
+        verb if ["ec", "etcdcluster", "etcdclusters"].contains(&argument(2)) && !word.starts_with('-') => {
+            format!("write `{program} {verb} {word}` or `{program} {verb} ec/{word}`")
         }
         "mirror" if is_name => format!("`{program} mirror status {word}` shows that mirror"),
         "get" | "describe" | "list" | "show" | "members" | "member" => {

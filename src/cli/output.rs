@@ -32,6 +32,11 @@ impl Output {
         terminal::print(text)
     }
 
+    /// The same, wrapped to the terminal.
+    pub(crate) fn sentences(self, text: &str) -> anyhow::Result<()> {
+        self.text(&terminal::fit(text))
+    }
+
     /// Prints the result for scripts, if it was requested.
     pub(crate) fn json(self, result: &Value) -> anyhow::Result<()> {
         if self.is_json() { terminal::print(&format!("{result:#}\n")) } else { Ok(()) }

@@ -14,6 +14,7 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
+use quorate_api::quantity::parse_bytes;
 use quorate_api::reference::ClusterRef;
 use quorate_api::replacement::{
     EtcdMemberReplacementSpec, EtcdMemberReplacementStatus, Phase, ReplacementPlacement, ReplacementStorage,
@@ -89,12 +90,10 @@ enum Strategy {
 /// Creates the EtcdMemberReplacement. With `--wait` it returns when the replacement has ended.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
-    let status = match clusters::read(&host, &arguments.cluster).await {
-        Ok(cluster) => cluster.status.unwrap_or_default(),
+    let (status, quota) = match clusters::read(&host, &arguments.cluster).await {
+        Ok(cluster) => (cluster.status.unwrap_or_default(), cluster.spec.quota_backend),
         // Earlier releases needed this permission only for a dry run.
-        Err(error) if problem::exit(&error) == Exit::Forbidden && !arguments.dry_run => {
-            EtcdClusterStatus::default()
-        }
+        Err(error) if problem::exit(&error) == Exit::Forbidden && !arguments.dry_run => Default::default(),
         Err(error) => return Err(error),
     };
     if !status.members.is_empty() {
@@ -103,6 +102,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let members: Vec<&MemberStatus> = status.members.iter().filter(counts).collect();
         arguments.find_member(&members).map_err(Problem::Other)?;
     }
+    arguments.warn_of_empty_zone(&host).await;
     let replacements = host.objects::<EtcdMemberReplacement>();
     let parameters = PostParams { dry_run: arguments.dry_run, field_manager: Some("quorate-cli".to_owned()) };
     let created =
@@ -110,6 +110,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let name = created.name_any();
     if arguments.dry_run {
         let beside = arguments.rehearse(&status).map_err(Problem::Other)?;
+        arguments.check_size(&quota)?;
         arguments.find_place(&host).await?;
         let spec = serde_saphyr::to_string(&created.spec).context("could not write the request as YAML")?;
         terminal::print(&format!("# It is possible, and nothing was changed yet. {beside}\n{spec}"))?;
@@ -188,6 +189,27 @@ impl Arguments {
         }
         let order = if joins_first { "the new member joins first" } else { "the old member leaves first" };
         Ok(format!("{}: {order}; {beside} of the {} other voters are healthy", member.name, voters.len() - 1))
+    }
+
+    fn check_size(&self, quota: &str) -> Result<(), Problem> {
+        let Some(size) = &self.size else { return Ok(()) };
+        if parse_bytes(size).ok().zip(parse_bytes(quota).ok()).is_some_and(|(size, quota)| size <= quota) {
+            return Err(Problem::Other(format!(
+                "it would be rejected: --size {size} must be larger than the quota {quota}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// It is no error, because an autoscaler may add a node there.
+    async fn warn_of_empty_zone(&self, host: &Host) {
+        let Some(zone) = &self.to_zone else { return };
+        if host.global::<Node>().labelled(&format!("{ZONE}={zone}")).await.is_ok_and(|nodes| nodes.is_empty())
+        {
+            terminal::print_error(&terminal::fit(&format!(
+                "Warning: no node is in the zone {zone}, so the new member waits for one. Deleting the EtcdMemberReplacement cancels it."
+            )));
+        }
     }
 
     /// Checks that node and storage class exist, if the user may read them.

@@ -91,14 +91,19 @@ impl Style {
         let wrapped = |line: &str| {
             let words = line.trim_start();
             if self.width.is_none_or(|width| columns(line) <= width)
-                || line.starts_with("    ")
-                || words.starts_with("kubectl ")
+                || line.starts_with("    ") && !line.starts_with("     ")
+                || line.starts_with("  kubectl ")
             {
                 return line.to_owned();
             }
             let after_label = words.split_once("  ").map(|(_, rest)| rest.trim_start());
             let rest = words.strip_prefix("- ").or(after_label).unwrap_or(words);
             let label = line.strip_suffix(rest).unwrap_or_default();
+            if self.width.is_some_and(|width| width < columns(label) + NARROWEST_COLUMN)
+                && !label.trim().is_empty()
+            {
+                return format!("{}\n  {}", label.trim_end(), self.wrap(rest, 2));
+            }
             format!("{label}{}", self.wrap(rest, columns(label)))
         };
         text.split('\n').map(wrapped).collect::<Vec<_>>().join("\n")
@@ -200,12 +205,12 @@ mod tests {
 
     #[test]
     fn lines_are_wrapped_below_their_labels_and_commands_stay_whole() {
-        let style = Style { color: true, ascii: false, width: Some(40), now: Timestamp::UNIX_EPOCH };
+        let style = Style { color: true, ascii: false, width: Some(50), now: Timestamp::UNIX_EPOCH };
         let command = "  kubectl quorate recover main --survivor=main-0 --lost=main-1\n";
         assert_eq!(style.wrap_lines(command), command);
         assert_eq!(
             style.wrap_lines("Clients   get no answer until the data are restored\n"),
-            "Clients   get no answer until the data\n          are restored\n"
+            "Clients   get no answer until the data are\n          restored\n"
         );
         assert_eq!(columns(&format!("a {} c", style.paint("bb", Ink::Bad))), 6);
     }

@@ -53,6 +53,14 @@ async fn stays_unharmed(story: &Story, mut step: impl AsyncFnMut(u64)) {
             })
             .await;
         }
+        // These depend on the machine, or on what the story has left out.
+        let others = ["Slow", "NoBackup", "OneFailureFromOutage"];
+        let found = crate::diagnosis::report(story, "doctor main --interval=10s").await;
+        let findings = found["findings"].as_array().unwrap();
+        let is_other = |finding: &Value| {
+            others.iter().any(|other| finding["finding"].as_str().unwrap().starts_with(other))
+        };
+        assert!(findings.iter().all(is_other), "{found:#}");
     };
     let work = async {
         for number in 0..u64::MAX {

@@ -34,10 +34,12 @@ fn check(name: &str, world: World, wrong_words: &[&str]) {
     for headline in text.lines().filter(|line| line.contains(" s  get: ") || line.contains('●')) {
         assert!(wrong_words.iter().all(|word| !headline.contains(word)), "{headline}");
     }
-    for word in
-        screens.iter().filter_map(|screen| screen.split("quorate explain ").nth(1)?.split_whitespace().next())
-    {
-        assert!(quorate_cli::is_explained(word), "{word}");
+    let is_term =
+        |word: &&str| word.chars().skip(1).any(char::is_uppercase) && word.starts_with(char::is_uppercase);
+    let others = ["EtcdCluster", "EtcdMemberReplacement", "EtcdRestore", "NetworkPolicies", "ID", "DB"];
+    let lines = text.lines().filter(|line| !line.contains("| MEMBER "));
+    for word in lines.flat_map(|line| line.split(|one: char| !one.is_alphabetic())).filter(is_term) {
+        assert!(others.contains(&word) || quorate_cli::is_explained(word), "explain does not know {word}");
     }
 }
 

@@ -121,26 +121,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let mut history = History::new(key, arguments.limit.into(), arguments.values);
     let asked = async {
-        if name.is_none() && !target.is_foreign() {
-            return Ok(None);
-        }
-        let members = target.open(name.map(String::as_str)).await?;
+        let Some(members) = open(&arguments, name).await? else { return Ok(None) };
         anyhow::Ok(Some((ask_etcd(&members, &mut history).await?, members)))
     };
-    let (present, members) = match asked.await {
-        Ok(asked) => asked.unzip(),
-        Err(error) if !is_outage(&error) => return Err(error),
-        Err(error) if place.is_none() => {
-            return Err(error.context("etcd was not read; --from reads a backup without it"));
-        }
-        Err(error) => {
-            // The output of a Pod has both streams.
-            if !arguments.output.is_json() {
-                terminal::print_error(&format!("Only the backup is read, because {error}."));
-            }
-            (None, None)
-        }
-    };
+    let (present, members) = unless_outage(asked.await, &arguments, place.is_some())?.unzip();
     if let Some(place) = place.as_ref().filter(|place| place.name.is_none()) {
         read_changes(place, &request, present, *all, &mut history).await?;
     }
@@ -165,6 +149,35 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(if history.changes().next().is_some() { Exit::Done } else { Exit::Degraded })
 }
 
+/// `None` if only a backup is to be read.
+async fn open(arguments: &Arguments, name: Option<&String>) -> anyhow::Result<Option<Members>> {
+    if name.is_none() && !arguments.target.is_foreign() {
+        return Ok(None);
+    }
+    Ok(Some(arguments.target.open(name.map(String::as_str)).await?))
+}
+
+/// An etcd that does not answer is no failure if there is a backup to read.
+fn unless_outage<T>(
+    asked: anyhow::Result<Option<T>>,
+    arguments: &Arguments,
+    has_backup: bool,
+) -> anyhow::Result<Option<T>> {
+    match asked {
+        Err(error) if is_outage(&error) && !has_backup => {
+            Err(error.context("etcd was not read; --from reads a backup without it"))
+        }
+        Err(error) if is_outage(&error) => {
+            // The output of a Pod has both streams.
+            if !arguments.output.is_json() {
+                terminal::print_error(&format!("Only the backup is read, because {error}."));
+            }
+            Ok(None)
+        }
+        asked => asked,
+    }
+}
+
 async fn of_prefix(
     arguments: &Arguments,
     name: Option<&String>,
@@ -172,10 +185,14 @@ async fn of_prefix(
     place: Option<&Location>,
     request: &Request,
 ) -> anyhow::Result<Exit> {
-    let mut members = None;
-    if name.is_some() || arguments.target.is_foreign() {
-        members = Some(arguments.target.open(name.map(String::as_str)).await?);
-    }
+    let answering = async {
+        let Some(members) = open(arguments, name).await? else { return Ok(None) };
+        if let Some(Err(silence)) = members.survey.values().min_by_key(|answer| answer.is_err()) {
+            return Err(Problem::Other(format!("no member answers: {silence}")).into());
+        }
+        anyhow::Ok(Some(members))
+    };
+    let members = unless_outage(answering.await, arguments, place.is_some())?;
     let history = PrefixHistory::new(prefix.clone(), arguments.limit.into());
     let changes = prefix_history::read(history, members.as_ref(), place, request).await?;
     if arguments.output.is_json() {

@@ -38,7 +38,15 @@ fn annotation(name: &str, value: &str) -> Value {
 }
 
 pub(super) async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
-    host.objects().get(name).await
+    let missing = || Problem::Other(format!("there is no EtcdMirror {name} in namespace {}", host.namespace));
+    match host.objects().find(name).await? {
+        Some(mirror) => Ok(mirror),
+        // The list tells whether Quorate is installed at all.
+        None => match host.objects::<EtcdMirror>().labelled("").await {
+            Err(Problem::NotInstalled) => Err(Problem::NotInstalled),
+            Ok(_) | Err(_) => Err(missing()),
+        },
+    }
 }
 
 pub(super) async fn patch(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {

@@ -26,7 +26,7 @@ use crate::problem::Problem;
 use crate::restore::in_place::{InPlace, consequences, has_ended, requested, wrong_id};
 use crate::status;
 use crate::style::{Ink, printable, table};
-use crate::terminal::{self, fit, quoted};
+use crate::terminal::{self, quoted};
 
 /// Time in which a volume on a running node is read.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -132,7 +132,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     // A missing permission to list them does not hold up a recovery.
     let schedules = status::backups::schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
-    output.text(&fit(&plan.message(name, backup.as_ref())))?;
+    output.sentences(&plan.message(name, backup.as_ref()))?;
     output.text(&consequences(found, "", &target.mirrors().await))?;
     output.text("\n")?;
     let (source, names) = (&plan.source.status.name, plan.lost.join(","));
@@ -173,7 +173,7 @@ async fn recover(
     let state = if has_quorum(&cluster) { "serves" } else { "is not Ready yet" };
     let state =
         if cluster.spec.state == ClusterState::Hibernated { "hibernates, as spec.state says" } else { state };
-    target.output.text(&format!(
+    target.output.sentences(&format!(
         "{name} {state}, restored from the volume {survivor}. Its cluster ID is {id}.\n\
          Its members have new names, and the old volumes are kept.\n"
     ))?;

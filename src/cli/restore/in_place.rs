@@ -147,7 +147,7 @@ impl InPlace {
                 self.create(&wanted).await?;
             }
             Some(found) if found.spec == wanted.spec => {
-                self.output.text(&format!(
+                self.output.sentences(&format!(
                     "The restore of {given} was started already, by the EtcdRestore {object}.\n"
                 ))?;
             }
@@ -193,7 +193,7 @@ impl InPlace {
         };
         let cluster = self.wait("the restore", observe).await?;
         let new = cluster.cluster_id().unwrap_or_default();
-        self.output.text(&format!(
+        self.output.sentences(&format!(
             "{name} serves, restored from {backup}. Its cluster ID is {new}. Now remove spec.startFrom.\n"
         ))?;
         self.output.json(&json!({"changed": true, "clusterID": new}))?;
@@ -212,7 +212,7 @@ impl InPlace {
                 match observe().await? {
                     Break(result) => return Ok(result),
                     Continue(Some(summary)) if summary != shown => {
-                        terminal::print_error(&summary);
+                        terminal::print_error(&terminal::fit(&summary));
                         shown = summary;
                     }
                     Continue(_) => {}

@@ -95,7 +95,7 @@ impl Restore {
         }
         let backup = backup_of(succeeded(status?)?)?;
         let discards = Discards::of(&backup, present, self.target.ask_revision().await);
-        self.target.output.text(&format!(
+        self.target.output.sentences(&format!(
             "\n{}{}\n",
             restores(&backup),
             consequences(
@@ -138,7 +138,7 @@ impl Restore {
         let backup = backup_of(self.target.restore(wanted, earlier).await?)?;
         let cluster = self.target.cluster().await?;
         let (id, mirrors) = (cluster.cluster_id().unwrap_or_default(), self.target.mirrors().await);
-        self.target.output.text(&format!(
+        self.target.output.sentences(&format!(
             "\n{}Mirrors   {mirrors}\n\n{name} serves, restored from {}. Its cluster ID is {id}.\n",
             restores(&backup),
             named(&backup)
@@ -179,10 +179,7 @@ fn backup_of(status: RestoreStatus) -> anyhow::Result<CheckedBackup> {
 
 fn named(backup: &CheckedBackup) -> String {
     let file = backup.file.clone().unwrap_or_default();
-    backup.revision.map_or_else(
-        || file.clone(),
-        |revision| format!("revision {revision}, by {file} and the changes after it"),
-    )
+    backup.revision.map_or_else(|| file.clone(), |revision| format!("revision {revision}, based on {file}"))
 }
 
 /// The lines of a plan about the state.

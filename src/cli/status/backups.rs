@@ -4,6 +4,7 @@ use kube::api::ApiResource;
 use kube::{Resource, ResourceExt as _};
 use quorate_api::backup::{BackupMade, BackupStatus};
 use quorate_api::condition::{CHANGES_KEPT, PAUSED, STALLED, STORE_TOO_SMALL, is_true};
+use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 use quorate_report::grouped;
 use serde::de::DeserializeOwned;
@@ -81,6 +82,10 @@ fn about(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {
     let last = last.unwrap_or_else(|| "none in this store yet".to_owned());
     let reason =
         status.reason.filter(|_| is_true(&status.conditions, STALLED) || is_true(&status.conditions, PAUSED));
+    // A schedule has this reason during a restore, too.
+    let reason = reason.map(|reason| {
+        if reason == Reason::Hibernated.to_string() { "waits for the members".to_owned() } else { reason }
+    });
     let trouble = reason.map(|reason| format!(" - {}", style.paint(&reason, Ink::Warning)));
     format!("{last} ({name}){}", trouble.unwrap_or_default())
 }

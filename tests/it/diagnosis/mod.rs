@@ -245,6 +245,11 @@ async fn without_quorum_the_survivor_and_the_backups_are_read() {
     assert_eq!(of(&etcd, &["du"]).await["all"]["keys"], 10);
     let history = ["history", "/k00000", "--from", store.path().to_str().unwrap()];
     assert_eq!(of(&etcd, &history).await["changes"][0]["change"], "created");
+    let mut files = std::fs::read_dir(store.path()).unwrap().map(|file| file.unwrap().path());
+    let snapshot = files.find(|path| path.extension().is_some_and(|extension| extension == "db")).unwrap();
+    etcd.kill(0);
+    let below = of(&etcd, &["history", "/k", "--prefix", "--from", snapshot.to_str().unwrap()]).await;
+    assert_eq!(below["changes"][0]["change"], "written", "{below:#}");
 }
 
 /// Revision and version of each change, by asking etcd for every revision that it has.

@@ -531,7 +531,8 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
         }
     };
     let (mut text, headline) = (String::new(), headline(status));
-    let others = others.iter().filter(|condition| headline.is_none() || !is_mechanism(condition));
+    let is_explained = headline.is_some() || summary.state == State::Updating;
+    let others = others.iter().filter(|condition| !(is_explained && is_mechanism(condition)));
     for (place, condition) in others.enumerate() {
         let label = if place == 0 { "Also" } else { "" };
         let told = sentence(condition) + &age(condition);
