@@ -86,7 +86,8 @@ impl Style {
         lines.join(&format!("\n{}", " ".repeat(indent)))
     }
 
-    /// Wraps each line below its label or indent. A line that is only a command stays whole, so that it can be copied.
+    /// Wraps each line below its label or indent. A command on a line of its own stays whole, so that it can be copied:
+    /// it is indented by four spaces, or by two before `kubectl`.
     pub(crate) fn wrap_lines(&self, text: &str) -> String {
         let wrapped = |line: &str| {
             let words = line.trim_start();

@@ -94,9 +94,10 @@ impl Sides {
 
     /// The cluster's schedule, and all flags for a command in its Pod.
     pub(crate) async fn schedule(&self, flags: Vec<String>) -> anyhow::Result<(Schedule, Vec<String>)> {
-        let name = self.name.as_ref().filter(|_| !self.target.is_foreign());
-        let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
-        let name = name.ok_or_else(|| Problem::Usage(what.to_owned()))?;
+        let (Some(name), false) = (&self.name, self.target.is_foreign()) else {
+            let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
+            return Err(Problem::Usage(what.to_owned()).into());
+        };
         let flags = self.flags(flags);
         Ok((self.choice.find(&self.target.connection, name).await?, flags))
     }

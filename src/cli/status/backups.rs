@@ -57,7 +57,7 @@ pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Ba
             .or_else(|| find(CHANGES_KEPT, "False"))
             .or_else(|| find(STORE_TOO_SMALL, "True"))
             // A schedule also pauses while its cluster hibernates.
-            .or_else(|| find(PAUSED, "True").filter(|_| one.spec.paused))?;
+            .or_else(|| if one.spec.paused { find(PAUSED, "True") } else { None })?;
         Some(printable(&format!("EtcdBackupSchedule {}: {}", one.name_any(), problem.message)))
     });
     let line = if !told.is_empty() {

@@ -164,6 +164,8 @@ fn is(status: &EtcdClusterStatus, type_: &str, value: &str) -> bool {
 /// Phrase for a cluster that serves beside volumes of an earlier one.
 const KEPT_VOLUMES: &str = "volumes of an earlier cluster of this name exist: adopt, keep or delete them";
 
+const AT_RISK: &str = "one failure from outage";
+
 const PAUSED_EARLY: &str = "not started yet, the operator changes nothing";
 
 pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
@@ -259,7 +261,7 @@ fn operation(cluster: &EtcdCluster, status: &EtcdClusterStatus, serving: bool) -
     }
     let voters = Voters::of(status)?;
     let margin = if voters.total > 1 && voters.tolerance() == Some(0) {
-        "one failure from outage".to_owned()
+        AT_RISK.to_owned()
     } else {
         capacity(Some(voters))
     };
@@ -307,7 +309,7 @@ fn running(status: &EtcdClusterStatus) -> Summary {
         } else if data == Some(Reason::DataDiffer) {
             (State::Degraded, "members have different data".to_owned())
         } else if unsafe_quorum {
-            (State::Degraded, "one failure from outage".to_owned())
+            (State::Degraded, AT_RISK.to_owned())
         } else if is(status, condition::CERTIFICATES_VALID, "False") {
             (State::Degraded, "certificates need attention".to_owned())
         } else if is_scaling(status) {

@@ -20,6 +20,15 @@ pub(super) enum NextRun {
     Unknown,
 }
 
+impl NextRun {
+    pub(crate) fn time(self) -> Option<Timestamp> {
+        match self {
+            Self::At(at) => Some(at),
+            Self::Never | Self::Unknown => None,
+        }
+    }
+}
+
 /// The values of one field.
 struct Field {
     values: Vec<i8>,

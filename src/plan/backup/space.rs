@@ -7,7 +7,7 @@ use quorate_api::condition::{self, STORE_TOO_SMALL, Statement};
 use quorate_api::reason::Reason;
 use quorate_report::counted;
 
-use super::cron::{NextRun, next_run};
+use super::cron::next_run;
 use super::task::{Schedule, Task};
 
 /// The interval of a schedule is the mean of so many.
@@ -63,10 +63,7 @@ fn count_kept(schedule: &Schedule, now: Timestamp) -> u64 {
 
 /// In seconds. The sample begins with the year, so that the result does not change from one reconcile to the next.
 fn mean_interval(schedule: &Schedule, now: Timestamp) -> Option<i64> {
-    let next = |after| match next_run(&schedule.schedule, &schedule.time_zone, after) {
-        NextRun::At(at) => Some(at),
-        NextRun::Never | NextRun::Unknown => None,
-    };
+    let next = |after| next_run(&schedule.schedule, &schedule.time_zone, after).time();
     let year = 365 * DAY_SECONDS;
     let first = next(Timestamp::from_second(now.as_second() / year * year).ok()?)?;
     let last = (0..SAMPLED_RUNS).try_fold(first, |after, _| next(after))?;

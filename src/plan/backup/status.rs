@@ -79,10 +79,7 @@ fn due(
     rhythm: &Schedule,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let run_after = |time| match next_run(&rhythm.schedule, &rhythm.time_zone, time) {
-        NextRun::At(at) => Some(at),
-        NextRun::Never | NextRun::Unknown => None,
-    };
+    let run_after = |time| next_run(&rhythm.schedule, &rhythm.time_zone, time).time();
     let is_edited = before.observed_generation != Some(task.generation);
     match before.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) {
         Some(due) if last_time(before) == last_time(after) && (due <= now || !is_edited) => Some(due),

@@ -309,7 +309,7 @@ fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
     let observed = status.observed_generation.filter(|generation| *generation >= 0)?;
     let mut parts = Vec::new();
     let newest = cluster.metadata.generation.unwrap_or(observed);
-    // During a repair or a restore the members are too few for the spec, which nobody has edited.
+    // During a repair or a restore there are fewer voters than spec.replicas, although the spec was not edited.
     let is_edit = |condition: &&Condition| {
         condition.reason != Reason::Scaling.to_string()
             || status.reason.as_ref() == Some(&condition.reason)
