@@ -99,7 +99,9 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
         | Ensure::EndAlias { .. }
         | Ensure::EndAddress { .. }
         | Ensure::Grow { .. } => NOTHING,
-        Ensure::Apply { kind, manifest } if crate::observed::own_keys::is_removal(*kind, manifest) => NOTHING,
+        Ensure::Apply { kind, manifest } if crate::observed::own_keys::is_metadata_patch(*kind, manifest) => {
+            NOTHING
+        }
         Ensure::Annotate { .. } => (Blocks::Restarts, "annotates a member's Pod"),
         Ensure::Disconnect { .. } => (Blocks::Everything, "stops a member that does not serve"),
         Ensure::Resize { .. } => (Blocks::Everything, "resizes a member"),

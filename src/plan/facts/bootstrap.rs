@@ -37,7 +37,16 @@ pub(crate) fn token(desired: &Desired, incarnation: i32) -> String {
 /// The number of the next new member, above all numbers that are known to be used.
 pub(crate) fn next_serial(inputs: Inputs, members: &BTreeMap<String, MemberId>) -> i32 {
     let Inputs { desired, observed } = inputs;
-    let used = observed.volumes.keys().chain(observed.pods.keys()).chain(members.keys());
+    let used = observed.pods.keys().chain(members.keys());
     let highest = used.filter_map(|name| names::serial(&desired.name, name)).max();
-    observed.record.next_serial.max(highest.map_or(0, |highest| highest + 1))
+    let by_names = highest.map_or(0, |highest| highest + 1);
+    observed.record.next_serial.max(by_names).max(next_serial_by_volumes(inputs))
+}
+
+/// The number of the next new member as far as the volumes show it. They are all that is left of a deleted EtcdCluster.
+pub(crate) fn next_serial_by_volumes(inputs: Inputs) -> i32 {
+    let Inputs { desired, observed } = inputs;
+    let by_names = observed.volumes.keys().filter_map(|name| Some(names::serial(&desired.name, name)? + 1));
+    let recorded = observed.internal().volumes.values().filter_map(|volume| volume.next_serial);
+    by_names.chain(recorded).max().unwrap_or(0)
 }

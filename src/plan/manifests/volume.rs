@@ -79,7 +79,7 @@ pub(crate) fn metadata_hash(desired: &Desired) -> Option<String> {
 
 /// The merge patch that removes what a volume has from an earlier `spec.storage.metadata`.
 pub(crate) fn without_former_metadata(inputs: Inputs, member: &str, volume: &Volume) -> Option<Value> {
-    let mut former = inputs.observed.internal().volume_keys.get(member)?.clone();
+    let mut former = inputs.observed.internal().volumes.get(member)?.keys_from_spec.clone();
     let (mut labels, mut annotations) = Default::default();
     add_metadata(inputs.desired, &mut labels, &mut annotations);
     former.retain(|(section, key)| match section {
@@ -88,6 +88,12 @@ pub(crate) fn without_former_metadata(inputs: Inputs, member: &str, volume: &Vol
         Section::Data => false,
     });
     removal(member, &volume.resource_version, &former)
+}
+
+/// The merge patch that records the number of the next member on a volume.
+pub(crate) fn with_next_serial(member: &str, volume: &Volume, next_serial: i32) -> Value {
+    let annotations = json!({names::NEXT_SERIAL: next_serial.to_string()});
+    json!({"metadata": {"name": member, "resourceVersion": volume.resource_version, "annotations": annotations}})
 }
 
 fn add_metadata<'a>(

@@ -28,8 +28,7 @@ pub struct InternalObservations {
     pub tls_failures: BTreeMap<String, TlsFailure>,
     /// Whether a schedule is still to make [the backup before a hibernation](crate::backup::hibernation).
     pub awaits_backup: bool,
-    /// For each volume, the keys that it has from `spec.storage.metadata`.
-    pub volume_keys: BTreeMap<String, super::own_keys::OwnKeys>,
+    pub volumes: BTreeMap<String, super::member_volume::VolumeDetails>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

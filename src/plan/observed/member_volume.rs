@@ -162,8 +162,28 @@ pub fn volume_after_edits(claim: &PersistentVolumeClaim, desired: &Desired) -> V
     volume
 }
 
-/// The labels and annotations that a claim has from `spec.storage.metadata`, and the annotation with their hash.
-pub fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
+/// What is read from a claim besides [`Volume`], which the library exports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VolumeDetails {
+    /// The labels and annotations that it has from `spec.storage.metadata`, and the annotation with their hash.
+    pub keys_from_spec: OwnKeys,
+    /// The value of [`names::NEXT_SERIAL`].
+    pub next_serial: Option<i32>,
+}
+
+impl VolumeDetails {
+    pub fn of(claim: &PersistentVolumeClaim) -> Self {
+        /// Users can edit the annotation, and further members must not overflow the number.
+        const HIGHEST_SERIAL: i32 = 1_000_000_000;
+        let next_serial = claim.annotations().get(names::NEXT_SERIAL).and_then(|number| number.parse().ok());
+        Self {
+            keys_from_spec: keys_from_spec(claim),
+            next_serial: next_serial.filter(|number| *number <= HIGHEST_SERIAL),
+        }
+    }
+}
+
+fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
     let mut keys = own_keys(claim.managed_fields());
     // A webhook may have removed a key from the create, and the operator still owns it.
     keys.retain(|(section, key)| match section {

@@ -83,8 +83,8 @@ pub(crate) fn removal(name: &str, resource_version: &str, keys: &OwnKeys) -> Opt
     (!keys.is_empty()).then(|| patch.into())
 }
 
-/// Whether a write is such a patch. If it is refused, the object still has all that a member needs.
-pub fn is_removal(kind: ObjectKind, manifest: &Value) -> bool {
+/// Whether a write is a merge patch such as this one, and not an apply. If it is refused, the object still has all that a member needs.
+pub fn is_metadata_patch(kind: ObjectKind, manifest: &Value) -> bool {
     KINDS.contains(&kind) && manifest.get("kind").is_none()
 }
 

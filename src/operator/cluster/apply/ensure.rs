@@ -8,7 +8,7 @@ use quorate_plan::manifests::common::name_of;
 use quorate_plan::manifests::trial::with_resources_of_member;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
-use quorate_plan::observed::own_keys::is_removal;
+use quorate_plan::observed::own_keys::is_metadata_patch;
 use quorate_plan::tls::credentials::{CertificateAuthority, LeafState, SecretState};
 use serde_json::json;
 
@@ -124,7 +124,7 @@ pub(super) async fn ensure(
             Err(refused) => applied.refused = Some(refused),
         },
         Ensure::Apply { kind, manifest } => {
-            let part = if is_removal(*kind, manifest) { "/metadata" } else { "" };
+            let part = if is_metadata_patch(*kind, manifest) { "/metadata" } else { "" };
             let subject = Subject::of(*kind, name_of(manifest)).part(part);
             let work = put(context, inputs, *kind, manifest);
             applied.attempt(context, desired, subject, work).await?;

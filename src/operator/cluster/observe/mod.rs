@@ -39,9 +39,8 @@ use quorate_plan::observed::fleet::Fleet;
 use quorate_plan::observed::guests::Guests;
 use quorate_plan::observed::internal::InternalObservations;
 use quorate_plan::observed::member_pod::{MemberPod, spread_restart_requests};
-use quorate_plan::observed::member_volume::{Volume, keys_from_spec, volume_after_edits};
+use quorate_plan::observed::member_volume::{Volume, VolumeDetails, volume_after_edits};
 use quorate_plan::observed::nat::{Translated, translated};
-use quorate_plan::observed::own_keys::OwnKeys;
 use quorate_plan::observed::read_limits::{pod_limits, read_limits};
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
@@ -99,7 +98,7 @@ pub(super) async fn observe_with_request(
     comparison_request: Option<String>,
 ) -> Result<Observed, ObserveError> {
     let mut record = Record::of(status);
-    let ((pods, pod_details), (volumes, volume_keys), (children, mut taken), replacements) = tokio::try_join!(
+    let ((pods, pod_details), (volumes, volume_details), (children, mut taken), replacements) = tokio::try_join!(
         pods(context, desired),
         volumes(context, desired, &record),
         children(context, desired),
@@ -145,7 +144,7 @@ pub(super) async fn observe_with_request(
         read_limits: pod_details.read_limits,
         files: ObservedFiles { loaded: pod_details.loaded_files, ..files },
         comparison_request,
-        volume_keys,
+        volumes: volume_details,
         ..InternalObservations::default()
     };
     let (inspection, survey) = tokio::join!(
@@ -570,7 +569,7 @@ async fn volumes(
     context: &Context,
     desired: &Desired,
     record: &Record,
-) -> Result<(BTreeMap<String, Volume>, BTreeMap<String, OwnKeys>), ObserveError> {
+) -> Result<(BTreeMap<String, Volume>, BTreeMap<String, VolumeDetails>), ObserveError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &desired.namespace);
     let claims = async |what: &str, parameters: ListParams| {
         let request = async {
@@ -598,7 +597,7 @@ async fn volumes(
         }
     }
     let read = |(name, claim): (String, PersistentVolumeClaim)| {
-        ((name.clone(), volume_after_edits(&claim, desired)), (name, keys_from_spec(&claim)))
+        ((name.clone(), volume_after_edits(&claim, desired)), (name, VolumeDetails::of(&claim)))
     };
     Ok(found.into_iter().map(read).unzip())
 }

@@ -16,6 +16,7 @@ use crate::actions::retired::Retired;
 use crate::actions::{Draft, Ensure, Plan, Step, Unlisted};
 use crate::cluster::Cluster;
 use crate::desired::duration_or;
+use crate::facts::bootstrap::next_serial_by_volumes;
 use crate::facts::owned::{is_labelled, is_ours, owns};
 use crate::facts::replacement::{Running, is_asked_for, is_given_up};
 use crate::facts::roster::Roster;
@@ -59,6 +60,23 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         let listed = volume.identity.is_some_and(|(_, id)| roster.lists(id));
         if !listed && !volume.deleting {
             retire(roster, name, volume, plan);
+        }
+    }
+    record_next_serial(roster, plan);
+}
+
+/// Once the newest volume is deleted, only the status knows that its name was used (I-10). The status is lost with the
+/// EtcdCluster, so the voters' volumes get the number too.
+fn record_next_serial(roster: &Roster, plan: &mut Plan) {
+    let Inputs { desired, observed } = roster.inputs;
+    let next_serial = observed.record.next_serial;
+    if next_serial <= next_serial_by_volumes(roster.inputs) {
+        return;
+    }
+    for name in roster.voters.iter().map(|voter| &voter.name) {
+        if let Some(volume) = observed.volumes.get(name).filter(|volume| is_ours(desired, volume)) {
+            let manifest = volumes::with_next_serial(name, volume, next_serial);
+            plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
         }
     }
 }
