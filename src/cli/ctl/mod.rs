@@ -82,7 +82,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         None
     };
     let members = match arguments.member.as_deref() {
-        None => vec![any_member(&host, &arguments.name).await?],
+        None => vec![any_member(&host, &cluster).await?],
         Some(chosen) => choose(&cluster, chosen)?,
     };
     let mut ended = 0;
@@ -206,23 +206,28 @@ fn not_started(etcdctl: &Path, error: std::io::Error) -> anyhow::Error {
 
 /// Chooses a member that is ready, else one that runs. With an alarm or without quorum no member is ready, and that is
 /// when users need etcdctl.
-async fn any_member(host: &Host, cluster: &str) -> anyhow::Result<String> {
-    let selector = format!("quorate.dev/cluster={cluster},quorate.dev/role=voter");
-    let found = host.objects::<Pod>().labelled(&selector).await?;
-    let best = found.iter().filter_map(|pod| Some((use_of(pod)?, pod.name_any()))).min();
-    let (use_, name) = best.ok_or_else(|| {
-        let seen: Vec<String> = found.iter().map(ResourceExt::name_any).collect();
+async fn any_member(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<String> {
+    let name = cluster.name_any();
+    let pods =
+        host.objects::<Pod>().labelled(&format!("{}={name},{}", names::CLUSTER, names::MEMBER)).await?;
+    let best = pods.iter().filter_map(|pod| Some((use_of(pod, cluster)?, pod.name_any()))).min();
+    let (use_, member) = best.ok_or_else(|| {
+        let seen: Vec<String> = pods.iter().map(ResourceExt::name_any).collect();
         let seen =
-            if seen.is_empty() { "it has none yet".to_owned() } else { format!("seen: {}", seen.join(", ")) };
+            if seen.is_empty() { "it has no Pod".to_owned() } else { format!("Pods: {}", seen.join(", ")) };
         Problem::Other(format!(
-            "no voting member of {cluster} runs ({seen}); see `kubectl quorate status {cluster} -n {}`",
+            "no voting member of {name} runs ({seen}); see `kubectl quorate status {name} -n {}`",
             host.namespace
         ))
     })?;
-    if use_ == Use::Runs {
-        terminal::print_error(&format!("No member of {cluster} is ready; using {name}."));
+    match use_ {
+        Use::Ready => {}
+        Use::Runs => terminal::print_error(&format!("No member of {name} is ready; using {member}.")),
+        Use::OutOfService => {
+            terminal::print_error(&format!("No member of {name} is in the client Service; using {member}."));
+        }
     }
-    Ok(name)
+    Ok(member)
 }
 
 /// How well a Pod is suited, the best first.
@@ -230,9 +235,20 @@ async fn any_member(host: &Host, cluster: &str) -> anyhow::Result<String> {
 enum Use {
     Ready,
     Runs,
+    /// It votes, but gets no clients: for example until auth is on.
+    OutOfService,
 }
 
-fn use_of(pod: &Pod) -> Option<Use> {
+fn use_of(pod: &Pod, cluster: &EtcdCluster) -> Option<Use> {
+    let running = use_by_state(pod)?;
+    if pod.labels().get(names::ROLE).is_some_and(|role| role == names::VOTER) {
+        return Some(running);
+    }
+    let member = cluster.status.as_ref()?.members.iter().find(|member| member.name == pod.name_any())?;
+    matches!(member.role.as_str(), "leader" | "follower").then_some(Use::OutOfService)
+}
+
+fn use_by_state(pod: &Pod) -> Option<Use> {
     let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     let mut conditions = status.conditions.iter().flatten();
     if conditions.any(|one| one.type_ == "Ready" && one.status == "True") {
@@ -384,11 +400,24 @@ mod tests {
             }))
             .unwrap()
         };
-        assert_eq!(use_of(&pod("True", "running", false)), Some(Use::Ready));
-        assert_eq!(use_of(&pod("False", "running", false)), Some(Use::Runs));
-        assert_eq!(use_of(&pod("False", "waiting", false)), None);
-        assert_eq!(use_of(&pod("True", "running", true)), None);
-        assert_eq!(use_of(&Pod::default()), None);
+        assert_eq!(use_by_state(&pod("True", "running", false)), Some(Use::Ready));
+        assert_eq!(use_by_state(&pod("False", "running", false)), Some(Use::Runs));
+        assert_eq!(use_by_state(&pod("False", "waiting", false)), None);
+        assert_eq!(use_by_state(&pod("True", "running", true)), None);
+        assert_eq!(use_by_state(&Pod::default()), None);
         assert!(Use::Ready < Use::Runs);
+    }
+
+    #[test]
+    fn a_voter_outside_the_client_service_is_chosen_last() {
+        let use_with = |name: &str, labels: Value| {
+            let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+            let pod = json!({"metadata": {"name": name, "labels": labels}, "status": status});
+            use_of(&serde_json::from_value(pod).unwrap(), &cluster(&json!({})))
+        };
+        assert_eq!(use_with("main-1", json!({names::ROLE: names::VOTER})), Some(Use::Ready));
+        assert_eq!(use_with("main-1", json!({})), Some(Use::OutOfService));
+        assert_eq!(use_with("main-4", json!({})), None, "it may be a learner");
+        assert!(Use::Runs < Use::OutOfService);
     }
 }
