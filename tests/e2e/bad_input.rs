@@ -12,6 +12,7 @@ use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
+use crate::handover::old::shell;
 use crate::support::{Story, eventually, identities, quorate, story};
 
 #[tokio::test]
@@ -142,6 +143,23 @@ async fn damaged_secrets_are_reported_and_leaf_certificates_issued_again() {
         };
         eventually("the leaf certificate was issued again", healed).await;
         assert_eq!(identities(&story.healthy().await), before);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_advice_for_a_deleted_ca_keeps_the_data() {
+    story("lost-ca", async |story| {
+        story.create(json!({"auth": {"enabled": true}})).await;
+        let before = identities(&story.healthy().await);
+        shell(story, "quorate ctl main -- put before kept; kubectl delete secret main-ca").await;
+        let advice = story.condition("Stalled", "SecretDamaged").await;
+        story.patch(json!({"state": "Hibernated"})).await;
+        story.condition("Ready", "Hibernated").await;
+        shell(story, advice.split('`').nth(1).unwrap()).await;
+        story.patch(json!({"state": "Running"})).await;
+        assert_eq!(identities(&story.healthy().await), before);
+        assert!(shell(story, "quorate ctl main -- get before").await.contains("kept"));
     })
     .await;
 }

@@ -7,6 +7,7 @@ use super::ca_owners;
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
+use crate::desired::Desired;
 use crate::facts::loaded_files::with_other_peer_ca;
 use crate::facts::owned::owns;
 use crate::kind::ObjectKind;
@@ -48,7 +49,11 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
             Some(authority.client.trust(authority.stage))
         }
         SecretState::Damaged(why) => {
-            plan.report(TlsProblem::UnusableCa { secret: &secret, why: &format!("cannot be used: {why}") });
+            plan.report(TlsProblem::UnusableCa {
+                desired,
+                secret: &secret,
+                why: &format!("cannot be used: {why}"),
+            });
             None
         }
         SecretState::Missing
@@ -71,7 +76,7 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
         }
         SecretState::Missing => {
             let why = "is missing, although certificates signed by them exist";
-            plan.report(TlsProblem::UnusableCa { secret: &secret, why });
+            plan.report(TlsProblem::UnusableCa { desired, secret: &secret, why });
             None
         }
     }
@@ -146,9 +151,11 @@ pub(super) fn unknown_ca(inputs: Inputs<'_>) -> Option<TlsProblem<'_>> {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TlsProblem<'a> {
     #[error(
-        "The Secret {secret} with the cluster's certificate authorities {why}. Members keep their certificates, but none is created or renewed. Restore the Secret from a backup."
+        "The Secret {secret} with the cluster's certificate authorities {why}. Members keep their certificates, but none is created or renewed. Restore the Secret if you have a copy. Otherwise hibernate the cluster, run `kubectl -n {namespace} delete secret -l quorate.dev/cluster={cluster}`, and wake it: the data stay, and all clients need new certificates.",
+        namespace = .desired.namespace,
+        cluster = .desired.name
     )]
-    UnusableCa { secret: &'a str, why: &'a str },
+    UnusableCa { desired: &'a Desired, secret: &'a str, why: &'a str },
     #[error(
         "The Secret {kept} of spec.tls.caSecretRef {why}. No certificate is created before it has the CA, in tls.crt and tls.key."
     )]
