@@ -90,9 +90,14 @@ pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
+/// Gives a command in a Pod the columns of the terminal that shows its output. Unlike a flag, the image of an earlier release
+/// ignores it.
+pub(crate) const COLUMNS_VARIABLE: &str = "QUORATE_COLUMNS";
+
 /// Columns of the terminal. `None` if there is no terminal: lines are not wrapped then.
 pub(crate) fn width() -> Option<usize> {
-    terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| usize::from(width.0))
+    let own = terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| usize::from(width.0));
+    own.or_else(|| std::env::var(COLUMNS_VARIABLE).ok()?.parse().ok())
 }
 
 /// Rows of the terminal. `None` if there is none that can be drawn on.

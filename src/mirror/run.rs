@@ -552,6 +552,9 @@ impl<'a> Session<'a> {
         // Another try does not make the target newer.
         let least = if report.stopped.is_some() { report.lag_seconds } else { 0.0 };
         report.lag_seconds = self.lag.seconds(now, reached).max(least);
+        if report.view.as_ref().map(|before| before.phase) != Some(view.phase) {
+            log_phase(&view);
+        }
         report.view = Some(view);
         if !owes {
             // The write took effect, only its answer was lost.
@@ -588,6 +591,16 @@ fn update_trouble(
     }
     let since = known.as_ref().map_or_else(Instant::now, |trouble| trouble.since);
     *known = problem.map(|error| Trouble::new(error, since));
+}
+
+/// Logs the beginning of a scan or of streaming. The cause of a stop is logged where it is found.
+fn log_phase(view: &View) {
+    match view.phase {
+        Phase::First => tracing::info!("the initial sync begins"),
+        Phase::Resync => tracing::info!("a resync begins"),
+        Phase::Stream => tracing::info!(revision = view.revision, "streaming the changes of the source"),
+        Phase::Starting | Phase::Counting | Phase::Stopped => {}
+    }
 }
 
 fn log_gap_check(gap: &GapCheck) {

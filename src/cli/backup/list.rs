@@ -40,13 +40,13 @@ pub(super) async fn list(place: &Location, output: Output) -> anyhow::Result<Exi
     let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "VERIFIED", "ENCRYPTED", "FILE"];
     let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
     let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
-    let style = terminal::style();
+    let style = terminal::fitting_style();
     terminal::print(&table(&rows, &style))?;
     let alarms = backups.clone().filter(|backup| corrupt_alarm(backup) == Some(true));
     let ties = backups.filter(|backup| backup.is_from_tie()).map(|backup| (backup, IN_A_TIE));
     for (backup, doubt) in alarms.map(|backup| (backup, UNDER_ALARM)).chain(ties) {
         let warning = format!("{} {doubt}.", printable(&backup.file));
-        terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
+        terminal::print(&format!("{}\n", style.paint(&style.wrap(&warning, 0), Ink::Warning)))?;
     }
     for unread in &catalog.unread {
         let warning = printable(&format!(
@@ -54,10 +54,10 @@ pub(super) async fn list(place: &Location, output: Output) -> anyhow::Result<Exi
             unread.file,
             innermost(&unread.error).trim_end_matches('.')
         ));
-        terminal::print(&format!("{}\n", style.paint(&warning, Ink::Warning)))?;
+        terminal::print(&format!("{}\n", style.paint(&style.wrap(&warning, 0), Ink::Warning)))?;
     }
     for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
-        terminal::print(&timeline::describe(one, &style))?;
+        terminal::print(&style.wrap_lines(&timeline::describe(one, &style)))?;
     }
     Ok(Exit::Done)
 }

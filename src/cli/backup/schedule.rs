@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use futures::{AsyncBufReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::batch::v1::CronJob;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::ResourceExt as _;
 use kube::api::LogParams;
 use quorate_api::backup::BackupMade;
@@ -104,7 +104,7 @@ impl ClusterName {
             else {
                 continue;
             };
-            output.text(&format!(
+            output.sentences(&format!(
                 "EtcdBackup {}: {file} of {}, revision {revision}, {}, {size}.\n",
                 backup.name_any(),
                 crate::style::whole_seconds(time),
@@ -120,7 +120,8 @@ impl ClusterName {
         let tie = tie_flag(&cluster);
         let mut flags = vec![format!("--name={}", self.name), "--report=/dev/termination-log".to_owned()];
         flags.extend(endpoints(&schedule.task, &cluster).into_iter().chain(tie.clone()));
-        let exit = schedule.run(&["backup", "save"], flags, Role::Backup, terminal::print).await?;
+        let print = |line: &str| terminal::print(&terminal::fit(line));
+        let exit = schedule.run(&["backup", "save"], flags, Role::Backup, print).await?;
         Ok(if tie.is_some() && matches!(exit, Exit::Program(0)) { Exit::Degraded } else { exit })
     }
 }
@@ -219,10 +220,15 @@ impl Schedule {
             ))
         })?;
         let mut pod: Pod = serde_json::from_value(pod).context("the CronJob has no valid Pod")?;
-        for container in
-            pod.spec.iter_mut().flat_map(|spec| &mut spec.containers).filter(|_| role == Role::Backup)
-        {
-            CONTAINER.clone_into(&mut container.name);
+        for container in pod.spec.iter_mut().flat_map(|spec| &mut spec.containers) {
+            if role == Role::Backup {
+                CONTAINER.clone_into(&mut container.name);
+            }
+            container.env.get_or_insert_default().extend(terminal::width().map(|columns| EnvVar {
+                name: terminal::COLUMNS_VARIABLE.to_owned(),
+                value: Some(columns.to_string()),
+                value_from: None,
+            }));
         }
         let pod = CommandPod::create(host, &pod).await?;
         let work = async {

@@ -198,7 +198,7 @@ pub(super) fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: T
         };
         status.sites = agent.sites.iter().map(site).collect();
     }
-    status.measured_at = Some(now.to_string());
+    status.measured_at = Some(format!("{now:.3}"));
 }
 
 fn gives_up(failover: &quorate_report::mirror::config::GivesUp) -> GivesUp {

@@ -429,7 +429,7 @@ fn unusable(from: &StartFrom, why: &str) -> String {
 fn checked(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBackup {
     let FetchReport { file, revision, contents, notes, .. } = report;
     let contents = contents.trim_end_matches('.').to_owned();
-    CheckedBackup { store, file, revision, contents, notes, checked: now.to_string() }
+    CheckedBackup { store, file, revision, contents, notes, checked: format!("{now:.0}") }
 }
 
 /// After the check.

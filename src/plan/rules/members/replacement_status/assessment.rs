@@ -90,6 +90,7 @@ pub(crate) fn new_status(
     assessment: &Assessment,
     now: Timestamp,
 ) -> EtcdMemberReplacementStatus {
+    let time = format!("{now:.0}");
     let mut status = replacement.status.clone();
     status.observed_generation = Some(replacement.generation);
     status.phase = Some(assessment.phase);
@@ -99,11 +100,11 @@ pub(crate) fn new_status(
     if let Some(resolved) = &assessment.resolved {
         status.strategy = Some(resolved.strategy);
         status.volume = Some(resolved.volume);
-        status.started_at = Some(now.to_string());
+        status.started_at = Some(time.clone());
     }
     if assessment.volume.is_some_and(|volume| Some(volume) != status.volume) {
         // The time limit starts again with another volume.
-        (status.volume, status.started_at) = (assessment.volume, Some(now.to_string()));
+        (status.volume, status.started_at) = (assessment.volume, Some(time.clone()));
     }
     status.strategy = assessment.strategy.or(status.strategy);
     if assessment.new_member.is_some() {
@@ -112,22 +113,22 @@ pub(crate) fn new_status(
     status.progress.clone_from(&assessment.progress);
     if status.step.as_deref() != Some(assessment.step) {
         if let Some(last) = status.steps.last_mut() {
-            last.finished_at = Some(now.to_string());
+            last.finished_at = Some(time.clone());
         }
         // A step that is repeated with another volume replaces the earlier one of that name.
         status.steps.retain(|step| step.name != assessment.step);
         status.steps.push(StepStatus {
             name: assessment.step.to_owned(),
-            started_at: now.to_string(),
+            started_at: time.clone(),
             finished_at: None,
         });
         status.step = Some(assessment.step.to_owned());
     }
     status.message = Some(assessment.message.clone());
     if assessment.phase.is_over() && status.finished_at.is_none() {
-        status.finished_at = Some(now.to_string());
+        status.finished_at = Some(time.clone());
         if let Some(last) = status.steps.last_mut() {
-            last.finished_at = Some(now.to_string());
+            last.finished_at = Some(time.clone());
         }
     }
     status.conditions =
