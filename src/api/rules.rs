@@ -252,9 +252,9 @@ pub(crate) fn repository_has_no_tag() -> Rule {
 }
 
 pub(crate) fn tag_can_begin_so() -> Rule {
-    Rule::new("self.matches('^([a-zA-Z0-9_][a-zA-Z0-9_.-]*)?$')").message(
-        "image.tagPrefix is the text before the version number in the tag, of letters, digits, _, . and -. Use v, or \"\" \
-         for no text.",
+    Rule::new("self.matches('^([a-zA-Z0-9_][a-zA-Z0-9_.-]*)?([{]version[}][a-zA-Z0-9_.-]*)?$')").message(
+        "image.tagPrefix is the text before the version number in the tag, of letters, digits, _, . and -. Use v, \"\" \
+         for no text, or a whole tag such as {version}-0.",
     )
 }
 
@@ -587,23 +587,17 @@ pub(crate) fn service_annotations_are_free() -> Rule {
         .message("access.service.annotations may not begin with quorate.dev/. Use a prefix of your own.")
 }
 
-/// `what` is `labels` or `annotations`.
-pub(crate) fn keys_are_free(what: &str) -> Rule {
-    Rule::new("self.all(key, !key.startsWith('quorate.dev/') && !key.startsWith('app.kubernetes.io/'))").message(
-        format!(
-            "podTemplate.metadata.{what} may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds \
-             its Pods by them. Use a prefix of your own."
-        )
-        .as_str(),
+/// `field` is the path of labels or annotations below `spec`.
+pub(crate) fn keys_are_free(field: &str) -> Rule {
+    Rule::new(
+        "self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in self) && \
+         !('app.kubernetes.io/component' in self) && !('app.kubernetes.io/managed-by' in self) && \
+         !('app.kubernetes.io/instance' in self)",
     )
-}
-
-/// `what` is `labels` or `annotations`.
-pub(crate) fn volume_keys_are_free(what: &str) -> Rule {
-    Rule::new("self.all(key, !key.startsWith('quorate.dev/') && !key.startsWith('app.kubernetes.io/'))").message(
+    .message(
         format!(
-            "storage.metadata.{what} may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its \
-             volumes by them. Use a prefix of your own."
+            "{field} may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: \
+             the operator and Argo CD find their objects by these keys. Use another key."
         )
         .as_str(),
     )

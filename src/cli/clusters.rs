@@ -1,10 +1,12 @@
 //! Reads EtcdClusters, with messages for those that do not exist or cannot be read.
 
 use anyhow::Context as _;
+use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
 use kube::api::{DynamicObject, ListParams};
 use kube::core::ApiResource;
 use quorate_api::EtcdCluster;
+use quorate_plan::inheritance::Inherited;
 
 use crate::connect::{Host, Objects};
 use crate::problem::Problem;
@@ -44,6 +46,13 @@ pub(crate) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject
         Some(object) => Ok(object),
         None => Err(missing(host, name).await.into()),
     }
+}
+
+/// What the objects of a cluster inherit from it. A command does not know the operator's settings, so it reads the record on the
+/// client Service. Without the permission for that, nothing is inherited.
+pub(crate) async fn inherited(host: &Host, name: &str) -> Inherited {
+    let service = host.objects::<Service>().find(name).await.unwrap_or_default();
+    service.map(|service| Inherited::recorded_on(&service.metadata)).unwrap_or_default()
 }
 
 /// Reads all clusters of a namespace, or of all namespaces.

@@ -8,7 +8,8 @@ use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use quorate_operator::lease::LeaseTimes;
-use quorate_operator::run::{OperatorConfig, run_with_lease_times};
+use quorate_operator::run::{FurtherConfig, OperatorConfig, run_with};
+use quorate_plan::inheritance::{InheritanceRules, KeyPattern};
 use quorate_plan::installation::{ETCD_REPOSITORY, Installation, RollOutLimit};
 
 use crate::exit::Exit;
@@ -59,7 +60,7 @@ pub(crate) struct Arguments {
     /// Repository of etcd's images, unless an EtcdCluster sets another one.
     #[arg(long, env = "QUORATE_ETCD_REPOSITORY", value_name = "REPOSITORY", default_value = ETCD_REPOSITORY)]
     etcd_repository: String,
-    /// Text before the version number in the tags of etcd's images.
+    /// Text before the version number in the tags of etcd's images, or the whole tag with {version} in it.
     #[arg(long, env = "QUORATE_ETCD_TAG_PREFIX", value_name = "TEXT", default_value = "v")]
     etcd_tag_prefix: String,
     /// Secrets with registry credentials in the namespaces of EtcdClusters and EtcdMirrors, unless their spec names
@@ -72,6 +73,12 @@ pub(crate) struct Arguments {
     /// How long such a cluster must be healthy before the next one begins.
     #[arg(long, env = "QUORATE_ROLL_OUTS_SOAK", value_name = "DURATION", default_value = "5m", value_parser = crate::connect::positive)]
     roll_outs_soak: std::time::Duration,
+    /// Labels of a custom resource that all of its objects inherit, separated by commas; a * at the end matches any text.
+    #[arg(long, env = "QUORATE_INHERITED_LABELS", value_name = "KEYS", value_delimiter = ',')]
+    inherited_labels: Vec<KeyPattern>,
+    /// The same for annotations.
+    #[arg(long, env = "QUORATE_INHERITED_ANNOTATIONS", value_name = "KEYS", value_delimiter = ',')]
+    inherited_annotations: Vec<KeyPattern>,
     /// Format of the log.
     #[arg(long, env = "QUORATE_LOG_FORMAT", value_name = "FORMAT", default_value = "auto")]
     log_format: logging::Format,
@@ -147,7 +154,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     };
     let config =
         OperatorConfig { namespaces: named(namespaces), listen, lease_namespace, identity, installation };
-    run_with_lease_times(config, lease_times).await?;
+    let inheritance =
+        InheritanceRules { labels: arguments.inherited_labels, annotations: arguments.inherited_annotations };
+    run_with(config, FurtherConfig { lease_times, inheritance }).await?;
     Ok(Exit::Done)
 }
 

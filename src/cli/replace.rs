@@ -105,8 +105,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     arguments.warn_of_empty_zone(&host).await;
     let replacements = host.objects::<EtcdMemberReplacement>();
     let parameters = PostParams { dry_run: arguments.dry_run, field_manager: Some("quorate-cli".to_owned()) };
-    let created =
-        replacements.send("create", None, replacements.api.create(&parameters, &arguments.object())).await?;
+    let mut object = arguments.object();
+    clusters::inherited(&host, &object.spec.cluster_ref.name).await.add_without_record(&mut object.metadata);
+    let created = replacements.send("create", None, replacements.api.create(&parameters, &object)).await?;
     let name = created.name_any();
     if arguments.dry_run {
         let beside = arguments.rehearse(&status).map_err(Problem::Other)?;

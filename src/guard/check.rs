@@ -25,7 +25,7 @@ const TRIES: usize = 3;
 /// Runs the check beside etcd, if the Pod asks for it. The thread ends with the process.
 pub fn begin(config: &Config, sender: &Sender<Event>) {
     let Some(check) = config.check.clone() else { return };
-    let etcdctl = config.command.first().map_or(Path::new(""), Path::new).with_file_name("etcdctl");
+    let etcdctl = config.programs.path("etcdctl");
     let sender = sender.clone();
     thread::spawn(move || {
         if let Err(why) = check.run(&etcdctl).and_then(|()| check.pass().map_err(|error| error.to_string())) {

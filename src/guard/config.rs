@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::identity::HexId;
+use crate::programs::Programs;
 use crate::wal::Position;
 
 /// etcd's data directory on the volume.
@@ -70,6 +71,7 @@ pub struct Config {
     pub state: PathBuf,
     /// etcd and its arguments.
     pub command: Vec<OsString>,
+    pub programs: Programs,
 }
 
 /// Data for a first start.
@@ -128,6 +130,12 @@ impl Config {
     pub fn read(lookup: Lookup<'_>, command: &[OsString]) -> Result<Self, BadConfiguration> {
         let volume = path(lookup, "QUORATE_VOLUME", "/var/lib/etcd");
         check_command(lookup, command, &volume.join(DATA))?;
+        let mut command = command.to_vec();
+        let etcd = command.first().map(PathBuf::from).unwrap_or_default();
+        let programs = Programs::new(&etcd, lookup("PATH").as_deref());
+        if let (Some(first), Some(name)) = (command.first_mut(), etcd.file_name()) {
+            *first = programs.path(name).into();
+        }
         Ok(Self {
             cluster_uid: required(lookup, "QUORATE_CLUSTER_UID")?,
             adopt_uid: optional(lookup, "QUORATE_ADOPT_UID")?,
@@ -151,7 +159,8 @@ impl Config {
             memory_limit: optional(lookup, "QUORATE_MEMORY_LIMIT")?,
             state: path(lookup, "QUORATE_STATE", "/quorate"),
             volume,
-            command: command.to_vec(),
+            command,
+            programs,
         })
     }
 

@@ -87,6 +87,7 @@ pub mod log;
 pub mod mark;
 pub mod output;
 pub mod probe;
+pub mod programs;
 pub mod refusal;
 pub mod report;
 pub mod resolve;

@@ -117,8 +117,7 @@ pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool
 }
 
 fn etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) -> Result<(), Refusal> {
-    let etcd = config.command.first().map_or(Path::new(""), Path::new);
-    let program = etcd.with_file_name("etcdutl");
+    let program = config.programs.path("etcdutl");
     let output = Command::new(&program)
         .args(["snapshot", "restore"])
         .arg(snapshot)

@@ -11,6 +11,7 @@ use quorate_plan::observed::own_keys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::inheritance::Inheritance;
 use crate::lock::lock;
 
 /// By the kind of the objects.
@@ -88,6 +89,8 @@ impl Cache {
 pub(crate) trait Found: Serialize + DeserializeOwned {
     /// Removes the lists of managed fields, which are half of an object, as far as no rule reads them.
     fn trim(&mut self, kind: &str);
+
+    fn compare_inherited(&self, kind: &str, inheritance: &Inheritance);
 }
 
 impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
@@ -96,6 +99,10 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
             trim(kind, object);
         }
     }
+
+    fn compare_inherited(&self, kind: &str, inheritance: &Inheritance) {
+        self.iter().for_each(|object| inheritance.note(kind, object));
+    }
 }
 
 impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
@@ -103,6 +110,10 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
         for object in self.iter_mut() {
             trim(kind, object);
         }
+    }
+
+    fn compare_inherited(&self, kind: &str, inheritance: &Inheritance) {
+        self.iter().for_each(|object| inheritance.note(kind, object));
     }
 }
 

@@ -22,7 +22,7 @@ impl fmt::Display for Key {
 pub(crate) struct Revision {
     pub(crate) uid: String,
     pub(crate) generation: Option<i64>,
-    /// Their hash. Users ask for restarts and the like by them.
+    /// Hash of the annotations, by which users ask for restarts and the like, and of the labels, which children may inherit.
     pub(crate) annotations: u64,
     pub(crate) resource_version: String,
 }

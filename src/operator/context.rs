@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use kube::Client;
+use kube::api::ObjectMeta;
 use kube::runtime::events::{Recorder, Reporter};
 use quorate_etcd::address::Login;
 use quorate_etcd::membership::Members;
+use quorate_plan::inheritance::InheritanceRules;
 use quorate_plan::installation::Installation;
 use quorate_plan::invariants::checked_plan;
 use quorate_plan::rules::Planner;
@@ -13,6 +15,7 @@ use quorate_plan::rules::Planner;
 use crate::cache::{Cache, Reads};
 use crate::clock::Clock;
 use crate::failure::ApplyError;
+use crate::inheritance::Inheritance;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::permit::WritePermit;
@@ -51,6 +54,8 @@ pub struct Context {
     /// The watched namespaces.
     pub(crate) scopes: Arc<[Scope]>,
     pub(crate) view: View,
+    inheritance_rules: Arc<InheritanceRules>,
+    pub(crate) inheritance: Arc<Inheritance>,
     clock: Clock,
 }
 
@@ -77,6 +82,8 @@ impl Context {
             memory: Arc::new(Memory::new(clock.clone())),
             scopes: Arc::new([Scope::All]),
             view: View::default(),
+            inheritance_rules: Arc::default(),
+            inheritance: Arc::default(),
             clock,
         }
     }
@@ -85,6 +92,16 @@ impl Context {
     #[must_use]
     pub fn with(&self, view: View) -> Self {
         Self { view, ..self.clone() }
+    }
+
+    /// Sets which labels and annotations the objects of a custom resource inherit from it.
+    pub fn set_inheritance_rules(&mut self, rules: InheritanceRules) {
+        self.inheritance_rules = Arc::new(rules);
+    }
+
+    /// The context of one pass over this custom resource.
+    pub(crate) fn for_resource(&self, resource: &ObjectMeta) -> Self {
+        Self { inheritance: Arc::new(Inheritance::of(&self.inheritance_rules, resource)), ..self.clone() }
     }
 
     /// Checks that this reconcile may change something. Every write but a report does so first.

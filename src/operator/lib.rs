@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod context;
 mod control;
 pub mod failure;
+mod inheritance;
 pub mod lease;
 mod ledger;
 pub mod listen;

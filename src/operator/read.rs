@@ -91,8 +91,10 @@ pub(crate) async fn cached<T: Found, E>(
         request.await
     };
     // Boxed, because a request is large, and most are never sent.
-    match &view.object {
-        Some(object) => object.cache.answer(view.reads, (kind, what), Box::pin(request)).await,
-        None => Box::pin(request).await,
-    }
+    let found = match &view.object {
+        Some(object) => object.cache.answer(view.reads, (kind, what), Box::pin(request)).await?,
+        None => Box::pin(request).await?,
+    };
+    found.compare_inherited(kind, &context.inheritance);
+    Ok(found)
 }

@@ -25,7 +25,7 @@ use crate::metrics::Sample;
 use crate::read::cached;
 use crate::requests::REQUEST_DEADLINE;
 use crate::scope::Scope;
-use crate::write::{Notes, publish, put_status};
+use crate::write::{Notes, publish, put_status, update_inherited};
 
 /// Pause after too many passes, and while this replica does not hold the lease.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -94,6 +94,11 @@ pub trait Kind:
 
     /// Whether the change only reports what members have just answered. Only such a status is written from the cache.
     fn only_reports(_before: &Self::Status, _after: &Self::Status) -> bool {
+        false
+    }
+
+    /// Whether the user has asked the operator to change none of its objects.
+    fn is_paused(&self) -> bool {
         false
     }
 
@@ -170,7 +175,7 @@ pub async fn reconcile<K: Kind>(
         let Ok(current) = found.clone().try_parse::<K>() else {
             return unless_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
         };
-        match Box::pin(current.pass(&context, scope.as_deref())).await {
+        match Box::pin(pass(&current, &context, scope.as_deref())).await {
             Ok(Pass::Again) => {}
             Ok(Pass::Done(action)) => return Ok(action),
             Err(ReconcileError::Apply(error)) if error.is_conflict() => {
@@ -185,6 +190,21 @@ pub async fn reconcile<K: Kind>(
         }
     }
     Ok(Action::Wait(PAUSE))
+}
+
+/// One pass. Inherited metadata comes last, so that it delays no repair. It also follows a refused write, because an admission
+/// policy may refuse every change of an object until that has its labels.
+async fn pass<K: Kind>(object: &K, context: &Context, scope: Option<&str>) -> Result<Pass, ReconcileError> {
+    let context = context.for_resource(object.meta());
+    let result = Box::pin(object.pass(&context, scope)).await;
+    let has_ended = match &result {
+        Ok(pass) => matches!(pass, Pass::Done(_)),
+        Err(error) => matches!(error, ReconcileError::Apply(error) if error.is_refusal()),
+    };
+    if has_ended && !object.is_paused() {
+        update_inherited(&context, object).await?;
+    }
+    result
 }
 
 fn unless_cached(result: Result<Action, ReconcileError>) -> Result<Action, ReconcileError> {

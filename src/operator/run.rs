@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use kube::client::ClientBuilder;
 use kube::{Client, Config as ClientConfig};
 use quorate_client::members::Dialled;
+use quorate_plan::inheritance::InheritanceRules;
 use quorate_plan::installation::Installation;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;
@@ -40,6 +41,13 @@ pub struct OperatorConfig {
     pub installation: Installation,
 }
 
+/// The place for new settings. The library exports [`OperatorConfig`], so that type cannot get further fields.
+#[derive(Default)]
+pub struct FurtherConfig {
+    pub lease_times: LeaseTimes,
+    pub inheritance: InheritanceRules,
+}
+
 /// Why the operator has ended.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
@@ -59,20 +67,17 @@ pub enum RunError {
 
 /// Runs until SIGTERM, or until the lease is lost.
 pub fn run(config: OperatorConfig) -> BoxFuture<'static, Result<(), RunError>> {
-    run_with_lease_times(config, LeaseTimes::default())
+    run_with(config, FurtherConfig::default())
 }
 
-/// The same with other times for the leader election.
-pub fn run_with_lease_times(
-    config: OperatorConfig,
-    times: LeaseTimes,
-) -> BoxFuture<'static, Result<(), RunError>> {
+/// The same with the settings that [`OperatorConfig`] lacks.
+pub fn run_with(config: OperatorConfig, further: FurtherConfig) -> BoxFuture<'static, Result<(), RunError>> {
     // An `async fn` is compiled in the crate that polls it: without the box, the whole operator would be for each edit of
     // the command line.
-    Box::pin(operate(config, times))
+    Box::pin(operate(config, further))
 }
 
-async fn operate(config: OperatorConfig, times: LeaseTimes) -> Result<(), RunError> {
+async fn operate(config: OperatorConfig, further: FurtherConfig) -> Result<(), RunError> {
     raise_file_limit();
     let clock = ApiserverClock::new(Arc::new(jiff::Timestamp::now));
     let (client, watches) = clients(clock.clone()).await.map_err(RunError::Client)?;
@@ -84,7 +89,7 @@ async fn operate(config: OperatorConfig, times: LeaseTimes) -> Result<(), RunErr
 
     let mut candidate =
         Candidate::new(client.clone(), &config.lease_namespace, config.identity.clone(), authority.clone())
-            .with_times(times);
+            .with_times(further.lease_times);
     tracing::info!(identity = config.identity, "waiting for the lease");
     tokio::select! {
         () = candidate.acquire() => {}
@@ -98,6 +103,7 @@ async fn operate(config: OperatorConfig, times: LeaseTimes) -> Result<(), RunErr
     if !config.namespaces.is_empty() {
         context.scopes = config.namespaces.iter().cloned().map(Scope::One).collect();
     }
+    context.set_inheritance_rules(further.inheritance);
     let context = Arc::new(context);
     let controllers = controllers(&context, watches);
     let result = tokio::select! {

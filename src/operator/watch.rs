@@ -60,7 +60,8 @@ pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     Watches::none().and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
         let key = Key { namespace: object.namespace()?, name: object.name_any() };
         let (uid, resource_version) = (object.uid()?, object.resource_version()?);
-        let annotations = BuildHasherDefault::<DefaultHasher>::new().hash_one(object.annotations());
+        let annotations =
+            BuildHasherDefault::<DefaultHasher>::new().hash_one((object.labels(), object.annotations()));
         let version = Revision { uid, generation: object.metadata.generation, annotations, resource_version };
         Some(match sight {
             Sight::Listed => Change::Listed { key, version, is_quiet: is_quiet(object) },

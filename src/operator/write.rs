@@ -80,12 +80,14 @@ pub(crate) async fn put(
         return Ok(false);
     }
     let (parameters, patch) = if manifest.get("kind").is_some() {
+        // The apply replaces the record of inherited keys, so former ones must be removed first.
+        if let Some(patch) = context.inheritance.take_patch(&object) {
+            patch_inherited(context, api, &object, &patch).await?;
+        }
+        let manifest = context.inheritance.metadata.added_to(kind, manifest);
         (PatchParams::apply(names::MANAGER).force(), Patch::Apply(manifest))
     } else {
-        (
-            PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() },
-            Patch::Merge(manifest),
-        )
+        (merge_parameters(), Patch::Merge(manifest.clone()))
     };
     let after =
         write(context, "apply", format!("{kind} {name}"), api.patch(&name, &parameters, &patch)).await?;
@@ -94,6 +96,60 @@ pub(crate) async fn put(
         context.memory.was_futile(of, object, applied, same);
     }
     Ok(same.is_none())
+}
+
+fn merge_parameters() -> PatchParams {
+    PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() }
+}
+
+/// Patches the objects that this pass has read with other metadata than they inherit. A refusal is only an event, because the
+/// objects work all the same.
+pub(crate) async fn update_inherited<K>(context: &Context, resource: &K) -> Result<(), ApplyError>
+where
+    K: Resource<DynamicType = ()>,
+{
+    let namespace = resource.namespace().unwrap_or_default();
+    let mut refusals = Vec::new();
+    for (object, patch) in context.inheritance.take_patches() {
+        refusals
+            .extend(patch_inherited(context, &api(context, &namespace, object.0), &object, &patch).await?);
+    }
+    if let Some(refusal) = refusals.first() {
+        let note = format!(
+            "Inherited labels and annotations are not written: {}. Correct them on this {}.",
+            refusal.trim_end_matches('.'),
+            K::kind(&())
+        );
+        publish(context, resource, vec![(Reason::ReconcileError, note)]).await;
+    }
+    Ok(())
+}
+
+/// Returns Kubernetes' refusal, if any. A patch that is refused or reverted is not repeated at once.
+async fn patch_inherited(
+    context: &Context,
+    api: &Api<DynamicObject>,
+    (kind, name): &(ObjectKind, String),
+    patch: &Value,
+) -> Result<Option<String>, ApplyError> {
+    let owner = context.inheritance.owner.as_deref().unwrap_or_default();
+    let version = patch.pointer("/metadata/resourceVersion").and_then(Value::as_str).unwrap_or_default();
+    let (key, applied) = ((*kind, format!("{name}/inherited")), fingerprint(patch));
+    if context.memory.futile(owner, &key, version) == Some(applied) {
+        return Ok(None);
+    }
+    let (parameters, patch) = (merge_parameters(), Patch::Merge(patch));
+    let refused =
+        match write(context, "label", format!("{kind} {name}"), api.patch(name, &parameters, &patch)).await {
+            Ok(after) if after.resource_version().as_deref() == Some(version) => None,
+            Ok(_) => return Ok(None),
+            // The object has changed or is gone, and the next pass compares it again.
+            Err(error) if error.is_overtaken() => return Ok(None),
+            Err(error) if error.is_refusal() => Some(refusal(&error)),
+            Err(error) => return Err(error),
+        };
+    context.memory.was_futile(owner, key, applied, version);
+    Ok(refused)
 }
 
 /// Adds or removes one finalizer of an object, unless that has changed since it was read.
@@ -117,7 +173,7 @@ where
     let (name, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
     let api: Api<DynamicObject> =
         Api::namespaced_with(context.client.clone(), &namespace, &ApiResource::erase::<K>(&()));
-    let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
+    let parameters = merge_parameters();
     let what = format!("{} {name}", K::kind(&()));
     let patched =
         write(context, "change the finalizers of", what, api.patch(&name, &parameters, &patch)).await?;

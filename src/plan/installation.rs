@@ -22,7 +22,7 @@ pub struct Installation {
     pub groups: Vec<(&'static str, Option<i64>)>,
     /// Repository of etcd's images.
     pub etcd_repository: String,
-    /// Text before the version number in the tags of etcd's images.
+    /// Text before the version number in the tags of etcd's images, or the whole tag with `{version}` in it.
     pub etcd_tag_prefix: String,
     /// Names of Secrets with registry credentials, in the namespace of each Pod.
     pub pull_secrets: Vec<String>,

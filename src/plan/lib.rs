@@ -28,6 +28,7 @@ pub mod backup;
 mod cluster;
 pub mod desired;
 pub mod facts;
+pub mod inheritance;
 pub mod installation;
 pub mod invariants;
 pub mod kind;

@@ -64,8 +64,12 @@ pub const APART: &str = "quorate.dev/apart";
 pub const CAUSE: &str = "quorate.dev/cause";
 /// Annotation beside [`CAUSE`]: the node of the failed member.
 pub const NODE: &str = "quorate.dev/node";
+/// Label: `etcd` for the objects of an EtcdCluster, and `quorate` for those of other kinds.
+pub const APPLICATION: &str = "app.kubernetes.io/name";
 /// Annotation on a volume: `status.nextSerial`, once the volume of the newest member is gone. An adoption continues from it.
 pub const NEXT_SERIAL: &str = "quorate.dev/next-serial";
+/// Annotation on an object: the labels and annotations that it has inherited from its custom resource, as JSON.
+pub const INHERITED: &str = "quorate.dev/inherited";
 /// Annotation on an object: hash of the settings that it was created from.
 pub const TEMPLATE: &str = "quorate.dev/template";
 /// Annotation on a member's Pod: hash of the settings that the member can take over only by a restart.

@@ -119,7 +119,7 @@ fn every_field_has_a_case() {
 }
 
 /// Lets the operator work until nothing has changed for a while.
-fn at_rest(world: World) -> World {
+pub(crate) fn at_rest(world: World) -> World {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let world = Arc::new(Mutex::new(world));
@@ -141,7 +141,7 @@ fn at_rest(world: World) -> World {
     world
 }
 
-fn created(spec: &Value) -> World {
+pub(crate) fn created(spec: &Value) -> World {
     let mut world = World::new();
     let now = world.clock();
     for kind in ["Secret", "ServiceAccount"] {

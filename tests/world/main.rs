@@ -55,6 +55,7 @@ mod guests;
 mod handover_invariants;
 mod held_steps;
 mod illness;
+mod inheritance;
 mod invariants;
 mod kubelet;
 mod mirror_reconcile;
@@ -136,6 +137,8 @@ pub(crate) struct World {
     /// Whether another node holds the volume with the backups, so that Pods wait to mount it.
     pub(crate) store_is_held: bool,
     pub(crate) sizes: size::Sizes,
+    /// The setting of operators that start from now on.
+    pub(crate) inheritance: quorate_plan::inheritance::InheritanceRules,
     pub(crate) illnesses: illness::Illnesses,
     pub(crate) contents: contents::Contents,
     /// How long a volume takes to attach to a new Pod.
@@ -197,6 +200,7 @@ impl World {
             backup_is_lost: false,
             store_is_held: false,
             sizes: size::Sizes::default(),
+            inheritance: quorate_plan::inheritance::InheritanceRules::default(),
             illnesses: illness::Illnesses::default(),
             contents: contents::Contents::default(),
             attaching: 0,

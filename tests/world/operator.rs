@@ -390,6 +390,7 @@ fn context(name: &'static str, world: &Shared, gate: &Arc<Gate>, planner: Planne
     let (way, image, metrics) = (Way(gate.clone()), Installation::of("quorate:world"), Metrics::new());
     let mut context = Context::new(client, Arc::new(way), clock.clock(), image, Arc::new(metrics), authority);
     context.planner = planner;
+    context.set_inheritance_rules(lock(world).inheritance.clone());
     Arc::new(context)
 }
 

@@ -23,8 +23,8 @@ pub struct ImageSpec {
     #[schemars(length(max = 255))]
     #[x_kube(validation = rules::repository_has_no_tag())]
     pub repository: Option<String>,
-    /// Text before the version number in the image's tag, such as "" if the tag is 3.6.18. Default: the text that is
-    /// set for the installation, else v.
+    /// Text before the version number in the image's tag, such as "" if the tag is 3.6.18. For a tag with a suffix, write
+    /// the whole tag with {version} in it, such as "{version}-0". Default: the text that is set for the installation, else v.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = rules::tag_can_begin_so())]
     #[schemars(length(max = 64))]

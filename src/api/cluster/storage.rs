@@ -70,16 +70,18 @@ impl ExistingVolumes {
 /// Additional labels and annotations of PersistentVolumeClaims.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Default)]
 pub struct VolumeMetadata {
-    /// Additional labels of the claims. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none.
+    /// Additional labels of the claims. Names that begin with quorate.dev/ are refused, and so are
+    /// app.kubernetes.io/name, component, managed-by and instance. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
-    #[x_kube(validation = rules::volume_keys_are_free("labels"))]
+    #[x_kube(validation = rules::keys_are_free("storage.metadata.labels"))]
     pub labels: BTreeMap<String, String>,
 
-    /// Additional annotations of the claims. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none.
+    /// Additional annotations of the claims. Names that begin with quorate.dev/ are refused, and so are
+    /// app.kubernetes.io/name, component, managed-by and instance. Default: none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
-    #[x_kube(validation = rules::volume_keys_are_free("annotations"))]
+    #[x_kube(validation = rules::keys_are_free("storage.metadata.annotations"))]
     pub annotations: BTreeMap<String, String>,
 }
 

@@ -10,6 +10,7 @@ use kube::ResourceExt as _;
 use kube::api::LogParams;
 use quorate_api::EtcdCluster;
 use quorate_plan::desired::restore_order::RestoreOrder;
+use quorate_plan::inheritance::Inherited;
 use quorate_plan::names;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::restore::pods::Model;
@@ -77,7 +78,11 @@ impl Inspection<'_> {
             "the volume {member} is being deleted, and would go when the members stop. If you need its data, save them first with `kubectl quorate backup save`. Then delete the Pod {member}"
         );
         let seconds = i64::try_from(self.patience.as_secs()).unwrap_or(i64::MAX).saturating_add(60);
-        let [little, larger] = self.model.inspection(member, node.as_deref(), seconds);
+        let inherited = Inherited::recorded_on(&claim.metadata);
+        let [little, larger] = self.model.inspection(member, node.as_deref(), seconds).map(|mut pod| {
+            inherited.add_without_record(&mut pod.metadata);
+            pod
+        });
         let pod = match CommandPod::create(host, &little).await {
             Err(Problem::Forbidden(_)) => CommandPod::create(host, &larger).await?,
             created => created?,

@@ -232,10 +232,12 @@ impl InPlace {
     }
 
     pub(super) async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
+        let mut object = object.clone();
+        clusters::inherited(&self.host, &self.name).await.add_without_record(&mut object.metadata);
         let create = async |dry_run| {
             let parameters = PostParams { dry_run, ..PostParams::default() };
             let restores = self.host.objects::<EtcdRestore>();
-            restores.send("create", None, restores.api.create(&parameters, object)).await
+            restores.send("create", None, restores.api.create(&parameters, &object)).await
         };
         let outdated = |what: &str| {
             Problem::Usage(format!(

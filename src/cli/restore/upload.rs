@@ -88,7 +88,9 @@ pub(crate) async fn upload(
     if found.as_ref().is_some_and(|claim| claim.annotations().contains_key(UPLOADED)) {
         return Ok((name, FILE.to_owned()));
     }
-    let pod = receiver(host, cluster, &name, bytes).await?;
+    let inherited = crate::clusters::inherited(host, &cluster.name_any()).await;
+    let mut pod = receiver(host, cluster, &name, bytes).await?;
+    inherited.add_without_record(&mut pod.metadata);
     if found.is_none() {
         let claim = json!({
             "metadata": {"name": name, "ownerReferences": [cluster.owner_ref(&())]},
@@ -98,13 +100,9 @@ pub(crate) async fn upload(
                 "resources": {"requests": {"storage": format!("{}Gi", (bytes + bytes / 5).div_ceil(1 << 30).max(1))}},
             },
         });
-        claims
-            .send(
-                "create",
-                Some(&name),
-                claims.api.create(&PostParams::default(), &serde_json::from_value(claim)?),
-            )
-            .await?;
+        let mut claim: PersistentVolumeClaim = serde_json::from_value(claim)?;
+        inherited.add_without_record(&mut claim.metadata);
+        claims.send("create", Some(&name), claims.api.create(&PostParams::default(), &claim)).await?;
     }
     let pod = CommandPod::create(host, &pod).await?;
     let sent = pod.run(1, send(host, &pod, path, bytes)).await;

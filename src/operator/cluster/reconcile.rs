@@ -91,6 +91,10 @@ impl Kind for EtcdCluster {
         status::only_reports(before, after)
     }
 
+    fn is_paused(&self) -> bool {
+        self.spec.paused
+    }
+
     fn events(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
         let notes = [leader_change, data_warning, new_repair, restored, fast_again]
             .into_iter()

@@ -15,6 +15,7 @@ use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_plan::desired::Desired;
+use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::names::is_name;
 use quorate_plan::observed::member_pod::MemberPod;
@@ -241,7 +242,9 @@ pub(super) async fn put_secret(
         return write(context, "patch", what, api.patch(&name, &parameters, &patch)).await.map(drop);
     }
     let create = async {
-        let secret = serde_json::from_value(manifest.clone()).map_err(kube::Error::SerdeError)?;
+        let secret =
+            serde_json::from_value(context.inheritance.metadata.added_to(ObjectKind::Secret, manifest))
+                .map_err(kube::Error::SerdeError)?;
         api.create(&PostParams { field_manager, dry_run: false }, &secret).await
     };
     write(context, "create", what, create).await.map(drop)

@@ -40,7 +40,7 @@ use crate::context::Context;
 use crate::failure::ReconcileError;
 use crate::ledger;
 use crate::scope::Scope;
-use crate::write::{refusal, set_finalizer};
+use crate::write::{refusal, set_finalizer, update_inherited};
 
 /// What is remembered of one cluster. It only saves requests.
 #[derive(Default)]
@@ -490,6 +490,7 @@ async fn finish(
     unrecorded: Option<&String>,
 ) -> Finished {
     let is_deleted = user.object.metadata.deletion_timestamp.is_some();
+    let context = &context.for_resource(&user.object.metadata);
     let secret = match (&draft, unrecorded) {
         (_, Some(why)) => {
             InSecret::Failed(format!("the cluster's record of certificates cannot be used ({why})"))
@@ -513,7 +514,13 @@ async fn finish(
             let status = status(&user.object, refusal, (&in_etcd, &secret), circumstances, context.now());
             objects::report(context, &mut user.object, status).await?;
         }
-        if is_free { set_finalizer(context, &mut user.object, names::USER, false).await } else { Ok(()) }
+        if is_free {
+            set_finalizer(context, &mut user.object, names::USER, false).await?;
+        }
+        if let Ok(Some(found)) = &user.secret {
+            context.inheritance.note("Secret", found);
+        }
+        update_inherited(context, &user.object).await
     };
     let written = written.await;
     if let Err(error) = &written {

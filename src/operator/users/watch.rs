@@ -58,7 +58,8 @@ pub(super) fn cluster_of(user: &DynamicObject) -> Option<Key> {
 impl Index {
     /// The clusters that it has named before, and names now.
     fn user(&mut self, user: &DynamicObject, sight: Sight) -> Vec<Key> {
-        let hash = fingerprint(&json!([user.uid(), user.metadata.generation, user.annotations()]));
+        let hash =
+            fingerprint(&json!([user.uid(), user.metadata.generation, user.labels(), user.annotations()]));
         let after = cluster_of(user).filter(|_| sight != Sight::Deleted).map(|cluster| (hash, cluster));
         let before = self.users.remove(&key(user));
         self.users.extend(after.clone().map(|after| (key(user), after)));

@@ -330,7 +330,10 @@ pub(crate) fn image(spec: &EtcdClusterSpec, installation: &Installation, version
     let prefix = image.tag_prefix.as_ref().unwrap_or(&installation.etcd_tag_prefix);
     match image.digest {
         Some(digest) => format!("{repository}@{digest}"),
-        None => format!("{repository}:{prefix}{version}"),
+        None => {
+            let (prefix, suffix) = prefix.split_once("{version}").unwrap_or((prefix, ""));
+            format!("{repository}:{prefix}{version}{suffix}")
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub const USER: i64 = 65532;
 /// `app.kubernetes.io/instance` is not among them, because Argo CD may track its own objects by it. A volume, for example,
 /// has no owner, so an Argo CD application with the name of the cluster would take it for its own, and delete it.
 pub fn labels(application: &str, name: (&str, &str), uid: (&str, &str)) -> BTreeMap<String, String> {
-    strings([("app.kubernetes.io/name", application), (names::MANAGED_BY, names::MANAGER), name, uid])
+    strings([(names::APPLICATION, application), (names::MANAGED_BY, names::MANAGER), name, uid])
 }
 
 /// Labels or annotations.

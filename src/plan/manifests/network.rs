@@ -3,7 +3,7 @@
 //! **Invariant:** every selector has the UID of the EtcdCluster, because Pods of an earlier one may still run. Only while such
 //! Pods are adopted do the Services select both UIDs, so that they never lack endpoints.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use quorate_etcd::flags::{CLIENT_PORT, GATEWAY_PORT, METRICS_PORT, PEER_PORT, url};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -35,11 +35,11 @@ pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(Obj
 pub(crate) fn without_former_keys(observed: &Observed, kind: ObjectKind, manifest: &Value) -> Option<Value> {
     let name = name_of(manifest);
     let found = observed.children.get(&(kind, name.clone()))?;
-    let entries = Vec::<ManagedFieldsEntry>::deserialize(found.pointer("/metadata/managedFields")?).ok()?;
+    let metadata = ObjectMeta::deserialize(found.get("metadata")?).ok()?;
     let has = |object: &Value, section: Section, key: &str| {
         object.pointer(section.pointer()).is_some_and(|map| map.get(key).is_some())
     };
-    let mut former = own_keys(&entries);
+    let mut former = own_keys(&metadata);
     // No label comes from the spec. The members are unknown during a restore, while Pods that refer to their key must still start.
     former.retain(|(section, key)| {
         *section != Section::Labels

@@ -184,17 +184,17 @@ impl VolumeDetails {
 }
 
 fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
-    let mut keys = own_keys(claim.managed_fields());
+    let mut keys = own_keys(&claim.metadata);
     // A webhook may have removed a key from the create, and the operator still owns it.
     keys.retain(|(section, key)| match section {
         Section::Labels => claim.labels().contains_key(key),
         Section::Annotations => claim.annotations().contains_key(key),
         Section::Data => false,
     });
-    // The CRD keeps these prefixes for the operator's own keys.
-    keys.retain(|(_, key)| {
-        key == names::METADATA || !(key.starts_with("quorate.dev/") || key.starts_with("app.kubernetes.io/"))
-    });
+    // The CRD keeps these keys for the operator.
+    let is_reserved =
+        |key: &str| key.starts_with("quorate.dev/") || [names::APPLICATION, names::MANAGED_BY].contains(&key);
+    keys.retain(|(_, key)| key == names::METADATA || !is_reserved(key));
     keys
 }
 

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry, ObjectMeta};
 use serde_json::{Map, Value, json};
 
+use crate::inheritance::Inherited;
 use crate::kind::ObjectKind;
 use crate::names;
 
@@ -43,9 +44,14 @@ impl Section {
 
 pub type OwnKeys = BTreeSet<(Section, String)>;
 
-pub fn own_keys(entries: &[ManagedFieldsEntry]) -> OwnKeys {
-    let (mut own, mut others) = (OwnKeys::new(), OwnKeys::new());
-    for entry in entries {
+/// Inherited keys are not among them, because [`crate::inheritance`] removes those.
+pub fn own_keys(object: &ObjectMeta) -> OwnKeys {
+    let inherited = Inherited::recorded_on(object);
+    let mut others: OwnKeys = inherited.labels.into_keys().map(|key| (Section::Labels, key)).collect();
+    let annotations = inherited.annotations.into_keys().chain([names::INHERITED.to_owned()]);
+    others.extend(annotations.map(|key| (Section::Annotations, key)));
+    let mut own = OwnKeys::new();
+    for entry in object.managed_fields.iter().flatten() {
         let keys = if entry.manager.as_deref() == Some(names::MANAGER) { &mut own } else { &mut others };
         for section in Section::ALL {
             let fields = section.fields(entry).into_iter().flat_map(Map::keys);
@@ -103,11 +109,12 @@ mod tests {
             trim(&mut entry);
             entry
         };
-        let keys = own_keys(&[
+        let entries = vec![
             entry("quorate", "Update", json!({".": {}, "f:a/created": {}, "f:shared": {}})),
             entry("quorate", "Apply", json!({"f:applied": {}})),
             entry("kubectl", "Apply", json!({"f:shared": {}, "f:theirs": {}})),
-        ]);
+        ];
+        let keys = own_keys(&ObjectMeta { managed_fields: Some(entries), ..ObjectMeta::default() });
         let annotations = json!({"a/created": null, "applied": null});
         let patch = json!({"metadata": {"name": "main", "resourceVersion": "7", "annotations": annotations}});
         assert_eq!(removal("main", "7", &keys), Some(patch));

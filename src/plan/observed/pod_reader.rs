@@ -207,12 +207,13 @@ pub(super) fn command(pod: &Pod) -> Vec<String> {
 fn release(pod: &Pod) -> Option<String> {
     let image = etcd_of(pod)?.image.as_deref().filter(|image| !image.contains('@'))?;
     let (_, tag) = image.rsplit_once(':')?;
-    // The version is the end of the tag, because the prefix of a tag may contain digits, too.
-    let begins = tag
-        .rmatch_indices("3.")
-        .map(|(at, _)| at)
-        .find(|at| tag.split_at(*at).1.matches('.').count() == 2)?;
-    Some(tag.split_at(begins).1.to_owned())
+    // The last version counts, because the prefix of a tag may contain digits, too.
+    tag.rmatch_indices("3.").find_map(|(at, _)| {
+        let mut parts =
+            tag.split_at(at).1.split(|character: char| character != '.' && !character.is_ascii_digit());
+        let numbers = parts.next()?.trim_end_matches('.');
+        (numbers.matches('.').count() == 2).then(|| numbers.to_owned())
+    })
 }
 
 /// The URLs in `--initial-cluster=a=https://…,b=https://…`.

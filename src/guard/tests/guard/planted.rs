@@ -54,6 +54,7 @@ pub(crate) fn config() -> Config {
         volume: PathBuf::new(),
         state: PathBuf::new(),
         command: Vec::new(),
+        programs: quorate_guard::programs::Programs::default(),
     }
 }
 

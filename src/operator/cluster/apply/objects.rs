@@ -153,7 +153,8 @@ pub(crate) async fn create(
         what: format!("{kind} {name}"),
         source: kube::Error::SerdeError(source),
     };
-    let object: DynamicObject = serde_json::from_value(manifest.clone()).map_err(bug)?;
+    let object: DynamicObject =
+        serde_json::from_value(context.inheritance.metadata.added_to(kind, manifest)).map_err(bug)?;
     let parameters = PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() };
     let api = api(context, &desired.namespace, kind);
     match write(context, "create", format!("{kind} {name}"), api.create(&parameters, &object)).await {

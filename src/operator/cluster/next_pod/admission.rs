@@ -6,6 +6,7 @@ use kube::{Api, ResourceExt};
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::next_pod::quota::Exceeded;
 use quorate_plan::facts::next_pod::{has_present_spec, quota};
+use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::guard;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
@@ -21,8 +22,9 @@ use crate::remedy::cure;
 
 /// The Pods that the operator would try to create for a manifest, in its order (`create_pod`).
 fn list_variants(context: &Context, desired: &Desired, manifest: &Value) -> Vec<Pod> {
-    let mounted = context.memory.mounts_guard(&desired.namespace).then(|| guard::mounted(manifest));
-    mounted.into_iter().chain([manifest.clone()]).filter_map(|pod| serde_json::from_value(pod).ok()).collect()
+    let manifest = context.inheritance.metadata.added_to(ObjectKind::Pod, manifest);
+    let mounted = context.memory.mounts_guard(&desired.namespace).then(|| guard::mounted(&manifest));
+    mounted.into_iter().chain([manifest]).filter_map(|pod| serde_json::from_value(pod).ok()).collect()
 }
 
 async fn dry_run(context: &Context, desired: &Desired, pod: &Pod) -> Result<Pod, ObserveError> {

@@ -1,0 +1,80 @@
+//! Gives the objects of a custom resource the metadata that they inherit from it ([`quorate_plan::inheritance`]).
+//!
+//! New objects get it when they are written. Existing ones are compared as the reconcile reads them, so this costs no request
+//! unless something has changed.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use kube::api::ObjectMeta;
+use kube::{Resource, ResourceExt};
+use quorate_api::GROUP;
+use quorate_plan::inheritance::{InheritanceRules, Inherited};
+use quorate_plan::kind::ObjectKind;
+use quorate_plan::names;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::lock::lock;
+
+/// The kinds that Quorate makes for a custom resource.
+const CHILDREN: [ObjectKind; 11] = [
+    ObjectKind::ConfigMap,
+    ObjectKind::CronJob,
+    ObjectKind::Deployment,
+    ObjectKind::EndpointSlice,
+    ObjectKind::EtcdMemberReplacement,
+    ObjectKind::Job,
+    ObjectKind::PersistentVolumeClaim,
+    ObjectKind::Pod,
+    ObjectKind::PodDisruptionBudget,
+    ObjectKind::Secret,
+    ObjectKind::Service,
+];
+
+/// The state of one pass over one custom resource.
+#[derive(Default)]
+pub(crate) struct Inheritance {
+    pub(crate) metadata: Inherited,
+    /// UID of the custom resource; `None` outside of a pass.
+    pub(crate) owner: Option<String>,
+    /// Merge patches for the objects that were read with other metadata, by kind and name.
+    patches: Mutex<BTreeMap<(ObjectKind, String), Value>>,
+}
+
+impl Inheritance {
+    pub(crate) fn of(rules: &InheritanceRules, resource: &ObjectMeta) -> Self {
+        Self { metadata: rules.select(resource), owner: resource.uid.clone(), patches: Mutex::default() }
+    }
+
+    /// Compares an object that was read.
+    pub(crate) fn note<K: Resource + Serialize>(&self, kind: &str, object: &K) {
+        let metadata = object.meta();
+        if self.metadata.is_on(metadata) || metadata.deletion_timestamp.is_some() || !self.owns(metadata) {
+            return;
+        }
+        if let Some(kind) = CHILDREN.into_iter().find(|child| child.name() == kind) {
+            lock(&self.patches)
+                .insert((kind, object.name_any()), self.metadata.patch_for(kind, &json!(object)));
+        }
+    }
+
+    /// I-11. An object has one custom resource at most, so that two never revert each other's metadata.
+    fn owns(&self, object: &ObjectMeta) -> bool {
+        let mut owners = object.owner_references.iter().flatten();
+        let controller =
+            owners.find(|owner| owner.controller == Some(true) && owner.api_version.starts_with(GROUP));
+        // Volumes, and the Pods of Jobs and Deployments, have the UID only in a label.
+        let labels = [names::BACKUP_UID, names::MIRROR_UID, names::USER_UID, names::CLUSTER_UID];
+        let by_label = labels.into_iter().find_map(|label| object.labels.as_ref()?.get(label));
+        self.owner.is_some() && self.owner.as_ref() == controller.map(|owner| &owner.uid).or(by_label)
+    }
+
+    pub(crate) fn take_patch(&self, object: &(ObjectKind, String)) -> Option<Value> {
+        lock(&self.patches).remove(object)
+    }
+
+    pub(crate) fn take_patches(&self) -> BTreeMap<(ObjectKind, String), Value> {
+        std::mem::take(&mut lock(&self.patches))
+    }
+}
