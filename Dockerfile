@@ -1,5 +1,5 @@
 # The image of operator, guard and command line. The test cluster builds the same image without Docker.
-ARG RUST_IMAGE=rust:1.95-bookworm
+ARG RUST_IMAGE=docker.io/library/rust:1.95-bookworm
 FROM $RUST_IMAGE AS build
 WORKDIR /source
 COPY . .
@@ -9,6 +9,17 @@ RUN cargo build --locked --release --package quorate \
  && install -D --strip --target-directory /out/usr/local/bin target/release/quorate target/release/quorate-guard \
  && ldd target/release/quorate | grep -o '/[^ ]*' | xargs cp --parents --dereference --target-directory /out \
  && rm -r target
+# Scanners find the copied libraries by their package records. The licences of these and of the crates must go with their code.
+RUN mkdir -p /out/etc /out/var/lib/dpkg/status.d /out/usr/share/doc/quorate/crates \
+ && cp /etc/os-release /out/etc && cp LICENSE /out/usr/share/doc/quorate \
+ && for package in libc6 libgcc-s1; do \
+      dpkg-query --status "$package" > "/out/var/lib/dpkg/status.d/$package" \
+      && install -D --mode 644 "/usr/share/doc/$package/copyright" "/out/usr/share/doc/$package/copyright" || exit; \
+    done \
+ && cp -RL --parents /usr/share/common-licenses /out \
+ && cd "$CARGO_HOME"/registry/src/*/ \
+ && find . -maxdepth 3 -type f \( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'notice*' \) ! -name '*.rs' \
+      -exec cp --parents --no-preserve=mode --target-directory /out/usr/share/doc/quorate/crates {} +
 
 FROM scratch
 ARG VERSION=unknown

@@ -4,6 +4,8 @@
 # The name of the image in deploy/install.yaml and in the chart.
 placeholder=ghcr.io/quorate/quorate
 version=v$(sed -n 's/^version: //p' deploy/chart/Chart.yaml)
+# The program that builds and pushes images: docker or podman.
+engine=docker
 
 fail() {
     printf 'error: %s\n' "$*" >&2
@@ -25,6 +27,13 @@ check_registry() {
     esac
 }
 
+# check_image NAME[:TAG][@DIGEST], likewise.
+check_image() {
+    case $1 in
+        *[!A-Za-z0-9._:/@-]* | *://* | [!a-z0-9]*) fail "\"$1\" is not an image: write it as registry.example/quorate:$version" ;;
+    esac
+}
+
 # Docker speaks plain HTTP with such a registry by itself. Other programs need a flag.
 is_on_loopback() {
     case $1 in
@@ -38,7 +47,7 @@ build_image() (
     name=$1 architecture=$2
     shift 2
     # With attestations the image would be an index, which cannot be part of another one.
-    BUILDX_NO_DEFAULT_ATTESTATIONS=1 docker build --platform "linux/$architecture" --tag "$name" --build-arg "VERSION=$version" \
+    BUILDX_NO_DEFAULT_ATTESTATIONS=1 "$engine" build --platform "linux/$architecture" --tag "$name" --build-arg "VERSION=$version" \
         ${QUORATE_RUST_IMAGE:+--build-arg "RUST_IMAGE=$QUORATE_RUST_IMAGE"} "$@" .
 )
 
@@ -48,11 +57,11 @@ push_image() (
     shift 2
     if is_on_loopback "$name"; then insecure=--insecure; fi
     for architecture; do
-        docker tag "$built-$architecture" "$name-$architecture" && docker push "$name-$architecture" || exit
+        "$engine" tag "$built-$architecture" "$name-$architecture" && "$engine" push "$name-$architecture" || exit
         shift
         set -- "$@" "$name-$architecture"
     done
-    docker manifest create --amend $insecure "$name" "$@" && docker manifest push --purge $insecure "$name"
+    "$engine" manifest create --amend $insecure "$name" "$@" && "$engine" manifest push --purge $insecure "$name"
 )
 
 # manifests IMAGE: prints deploy/install.yaml with this image.

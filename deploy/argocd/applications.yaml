@@ -17,6 +17,9 @@ spec:
       releaseName: quorate
       valuesObject:
         createNamespace: true
+        # Where you have pushed Quorate's image.
+        image:
+          repository: registry.example/quorate
   destination:
     server: https://kubernetes.default.svc
     namespace: quorate-system

@@ -56,9 +56,24 @@ etcd:
   repository: gcr.io/etcd-development/etcd
   # Text before the version in the tag: "" if the tag is 3.6.18.
   tagPrefix: v
+  # Text after the version in the tag: "-0" if the tag is 3.6.18-0. A cluster that sets spec.image.tagPrefix does not get it.
+  tagSuffix: ""
   # Names of Secrets with registry credentials for members and agents, such as [registry-credentials]. They must exist in the
   # namespaces of these.
   pullSecrets: []
+
+# Labels of all objects of this chart, and of the operator's Pods.
+commonLabels: {}
+# Labels of an EtcdCluster, or of another of Quorate's kinds, that all of its objects inherit, such as [team, example.com/*].
+inheritedLabels: []
+# The same for annotations.
+inheritedAnnotations: []
+
+allowedEndpoints:
+  # Refuse new addresses in handovers and in the external sites of mirrors, unless their host is listed.
+  enabled: false
+  # Hosts, with or without a port; * stands for one DNS label. Such as [etcd.north.example:2379, "*.etcd-headless.db.svc.cluster.local"].
+  hosts: []
 
 rollOuts:
   # Number of EtcdClusters in which members restart or move for an edit at the same time; 0: no limit.
@@ -80,6 +95,20 @@ priorityClassName: ""
 nodeSelector: {}
 # Of the operator.
 tolerations: []
+# Of the operator. Without a nodeAffinity it prefers amd64 and arm64.
+affinity: {}
+# Of the operator.
+podLabels: {}
+# Of the operator.
+podAnnotations: {}
+# Further environment variables of the operator, such as [{name: NO_PROXY, value: .svc}].
+extraEnv: []
+# Of the operator: error, warn, info, debug or trace.
+logLevel: info
+
+podDisruptionBudget:
+  # Let a drain evict only one of the operator's replicas at a time. With a single node, a drain then never ends.
+  enabled: false
 
 networkPolicy:
   # Create a NetworkPolicy for the operator: ingress only to its metrics and probes, and egress for its requests to the apiserver,

@@ -21,10 +21,16 @@ spec:
     ports:
     - port: 2379
     - port: 2380
-  # The operator, wherever it is installed, mirrors' agents and backups.
   - from:
-    - namespaceSelector: {}
+    # The operator. Add the namespaces of EtcdMirrors that may use these clusters: any Pod there can give itself this label.
+    - namespaceSelector:
+        matchExpressions:
+        - {key: kubernetes.io/metadata.name, operator: In, values: [quorate-system]}
       podSelector:
+        matchLabels:
+          app.kubernetes.io/name: quorate
+    # Backups and mirrors' agents in this namespace.
+    - podSelector:
         matchLabels:
           app.kubernetes.io/name: quorate
     ports:

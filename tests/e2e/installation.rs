@@ -286,6 +286,8 @@ fn a_release_under_another_owner_gives_a_cluster_and_a_backup_in_three_ways() {
         cosign verify-blob $trust --bundle SHA256SUMS.sigstore.json SHA256SUMS
         sha256sum --check SHA256SUMS
         grep -q pkg:cargo/rustls@ quorate.spdx.json
+        grep -q pkg:deb/debian/libc6@ image-*.spdx.json
+        helm show chart quorate-cluster-{VERSION}.tgz
         grep -q https://github.com/Other/fork/releases/download/v{VERSION}/kubectl-quorate-linux quorate.yaml
         dpkg-deb --field quorate_*.deb
         tar -xzf kubectl-quorate-linux-*.tar.gz -C ~/bin

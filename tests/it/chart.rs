@@ -21,7 +21,7 @@ const RENDERED: &str = "---\n# Source: ";
 const POD_MONITOR: &str = "--api-versions=monitoring.coreos.com/v1/PodMonitor";
 const RULE: &str = "--api-versions=monitoring.coreos.com/v1/PrometheusRule";
 
-fn path(path: &str) -> PathBuf {
+pub(crate) fn path(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
@@ -38,7 +38,7 @@ fn generated(file: &str, wanted: &str) {
     assert!(read(file) == wanted, "{file} is out of date: {HEADER}");
 }
 
-fn helm(arguments: &[&str]) -> Result<String, String> {
+pub(crate) fn helm(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(tool("helm")).args(arguments).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
@@ -50,7 +50,7 @@ fn template(arguments: &[&str]) -> Result<String, String> {
 }
 
 /// The objects that Helm renders, by kind and name.
-fn objects(arguments: &[&str]) -> BTreeMap<String, Value> {
+pub(crate) fn objects(arguments: &[&str]) -> BTreeMap<String, Value> {
     let text = template(arguments).unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
     documents(&text)
 }
@@ -77,6 +77,7 @@ fn the_chart_contains_the_committed_crds() {
         assert_eq!(body.matches("\n  annotations:\n").count(), 1, "{name}");
         let keep = "\n  annotations:\n    {{- if .Values.crds.keep }}\n    helm.sh/resource-policy: keep\n    {{- end }}\n";
         let body = body.replacen("\n  annotations:\n", keep, 1);
+        let body = body.replacen("\nspec:\n", "\n  {{- include \"quorate.labels\" $ }}\nspec:\n", 1);
         let wanted = format!(
             "{{{{- /* {} */}}}}\n{{{{- if .Values.crds.enabled }}}}\n{body}{{{{- end }}}}\n",
             HEADER.trim_start_matches("# ").trim_end()
@@ -156,6 +157,11 @@ fn an_invalid_value_is_refused() {
         "runAsGroup=-1",
         "fsGroup=root",
         "etcd.tagPrefix=a:b",
+        "etcd.tagSuffix=a:b",
+        "podLabels.app\\.kubernetes\\.io/name=other",
+        "inheritedLabels={*/team}",
+        "allowedEndpoints.hosts={https://etcd.example}",
+        "logLevel=loud",
         "lease.durationSeconds=15s",
         "lease.retryPeriodSeconds=0",
     ] {
@@ -210,6 +216,18 @@ fn every_value_has_an_effect() {
         "etcd.repository=registry.example/etcd",
         "etcd.tagPrefix=",
         "etcd.pullSecrets={registry-credentials}",
+        "etcd.tagSuffix=-0",
+        "commonLabels.team=shop",
+        "inheritedLabels={team}",
+        "inheritedAnnotations={example.com/*}",
+        "allowedEndpoints.enabled=true",
+        "allowedEndpoints.enabled=true,allowedEndpoints.hosts={etcd.example}",
+        "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=zone",
+        "podLabels.team=shop",
+        "podAnnotations.team=shop",
+        "extraEnv[0].name=NO_PROXY",
+        "logLevel=debug",
+        "podDisruptionBudget.enabled=true",
         "rollOuts.atOnce=2",
         "rollOuts.atOnce=2,rollOuts.soak=1h",
         "resources.requests.cpu=2",
@@ -259,6 +277,29 @@ fn operator_members_and_agents_keep_to_the_same_architectures() {
     let plan = plan(&desired(&json!({}), &json!({})), &observed);
     assert_eq!(nodes(created(&plan, ObjectKind::Pod)[0]), usual);
     assert_eq!(nodes(&crate::mirror_plan::agent()), usual);
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn every_object_gets_the_common_labels() {
+    let everything = "--set=createNamespace=true,watchNamespaces={a},networkPolicy.enabled=true,\
+                      podDisruptionBudget.enabled=true,allowedEndpoints.enabled=true";
+    let labels = "--set=commonLabels.team=shop,monitoring.labels.team=shop,podLabels.team=own";
+    let all = objects(&[everything, labels, POD_MONITOR, RULE]);
+    for (name, object) in &all {
+        assert_eq!(object["metadata"]["labels"]["team"], "shop", "{name}");
+    }
+    let pod = &all["Deployment quorate-system quorate-operator"]["spec"]["template"];
+    assert_eq!(pod["metadata"]["labels"]["team"], "own");
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn a_parent_chart_may_set_a_condition_and_remove_defaults() {
+    let plain = template(&[]).unwrap();
+    for value in ["enabled=true", "global.team=shop", "nodeSelector=null", "podDisruptionBudget=null", "affinity=null"] {
+        assert!(template(&["--set", value]).is_ok_and(|rendered| rendered == plain), "{value}");
+    }
 }
 
 #[test]

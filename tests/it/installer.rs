@@ -3,7 +3,10 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::path::Path;
 use std::process::Command;
+
+use crate::chart::{documents, objects};
 
 struct Outcome {
     has_succeeded: bool,
@@ -16,14 +19,19 @@ struct Outcome {
 /// The variables are those of `tests/it/installer.sh`.
 fn install(arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
     let directory = tempfile::tempdir().unwrap();
-    for program in ["kubectl", "docker", "kind"] {
+    let engine = if variables.contains(&("ENGINE", "podman")) { "podman" } else { "docker" };
+    for program in ["kubectl", engine, "kind", "k3d", "minikube"] {
         let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/installer.sh");
         symlink(stand_in, directory.path().join(program)).unwrap();
     }
+    // Only these, so that the script does not find this machine's Docker.
+    for program in ["awk", "cat", "cut", "dirname", "grep", "head", "mktemp", "rm", "sed", "sleep", "sort"] {
+        let installed = ["/usr/bin", "/bin"].map(|directory| Path::new(directory).join(program));
+        symlink(installed.iter().find(|path| path.exists()).unwrap(), directory.path().join(program)).unwrap();
+    }
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install"));
     script.args(arguments).env_clear().envs(variables.iter().copied()).env("RECORD", directory.path());
-    let output =
-        script.env("PATH", format!("{}:/usr/bin:/bin", directory.path().display())).output().unwrap();
+    let output = script.env("PATH", directory.path()).output().unwrap();
     let read = |file| fs::read_to_string(directory.path().join(file)).ok();
     Outcome {
         has_succeeded: output.status.success(),
@@ -49,8 +57,10 @@ fn what_cannot_work_is_refused_before_the_build() {
         (&[], ("OPERATORS", "elsewhere//a/quorate:v1-0123456789ab"), "in the namespace elsewhere by"),
         (&[], ("ARCHITECTURES", " "), "no Linux node"),
         (&[], ("PROVIDER", "aws:///eu-west-1a/i-0"), "nodes need a registry"),
-        (&[], ("PROVIDER", "kind://docker/other/node"), "does not run in this machine's Docker"),
-        (&[], ("FAILS", "docker version"), "Docker does not answer"),
+        (&[], ("PROVIDER", "kind://docker/other/node"), "does not run on this machine"),
+        (&[], ("FAILS", "docker version"), "docker does not answer"),
+        (&["--image=a|b"], ("", ""), "is not an image"),
+        (&["--image=a/quorate:v1", "--registry=a"], ("", ""), "only one of them"),
     ] {
         let variables = if variable.0.is_empty() { vec![] } else { vec![variable] };
         let Outcome { has_succeeded, printed, calls, applied } = install(arguments, &variables);
@@ -96,8 +106,43 @@ fn every_request_goes_to_the_context_that_was_named_first() {
         "{printed}"
     );
     assert!(
-        printed.contains("no default storage class") && calls.contains("kind load docker-image --name mine ")
+        printed.contains("no default storage class") && calls.contains("kind load image-archive --name mine ")
     );
     let mut requests = calls.lines().filter(|call| call.starts_with("kubectl ")).skip(1);
     assert!(requests.all(|call| call.starts_with("kubectl --context current ")), "{calls}");
+}
+
+#[test]
+fn local_clusters_get_the_image_without_a_registry() {
+    for (variables, loaded) in [
+        (&[("PROVIDER", "k3s://k3d-my-own-server-0")][..], "k3d image import --cluster my-own "),
+        (&[("PROVIDER", " "), ("PROFILE", "mini")], "minikube image load --profile mini "),
+        (&[("ENGINE", "podman")], "podman save --output "),
+    ] {
+        let Outcome { has_succeeded, printed, calls, applied } = install(&[], variables);
+        assert!(has_succeeded && calls.contains(loaded), "{printed}{calls}");
+        assert!(applied.unwrap().contains("image: localhost/quorate:v"));
+    }
+}
+
+#[test]
+fn an_existing_image_needs_no_build_and_no_node_and_can_be_upgraded() {
+    let earlier = [("ARCHITECTURES", " "), ("OPERATORS", "quorate-system//a/quorate:v0#deploy/install")];
+    let Outcome { has_succeeded, printed, calls, applied } = install(&["--image", "a/quorate:v1"], &earlier);
+    assert!(has_succeeded && !calls.contains("docker"), "{printed}{calls}");
+    let operator = &documents(&applied.unwrap())["Deployment quorate-system quorate-operator"];
+    assert_eq!(operator["spec"]["template"]["spec"]["containers"][0]["image"], "a/quorate:v1");
+    assert_eq!(operator["metadata"]["annotations"]["quorate.dev/installer"], "deploy/install");
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn openshift_assigns_the_user_unless_an_operator_runs_with_the_fixed_one() {
+    let name = "Deployment quorate-system quorate-operator";
+    for (running, user) in [("", "none"), ("65532/", "none"), ("/2", "none"), ("65532/2", "65532")] {
+        let variables = [("GROUP", "security.openshift.io"), ("RUNNING", running)];
+        let applied = install(&["--image=a/quorate:v1"], &variables).applied.unwrap();
+        let rendered = objects(&["--set=image.repository=a/quorate,image.tag=v1", &format!("--set=runAsUser={user}")]);
+        assert_eq!(documents(&applied)[name]["spec"], rendered[name]["spec"], "{running}");
+    }
 }

@@ -1,5 +1,5 @@
 #!/bin/sh
-# kubectl, docker and kind for installer.rs. A call that contains the text of FAILS fails.
+# kubectl, docker, podman, kind, k3d and minikube for installer.rs. A call that contains the text of FAILS fails.
 call="${0##*/} $*"
 printf '%s\n' "$call" >> "$RECORD/calls"
 case $call in
@@ -10,8 +10,11 @@ case $call in
     *"get deployments"*) echo "${OPERATORS-}" ;;
     *.architecture*) for architecture in ${ARCHITECTURES:-amd64}; do echo "$architecture"; done ;;
     *.providerID*) echo "${PROVIDER:-kind://docker/mine/mine-control-plane}" ;;
+    *'minikube\.k8s'*) echo "${PROFILE-}" ;;
+    *api-versions) echo "${GROUP:-apps}/v1" ;;
+    *"get deployment quorate-operator"*) echo "${RUNNING-}" ;;
     *"get storageclasses"*) echo "{\"storageclass.kubernetes.io/is-default-class\":\"${DEFAULT_CLASS:-true}\"}" ;;
     *" apply "*) cat > "$RECORD/applied" ;;
     "kind get clusters") echo mine ;;
-    "docker image inspect"*) echo sha256:0123456789abcdef ;;
+    *" image inspect"*) echo sha256:0123456789abcdef ;;
 esac

@@ -12,6 +12,7 @@ mod backup;
 mod bad_input;
 mod bad_input_files;
 mod chart;
+mod cluster_chart;
 mod crds;
 mod diagnosis;
 mod edits;

@@ -111,9 +111,9 @@ fn the_api_reference_is_current() {
     check("api.md", "API reference", "src/api", &parts.concat());
 }
 
-#[test]
-fn the_chart_reference_is_current() {
-    let values = read("deploy/chart/values.yaml");
+/// The table of a chart's values, from the comments in its file.
+fn table_of_values(file: &str) -> String {
+    let values = read(file);
     let (mut rows, mut path, mut comment) = (Vec::new(), Vec::new(), String::new());
     for line in values.lines().filter(|line| !line.is_empty()) {
         if let Some(text) = line.trim_start().strip_prefix('#') {
@@ -132,12 +132,14 @@ fn the_chart_reference_is_current() {
             ));
         }
     }
-    check(
-        "chart.md",
-        "Chart values",
-        "deploy/chart/values.yaml",
-        &format!("| value | default | description |\n|---|---|---|\n{}", rows.concat()),
-    );
+    format!("| value | default | description |\n|---|---|---|\n{}", rows.concat())
+}
+
+#[test]
+fn the_chart_reference_is_current() {
+    let [operator, cluster] = ["deploy/chart/values.yaml", "deploy/cluster-chart/values.yaml"].map(table_of_values);
+    let body = format!("## The operator\n\n{operator}\n## One cluster\n\n{cluster}");
+    check("chart.md", "Chart values", "the values.yaml of both charts", &body);
 }
 
 #[test]

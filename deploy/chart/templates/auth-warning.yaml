@@ -4,6 +4,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: auth-warning.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -30,6 +31,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: auth-warning.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   policyName: auth-warning.quorate.dev
   validationActions: [Warn]

@@ -10,6 +10,7 @@ metadata:
     {{- if .Values.crds.keep }}
     helm.sh/resource-policy: keep
     {{- end }}
+  {{- include "quorate.labels" $ }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -68,6 +69,7 @@ metadata:
     {{- if .Values.crds.keep }}
     helm.sh/resource-policy: keep
     {{- end }}
+  {{- include "quorate.labels" $ }}
 spec:
   policyName: crd-downgrade.quorate.dev
   validationActions: [Deny]

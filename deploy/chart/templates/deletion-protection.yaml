@@ -8,6 +8,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
   {{- end }}
+  {{- include "quorate.labels" $ }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -30,6 +31,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
   {{- end }}
+  {{- include "quorate.labels" $ }}
 spec:
   policyName: deletion-protection.quorate.dev
   validationActions: [Deny]
@@ -42,6 +44,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
   {{- end }}
+  {{- include "quorate.labels" $ }}
 spec:
   {{- /* Otherwise no namespace could be deleted while the CRD is missing. */}}
   failurePolicy: Ignore
@@ -70,6 +73,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
   {{- end }}
+  {{- include "quorate.labels" $ }}
 spec:
   policyName: namespace-protection.quorate.dev
   paramRef:

@@ -22,6 +22,7 @@ metadata:
     app.kubernetes.io/component: operator
     app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
     quorate.dev/release: {{ .Chart.AppVersion | quote }}
+    {{- include "quorate.moreLabels" $ }}
 spec:
   replicas: {{ .Values.replicaCount }}
   selector:
@@ -33,11 +34,20 @@ spec:
       labels:
         app.kubernetes.io/name: quorate
         app.kubernetes.io/component: operator
+        {{- with merge (dict) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
+        {{- $annotations := .Values.podAnnotations | default dict }}
         # Behind a proxy, the round trips to a distant member would look like a lack of CPU.
-        traffic.sidecar.istio.io/excludeOutboundPorts: "2381"
-        config.linkerd.io/skip-outbound-ports: "2381"
-        traffic.kuma.io/exclude-outbound-ports: "2381"
+        {{- range list "traffic.sidecar.istio.io/excludeOutboundPorts" "config.linkerd.io/skip-outbound-ports" "traffic.kuma.io/exclude-outbound-ports" }}
+        {{- if not (hasKey $annotations .) }}
+        {{ . }}: "2381"
+        {{- end }}
+        {{- end }}
+        {{- with $annotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       serviceAccountName: quorate-operator
       # The lease is given up within a second; a Pod that is gone at once lets the standby take over at once.
@@ -50,8 +60,12 @@ spec:
       priorityClassName: {{ . }}
       {{- end }}
       nodeSelector:
-        {{- toYaml (merge (deepCopy .Values.nodeSelector) (dict "kubernetes.io/os" "linux")) | nindent 8 }}
+        {{- toYaml (merge (deepCopy (.Values.nodeSelector | default dict)) (dict "kubernetes.io/os" "linux")) | nindent 8 }}
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (.Values.affinity).nodeAffinity }}
         nodeAffinity:
           # Only preferred, since an image of your own may have another architecture.
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -61,6 +75,7 @@ spec:
                   - key: kubernetes.io/arch
                     operator: In
                     values: [amd64, arm64]
+        {{- end }}
       {{- with .Values.tolerations }}
       tolerations:
         {{- toYaml . | nindent 8 }}
@@ -111,9 +126,11 @@ spec:
             - name: QUORATE_ETCD_REPOSITORY
               value: {{ .Values.etcd.repository | quote }}
             {{- end }}
-            {{- if ne .Values.etcd.tagPrefix "v" }}
+            {{- $tag := .Values.etcd.tagPrefix }}
+            {{- with .Values.etcd.tagSuffix }}{{ $tag = print $tag "{version}" . }}{{ end }}
+            {{- if ne $tag "v" }}
             - name: QUORATE_ETCD_TAG_PREFIX
-              value: {{ .Values.etcd.tagPrefix | quote }}
+              value: {{ $tag | quote }}
             {{- end }}
             {{- if ne $leaseDuration 15 }}
             - name: QUORATE_LEASE_DURATION
@@ -141,6 +158,18 @@ spec:
             - name: QUORATE_WATCH_NAMESPACES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with .Values.inheritedLabels }}
+            - name: QUORATE_INHERITED_LABELS
+              value: {{ join "," . | quote }}
+            {{- end }}
+            {{- with .Values.inheritedAnnotations }}
+            - name: QUORATE_INHERITED_ANNOTATIONS
+              value: {{ join "," . | quote }}
+            {{- end }}
+            {{- if ne (.Values.logLevel | default "info") "info" }}
+            - name: RUST_LOG
+              value: {{ .Values.logLevel | quote }}
+            {{- end }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -149,6 +178,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - name: http
               containerPort: 8080

@@ -7,6 +7,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: edits.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -100,6 +101,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: edits.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   policyName: edits.quorate.dev
   validationActions: [Warn]

@@ -4,6 +4,7 @@ apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
 metadata:
   name: quorate-lease-{{ .Release.Namespace }}
+  {{- include "quorate.labels" $ }}
 spec:
   priorityLevelConfiguration:
     name: leader-election

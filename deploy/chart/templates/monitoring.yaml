@@ -6,9 +6,8 @@ kind: PodMonitor
 metadata:
   name: quorate-operator
   namespace: {{ .Release.Namespace }}
-  {{- with .Values.monitoring.labels }}
-  labels:
-    {{- toYaml . | nindent 4 }}
+  {{- with include "quorate.monitoringLabels" . }}
+  labels:{{ . }}
   {{- end }}
 spec:
   selector:
@@ -28,9 +27,8 @@ kind: PodMonitor
 metadata:
   name: quorate-etcd
   namespace: {{ .Release.Namespace }}
-  {{- with .Values.monitoring.labels }}
-  labels:
-    {{- toYaml . | nindent 4 }}
+  {{- with include "quorate.monitoringLabels" . }}
+  labels:{{ . }}
   {{- end }}
 spec:
   namespaceSelector:
@@ -60,9 +58,8 @@ kind: PodMonitor
 metadata:
   name: quorate-mirror
   namespace: {{ .Release.Namespace }}
-  {{- with .Values.monitoring.labels }}
-  labels:
-    {{- toYaml . | nindent 4 }}
+  {{- with include "quorate.monitoringLabels" . }}
+  labels:{{ . }}
   {{- end }}
 spec:
   namespaceSelector:
@@ -94,9 +91,8 @@ kind: PrometheusRule
 metadata:
   name: quorate
   namespace: {{ .Release.Namespace }}
-  {{- with .Values.monitoring.labels }}
-  labels:
-    {{- toYaml . | nindent 4 }}
+  {{- with include "quorate.monitoringLabels" . }}
+  labels:{{ . }}
   {{- end }}
 spec:
 {{ .Files.Get "alerts.yaml" | indent 2 }}
@@ -112,9 +108,7 @@ metadata:
   labels:
     # By which the sidecar of Grafana in kube-prometheus-stack finds dashboards.
     grafana_dashboard: "1"
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "quorate.monitoringLabels" . }}
 data:
   {{- range list "cluster" "fleet" "mirrors" }}
   quorate-{{ . }}.json: |-

@@ -5,4 +5,5 @@ metadata:
   name: {{ .Release.Namespace }}
   labels:
     pod-security.kubernetes.io/enforce: restricted
+    {{- include "quorate.moreLabels" $ }}
 {{- end }}

@@ -4,6 +4,7 @@ kind: NetworkPolicy
 metadata:
   name: quorate-operator
   namespace: {{ .Release.Namespace }}
+  {{- include "quorate.labels" $ }}
 spec:
   podSelector:
     matchLabels:

@@ -4,6 +4,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: old-pods.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -33,6 +34,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: old-hooks.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -67,6 +69,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ . }}.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   policyName: {{ . }}.quorate.dev
   paramRef:

@@ -4,6 +4,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: patterns.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -44,6 +45,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: patterns.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   policyName: patterns.quorate.dev
   validationActions: [Warn]

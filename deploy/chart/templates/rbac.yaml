@@ -129,6 +129,7 @@ kind: ServiceAccount
 metadata:
   name: quorate-operator
   namespace: {{ .Release.Namespace }}
+  {{- include "quorate.labels" $ }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -136,6 +137,7 @@ metadata:
   name: {{ $clusterRole }}
   labels:
     quorate.dev/release: {{ $.Chart.AppVersion | quote }}
+    {{- include "quorate.moreLabels" $ }}
 rules:
 {{- if not .Values.watchNamespaces }}
 {{- include "quorate.rules" . }}
@@ -146,6 +148,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $clusterRole }}
+  {{- include "quorate.labels" $ }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -163,6 +166,7 @@ metadata:
   namespace: {{ . }}
   labels:
     quorate.dev/release: {{ $.Chart.AppVersion | quote }}
+    {{- include "quorate.moreLabels" $ }}
 rules:
 {{- include "quorate.rules" $ }}
 ---
@@ -171,6 +175,7 @@ kind: RoleBinding
 metadata:
   name: quorate-operator-clusters
   namespace: {{ . }}
+  {{- include "quorate.labels" $ }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -188,6 +193,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     quorate.dev/release: {{ $.Chart.AppVersion | quote }}
+    {{- include "quorate.moreLabels" $ }}
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -204,6 +210,7 @@ kind: RoleBinding
 metadata:
   name: quorate-operator
   namespace: {{ .Release.Namespace }}
+  {{- include "quorate.labels" $ }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -221,6 +228,7 @@ metadata:
   name: quorate-view
   labels:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
+    {{- include "quorate.moreLabels" $ }}
 rules:
   - apiGroups: [quorate.dev]
     resources:
@@ -247,6 +255,7 @@ metadata:
   labels:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
+    {{- include "quorate.moreLabels" $ }}
 rules:
   - apiGroups: [quorate.dev]
     resources:

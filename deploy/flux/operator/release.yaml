@@ -19,3 +19,7 @@ spec:
         kind: GitRepository
         name: quorate
         namespace: flux-system
+  values:
+    # Where you have pushed Quorate's image.
+    image:
+      repository: registry.example/quorate

@@ -9,6 +9,7 @@ metadata:
     {{- end }}
     kustomize.toolkit.fluxcd.io/substitute: disabled
   name: etcdbackups.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   group: quorate.dev
   names:

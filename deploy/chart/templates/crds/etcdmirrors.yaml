@@ -9,6 +9,7 @@ metadata:
     {{- end }}
     kustomize.toolkit.fluxcd.io/substitute: disabled
   name: etcdmirrors.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   group: quorate.dev
   names:

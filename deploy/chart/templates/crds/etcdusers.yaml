@@ -9,6 +9,7 @@ metadata:
     {{- end }}
     kustomize.toolkit.fluxcd.io/substitute: disabled
   name: etcdusers.quorate.dev
+  {{- include "quorate.labels" $ }}
 spec:
   group: quorate.dev
   names:
