@@ -83,6 +83,11 @@ fn guard(config: &Config) -> (Report, Ending) {
         }
         Some(Err(refusal)) => return refused(report, &refusal),
     }
+    if config.programs.find("etcdutl").is_none() {
+        log::warn(
+            "this image has no etcdutl, so no backup can be restored with it; choose one that has it on its PATH",
+        );
+    }
     check::begin(config, &sender);
     disconnect::begin(config, &stopper);
     let mut supervisor = Supervisor::new(config, (&events, &sender), &stopper, (stamp, tail, mark));

@@ -88,7 +88,7 @@ const MONITORING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/monitor
 /// OpenShift's rules for user IDs.
 const OPENSHIFT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/openshift.yaml");
 
-async fn scale_default_operator(story: &Story, replicas: usize) {
+pub(crate) async fn scale_default_operator(story: &Story, replicas: usize) {
     let count = format!("--replicas={replicas}");
     kubectl(&["-n", "quorate-system", "scale", "deployment/quorate-operator", &count]);
     let pods: Api<Pod> = Api::namespaced(story.client.clone(), "quorate-system");

@@ -22,6 +22,7 @@ mod bootstrap;
 mod buckets;
 mod certificates;
 mod cloud;
+mod company;
 mod comparisons;
 mod diagnosis;
 mod edits;

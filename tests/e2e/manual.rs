@@ -11,13 +11,15 @@ use serde_json::json;
 use crate::faults::harm::{Damage, damage};
 use crate::support::{Story, kubectl, story};
 
-/// `tests/it/hosts.rs` runs the pages for hosts, `cargo verify` the demo, and `sites` and `namespace` their own. The others quote commands for particular situations.
-const NOT_RUN: [&str; 8] = [
+/// `tests/it/hosts.rs` runs the pages for hosts, `cargo verify` the demo, and `company`, `sites` and `namespace` their own. The others quote commands for particular situations.
+const NOT_RUN: [&str; 10] = [
     "demo.md",
     "production.md",
     "simulator.md",
     "backups-on-hosts.md",
     "mirrors-on-hosts.md",
+    "helm.md",
+    "recipes.md",
     "two-sites.md",
     "development.md",
     "operations.md",

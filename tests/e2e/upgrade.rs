@@ -187,6 +187,15 @@ async fn upgrades_and_rollbacks_restart_no_member_and_fail_no_write() {
 
         is_refused(story, &format!("{HELM} rollback quorate 1")).await;
         is_unharmed_with(CURRENT).await;
+
+        install(story, "deploy", "image.tag=,inheritedLabels[0]=team").await;
+        shell(story, "kubectl label ec,etcdusers,etcdmirrors,ebs --all team=shop").await;
+        let unlabelled = "kubectl get pods,pvc,services,configmaps,secrets,pdb,cronjobs,deployments -o name -l 'app.kubernetes.io/managed-by=quorate,!team'";
+        eventually("all objects have the label", async || {
+            shell(story, unlabelled).await.trim().is_empty().then_some(())
+        })
+        .await;
+        is_unharmed_with(CURRENT).await;
     };
     tokio::select! { () = changes => {}, () = writes => {} }
 

@@ -297,7 +297,9 @@ fn every_object_gets_the_common_labels() {
 #[ignore = "needs Helm"]
 fn a_parent_chart_may_set_a_condition_and_remove_defaults() {
     let plain = template(&[]).unwrap();
-    for value in ["enabled=true", "global.team=shop", "nodeSelector=null", "podDisruptionBudget=null", "affinity=null"] {
+    for value in
+        ["enabled=true", "global.team=shop", "nodeSelector=null", "podDisruptionBudget=null", "affinity=null"]
+    {
         assert!(template(&["--set", value]).is_ok_and(|rendered| rendered == plain), "{value}");
     }
 }

@@ -10,7 +10,8 @@ fn render(values: &Value) -> Result<BTreeMap<String, Value>, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, values.to_string()).unwrap();
     let (chart, file) = (path("deploy/cluster-chart"), file.path().to_str().unwrap());
-    helm(&["template", "shop", chart.to_str().unwrap(), "--namespace=db", "--values", file]).map(|text| documents(&text))
+    helm(&["template", "shop", chart.to_str().unwrap(), "--namespace=db", "--values", file])
+        .map(|text| documents(&text))
 }
 
 #[test]
@@ -57,8 +58,12 @@ fn specs_arrive_unchanged_and_every_object_has_the_common_metadata() {
 #[test]
 #[ignore = "needs Helm"]
 fn a_bucket_needs_no_volume_and_values_of_bitnamis_chart_are_refused() {
-    let all = render(&json!({"backups": {"enabled": true, "spec": {"store": {"url": "s3://backups/shop"}}}})).unwrap();
-    assert_eq!(all.keys().collect::<Vec<_>>(), ["EtcdBackupSchedule db shop-etcd", "EtcdCluster db shop-etcd"]);
+    let all = render(&json!({"backups": {"enabled": true, "spec": {"store": {"url": "s3://backups/shop"}}}}))
+        .unwrap();
+    assert_eq!(
+        all.keys().collect::<Vec<_>>(),
+        ["EtcdBackupSchedule db shop-etcd", "EtcdCluster db shop-etcd"]
+    );
     for wrong in [json!({"replicaCount": 3}), json!({"users": {"app": {"clusterRef": {"name": "other"}}}})] {
         assert!(render(&wrong).is_err_and(|said| said.contains("schema")), "{wrong}");
     }

@@ -27,7 +27,8 @@ fn install(arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
     // Only these, so that the script does not find this machine's Docker.
     for program in ["awk", "cat", "cut", "dirname", "grep", "head", "mktemp", "rm", "sed", "sleep", "sort"] {
         let installed = ["/usr/bin", "/bin"].map(|directory| Path::new(directory).join(program));
-        symlink(installed.iter().find(|path| path.exists()).unwrap(), directory.path().join(program)).unwrap();
+        symlink(installed.iter().find(|path| path.exists()).unwrap(), directory.path().join(program))
+            .unwrap();
     }
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install"));
     script.args(arguments).env_clear().envs(variables.iter().copied()).env("RECORD", directory.path());
@@ -106,7 +107,8 @@ fn every_request_goes_to_the_context_that_was_named_first() {
         "{printed}"
     );
     assert!(
-        printed.contains("no default storage class") && calls.contains("kind load image-archive --name mine ")
+        printed.contains("no default storage class")
+            && calls.contains("kind load image-archive --name mine ")
     );
     let mut requests = calls.lines().filter(|call| call.starts_with("kubectl ")).skip(1);
     assert!(requests.all(|call| call.starts_with("kubectl --context current ")), "{calls}");
@@ -142,7 +144,8 @@ fn openshift_assigns_the_user_unless_an_operator_runs_with_the_fixed_one() {
     for (running, user) in [("", "none"), ("65532/", "none"), ("/2", "none"), ("65532/2", "65532")] {
         let variables = [("GROUP", "security.openshift.io"), ("RUNNING", running)];
         let applied = install(&["--image=a/quorate:v1"], &variables).applied.unwrap();
-        let rendered = objects(&["--set=image.repository=a/quorate,image.tag=v1", &format!("--set=runAsUser={user}")]);
+        let rendered =
+            objects(&["--set=image.repository=a/quorate,image.tag=v1", &format!("--set=runAsUser={user}")]);
         assert_eq!(documents(&applied)[name]["spec"], rendered[name]["spec"], "{running}");
     }
 }

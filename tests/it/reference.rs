@@ -137,7 +137,8 @@ fn table_of_values(file: &str) -> String {
 
 #[test]
 fn the_chart_reference_is_current() {
-    let [operator, cluster] = ["deploy/chart/values.yaml", "deploy/cluster-chart/values.yaml"].map(table_of_values);
+    let [operator, cluster] =
+        ["deploy/chart/values.yaml", "deploy/cluster-chart/values.yaml"].map(table_of_values);
     let body = format!("## The operator\n\n{operator}\n## One cluster\n\n{cluster}");
     check("chart.md", "Chart values", "the values.yaml of both charts", &body);
 }

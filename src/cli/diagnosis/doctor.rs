@@ -119,6 +119,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if let Some(cause) = facts.cluster.as_ref().and_then(status::outdated) {
         report.add(Check::Outdated, format!("The status of the EtcdCluster is out of date: {cause}."));
     }
+    if let Some((host, _)) = &kubernetes {
+        match Box::pin(super::etcdutl::image_without_etcdutl(host, &pods)).await {
+            Ok(None) => {}
+            Ok(Some(image)) => report.add(Check::NoEtcdutl, format!("The image {image} has no etcdutl.")),
+            Err(problem) => report.unchecked.push(format!("whether the image has etcdutl: {problem}")),
+        }
+    }
     for id in fences {
         let evidence =
             format!("the mirror {id:?} has removed permissions to write, and no EtcdMirror of it is found");

@@ -4,6 +4,7 @@ mod bundle;
 mod certificates;
 pub(super) mod doctor;
 pub(super) mod du;
+mod etcdutl;
 pub(super) mod history;
 mod prefix_history;
 mod screen;

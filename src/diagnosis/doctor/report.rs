@@ -36,6 +36,7 @@ pub enum Check {
     NoMetrics,
     FewVoters,
     NoBackup,
+    NoEtcdutl,
     Outdated,
     /// A condition that the operator has set, or would set.
     Status(Reason),
@@ -142,6 +143,7 @@ impl Check {
             Self::OldRelease => "Upgrade etcd, one member and one minor version at a time.".to_owned(),
             Self::CertificateEnds | Self::CertificateExpired => "Renew the certificate. etcd reads a new certificate without a restart, but a new CA only when it starts.".to_owned(),
             Self::FewVoters => "Run three or five voters.".to_owned(),
+            Self::NoEtcdutl => "No backup can be restored with it. Choose an image in spec.image that has etcdutl on its PATH.".to_owned(),
             Self::NoBackup => "Create an EtcdBackupSchedule, or see `kubectl get ebs -o wide` for why it makes none.".to_owned(),
             Self::SplitCluster => "Check --endpoints. If they are meant to be one cluster, take the stray member away from the clients, save a snapshot of it, and add it again without its data.".to_owned(),
             Self::Status(Reason::DataDiffer) if cluster.is_some() => {

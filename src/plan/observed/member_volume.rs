@@ -169,6 +169,8 @@ pub struct VolumeDetails {
     pub keys_from_spec: OwnKeys,
     /// The value of [`names::NEXT_SERIAL`].
     pub next_serial: Option<i32>,
+    /// The size in bytes to which its storage driver has finally refused to expand it.
+    pub refused_bytes: Option<u64>,
 }
 
 impl VolumeDetails {
@@ -179,6 +181,7 @@ impl VolumeDetails {
         Self {
             keys_from_spec: keys_from_spec(claim),
             next_serial: next_serial.filter(|number| *number <= HIGHEST_SERIAL),
+            refused_bytes: refused_bytes(claim),
         }
     }
 }
@@ -202,6 +205,15 @@ fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
 fn capacity(claim: &PersistentVolumeClaim) -> Option<u64> {
     let status = claim.status.as_ref().filter(|_| resize_pending(claim).is_none())?;
     parse_bytes(&status.capacity.as_ref()?.get("storage")?.0).ok()
+}
+
+/// Only a Kubernetes that lets a request be lowered again sets these fields (`RecoverVolumeExpansionFailure`).
+fn refused_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
+    let status = claim.status.as_ref()?;
+    if status.allocated_resource_statuses.as_ref()?.get("storage")? != "ControllerResizeInfeasible" {
+        return None;
+    }
+    parse_bytes(&status.allocated_resources.as_ref()?.get("storage")?.0).ok()
 }
 
 fn resize_pending(claim: &PersistentVolumeClaim) -> Option<&PersistentVolumeClaimCondition> {

@@ -58,7 +58,7 @@ pub(crate) fn files() -> Vec<PathBuf> {
     devices.filter_map(file).map(|file| PathBuf::from(file.trim())).collect()
 }
 
-fn is_mounted(folder: &Path) -> Result<bool> {
+pub(crate) fn is_mounted(folder: &Path) -> Result<bool> {
     let mounts = fs::read_to_string("/proc/self/mounts")?;
     Ok(mounts.lines().any(|line| line.split(' ').nth(1).is_some_and(|point| Path::new(point) == folder)))
 }

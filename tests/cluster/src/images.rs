@@ -25,7 +25,7 @@ const QUORATE: &str = concat!("ghcr.io/quorate/quorate:v", env!("CARGO_PKG_VERSI
 pub(crate) struct Image<'a> {
     pub(crate) name: &'a str,
     pub(crate) entrypoint: &'a [&'a str],
-    /// Variables besides PATH.
+    /// Variables. Without PATH it gets the usual one.
     pub(crate) environment: &'a [&'a str],
     /// The layer below the files: a tar archive of a whole file system.
     pub(crate) base: Option<&'a Path>,
@@ -79,6 +79,25 @@ pub(crate) fn etcd(folder: &Path, release: &str) -> Result<PathBuf> {
         files: files.into_iter().map(|(program, path)| (folder.join(program), path)).collect(),
         ..Image::default()
     })
+}
+
+/// Images of etcd 3.6 that are laid out as other vendors' are, and one without etcdutl.
+pub(crate) fn other_layouts(programs: &Path) -> Result<Vec<PathBuf>> {
+    const ALL: &[&str] = &["etcd", "etcdctl", "etcdutl"];
+    let one = |(name, directory, contents): (&str, &str, &[&str])| {
+        let paths: Vec<String> = contents.iter().map(|program| format!("{directory}/{program}")).collect();
+        let sources = contents.iter().map(|program| programs.join("etcd-3.6").join(program));
+        let files = sources.zip(paths.iter().map(String::as_str)).collect();
+        image(&Image { name, environment: &[&format!("PATH=/{directory}:/bin")], files, ..Image::default() })
+    };
+    [
+        ("local/hardened:3.6.18", "usr/bin", ALL),
+        ("local/bitnami:3.6.18-debian-12-r3", "opt/bitnami/etcd/bin", ALL),
+        ("local/minimal:3.6.18", "usr/bin", &["etcd"]),
+    ]
+    .into_iter()
+    .map(one)
+    .collect()
 }
 
 /// Images with a shell, for the guests of handovers.
@@ -209,7 +228,10 @@ fn write(image: &Image, archive: &Path) -> Result<()> {
     let layers: Vec<&Path> = image.base.into_iter().chain([layer.as_path()]).collect();
     let digests = layers.iter().map(|layer| digest(layer)).collect::<Result<Vec<_>>>()?;
     let diff_ids: Vec<_> = digests.iter().map(|digest| format!("sha256:{digest}")).collect();
-    let environment = [&["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin"], image.environment].concat();
+    let mut environment = image.environment.to_vec();
+    if !environment.iter().any(|variable| variable.starts_with("PATH=")) {
+        environment.insert(0, "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin");
+    }
     let configuration = json!({
         "architecture": architecture()?,
         "os": "linux",

@@ -6,7 +6,7 @@ use crate::programs::{self, Extent};
 use crate::root::Root;
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
-use crate::{released, setup};
+use crate::{images, released, setup};
 
 /// These stories need Azurite.
 pub(crate) const BUCKETS: &str = "buckets::";
@@ -18,8 +18,10 @@ pub(crate) const CLIENTS: &str = "users::clients::";
 pub(crate) const DASHBOARDS: &str = "diagnosis::dashboards::";
 /// These need etcd's robustness validator.
 pub(crate) const ROBUSTNESS: &str = "robustness::";
+/// These need etcd's images in other layouts.
+pub(crate) const COMPANY: &str = "company::";
 /// The stories with programs of other projects.
-pub(crate) const INTEGRATIONS: [&str; 5] = [ADDONS, BUCKETS, CLIENTS, DASHBOARDS, ROBUSTNESS];
+pub(crate) const INTEGRATIONS: [&str; 6] = [ADDONS, BUCKETS, CLIENTS, COMPANY, DASHBOARDS, ROBUSTNESS];
 
 /// These need two Kubernetes clusters.
 pub(crate) const SITES: &str = "sites::";
@@ -52,6 +54,10 @@ pub(crate) fn provide(filters: &[&str], plan: &mut Plan) -> Result<()> {
                 let directory = released::build()?;
                 plan.images.extend(released::images(&directory)?);
                 ("QUORATE_RELEASED", directory)
+            }
+            COMPANY => {
+                plan.images.extend(images::other_layouts(&programs::ensure(None, Extent::Members)?)?);
+                continue;
             }
             _ => continue,
         };

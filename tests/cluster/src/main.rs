@@ -28,6 +28,7 @@ mod checkpoint;
 mod control_plane;
 mod demo;
 mod disk;
+mod expansion;
 mod explore;
 mod faults;
 mod faulty;

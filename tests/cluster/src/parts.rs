@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use crate::installation::Optimisation;
-use crate::integrations::{self, ADDONS, BUCKETS, CLIENTS, DASHBOARDS, ROBUSTNESS, SITES, UPGRADE};
+use crate::integrations::{self, ADDONS, BUCKETS, CLIENTS, COMPANY, DASHBOARDS, ROBUSTNESS, SITES, UPGRADE};
 use crate::kubernetes::Kubernetes;
 use crate::programs::{self, Extent};
 use crate::root::Root;
@@ -81,6 +81,13 @@ pub(crate) const PARTS: &[Part] = &[
         run: Run::Stories(ADDONS),
         variables: &[],
         minutes: 60,
+    },
+    Part {
+        name: "company",
+        shows: "under a policy that demands labels, an application's chart installs, backs up, restores, mirrors and upgrades its cluster; images in other layouts run and restore; nearly full volumes grow",
+        run: Run::Stories(COMPANY),
+        variables: &[],
+        minutes: 40,
     },
     Part {
         name: "clients",

@@ -20,9 +20,9 @@ use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
 use crate::control_plane::{apply, request};
-use crate::disk;
 use crate::process::{finish, run, start};
 use crate::state::Cluster;
+use crate::{disk, expansion};
 
 const PROVISIONER: &str = "quorate.dev/test-folders";
 const VOLUMES: &str = "/api/v1/persistentvolumes";
@@ -43,7 +43,7 @@ pub(crate) fn prepare(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Starts the provisioner and creates the default storage class `standard`.
+/// Starts the provisioner and creates the default storage class `standard`, and those of [`expansion`].
 pub(crate) fn up(cluster: &Cluster) -> Result<()> {
     apply(cluster, "storage.yaml", &STORAGE.replace("PROVISIONER", PROVISIONER))?;
     // This path works even if a build has replaced this program's file.
@@ -59,7 +59,10 @@ pub(crate) fn up(cluster: &Cluster) -> Result<()> {
 /// Creates and removes volumes until it is killed.
 pub(crate) fn provision(cluster: &Cluster, unlimited: bool) {
     std::thread::scope(|scope| {
-        scope.spawn(|| follow(cluster, "persistentvolumeclaims", |claim| make(cluster, unlimited, claim)));
+        let serve = move |claim: &Value| {
+            make(cluster, unlimited, claim).and_then(|()| expansion::expand(cluster, claim))
+        };
+        scope.spawn(move || follow(cluster, "persistentvolumeclaims", serve));
         scope.spawn(|| follow(cluster, "persistentvolumes", |volume| remove(cluster, volume)));
     });
 }
@@ -129,14 +132,18 @@ fn call(cluster: &Cluster, verb: &Verb, path: &str) -> Command {
 /// Creates a folder and a volume for a claim that waits for them.
 fn make(cluster: &Cluster, unlimited: bool, claim: &Value) -> Result<()> {
     let Some((folder, volume)) = volume_for(claim, &cluster.path("volumes")) else { return Ok(()) };
-    if unlimited {
-        fs::create_dir_all(&folder)?;
+    let bytes = || disk::bytes(volume["spec"]["capacity"]["storage"].as_str().context("a claim has a size")?);
+    if volume["spec"]["local"].is_object() {
+        expansion::mount(bytes()?, &folder)?;
     } else {
-        let size = volume["spec"]["capacity"]["storage"].as_str().context("a claim has a size")?;
-        disk::mount(&disk_of(cluster, &volume), disk::bytes(size)?, &folder)?;
+        if unlimited {
+            fs::create_dir_all(&folder)?;
+        } else {
+            disk::mount(&disk_of(cluster, &volume), bytes()?, &folder)?;
+        }
+        // Members do not run as root, and the kubelet applies no fsGroup to a hostPath.
+        fs::set_permissions(&folder, fs::Permissions::from_mode(0o777))?;
     }
-    // Members do not run as root.
-    fs::set_permissions(&folder, fs::Permissions::from_mode(0o777))?;
     let file = cluster.path("volume.json");
     fs::write(&file, volume.to_string())?;
     // 409: it exists, and is right already. The number alone could also be a part of a path.
@@ -160,7 +167,7 @@ fn volume_for(claim: &Value, roof: &Path) -> Option<(PathBuf, Value)> {
         (metadata["namespace"].as_str()?, metadata["name"].as_str()?, metadata["uid"].as_str()?);
     let folder = roof.join(format!("pvc-{uid}_{namespace}_{name}"));
     let on_node = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
-    let volume = json!({
+    let mut volume = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",
         "metadata": {
@@ -174,10 +181,14 @@ fn volume_for(claim: &Value, roof: &Path) -> Option<(PathBuf, Value)> {
             "storageClassName": spec["storageClassName"],
             "persistentVolumeReclaimPolicy": "Delete",
             "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": namespace, "name": name, "uid": uid},
-            "hostPath": {"path": folder, "type": "DirectoryOrCreate"},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
         },
     });
+    if matches!(spec["storageClassName"].as_str(), Some(expansion::ONLINE | expansion::OFFLINE)) {
+        volume["spec"]["local"] = json!({"path": folder});
+    } else {
+        volume["spec"]["hostPath"] = json!({"path": folder, "type": "DirectoryOrCreate"});
+    }
     Some((folder, volume))
 }
 
@@ -206,7 +217,8 @@ fn folder_to_remove(volume: &Value) -> Option<PathBuf> {
     let is_ours = metadata["annotations"]["pv.kubernetes.io/provisioned-by"] == PROVISIONER;
     let is_over = volume["status"]["phase"] == "Released" && metadata["deletionTimestamp"].is_null();
     let may_go = spec["persistentVolumeReclaimPolicy"] == "Delete";
-    (is_ours && is_over && may_go).then(|| spec["hostPath"]["path"].as_str().map(PathBuf::from))?
+    let folder = spec["hostPath"]["path"].as_str().or(spec["local"]["path"].as_str())?;
+    (is_ours && is_over && may_go).then(|| PathBuf::from(folder))
 }
 
 const STORAGE: &str = "\
@@ -216,6 +228,20 @@ metadata: {name: standard, annotations: {storageclass.kubernetes.io/is-default-c
 provisioner: PROVISIONER
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: expandable}
+provisioner: PROVISIONER
+volumeBindingMode: WaitForFirstConsumer
+allowVolumeExpansion: true
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: expandable-offline}
+provisioner: PROVISIONER
+volumeBindingMode: WaitForFirstConsumer
+allowVolumeExpansion: true
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

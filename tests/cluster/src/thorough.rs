@@ -30,9 +30,10 @@ const STRICT: [&str; 8] = [
 
 /// Stories that disturb or observe a whole Kubernetes cluster, and so run alone in it. They go to the strict one as well. In the
 /// other one, no story could begin while one of these waits for the end of the longest.
-const EXCLUSIVE: [&str; 12] = [
+const EXCLUSIVE: [&str; 13] = [
     "alone::",
     "cloud::",
+    "company::labels::",
     "edits::an_edit_that_harms",
     "handover::a_handover_is_called_off_while_operators_are_killed",
     "many::",

@@ -38,6 +38,8 @@ pub(super) enum MemberState<'a> {
     VolumeBelowQuota { name: &'a str, cluster: &'a str, volume: &'a Volume, class: &'a str, wanted: &'a str },
     #[error("The volume {name} has {}, spec.storage.size is {wanted}, but its storage class {class} does not allow volume expansion. The member keeps its volume, and new members get {wanted}. Set spec.storage.size back, allow volume expansion in the class, or replace the members (kubectl quorate replace).", .volume.requested)]
     VolumeBelowSpec { name: &'a str, volume: &'a Volume, class: &'a str, wanted: &'a str },
+    #[error("The storage driver refuses to expand the volume {name} to {}; `kubectl describe pvc {name}` says why. The member keeps running. Lower spec.storage.size or spec.maintenance.growQuotaTo again.", .volume.requested)]
+    ExpansionRefused { name: &'a str, volume: &'a Volume },
     #[error("{name} reports that it is member {} of cluster {}, but it should be {expected}. It is not recorded and serves no client. Check how it was started.", .answer.member_id, .answer.cluster_id)]
     OtherIdentity { name: &'a str, answer: &'a Answer, expected: MemberId },
     #[error("The Pod {name} was gone. It is recreated on its volume.")]
@@ -64,7 +66,9 @@ impl From<MemberState<'_>> for Finding {
                 Self::stalled(Reason::VolumeTerminating, state).about(name)
             }
             State::VolumeGrows { name, .. } => Self::waiting(Reason::VolumeGrowing, state).about(name),
-            State::VolumeBelowQuota { name, .. } | State::VolumeBelowSpec { name, .. } => {
+            State::VolumeBelowQuota { name, .. }
+            | State::VolumeBelowSpec { name, .. }
+            | State::ExpansionRefused { name, .. } => {
                 Self::stalled(Reason::VolumeCannotGrow, state).about(name)
             }
             State::OtherIdentity { name, .. } => Self::stalled(Reason::ClusterIDMismatch, state).about(name),

@@ -1,0 +1,55 @@
+//! Checks that the members' image has `etcdutl`, which only a restore needs.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::AttachParams;
+use quorate_plan::installation::ETCD_REPOSITORY;
+
+use crate::connect::Host;
+use crate::problem::Problem;
+
+/// Where the guard looks for it: on the PATH, and in the directory of etcd's own images.
+const PROGRAMS: [&str; 2] = ["etcdutl", "/usr/local/bin/etcdutl"];
+
+/// The image of a running member, if it lacks the program. etcd's own images are not tried.
+pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Result<Option<String>, Problem> {
+    let Some((member, image)) = members.iter().find_map(|pod| Some((pod.name_any(), running_image(pod)?)))
+    else {
+        return Ok(None);
+    };
+    if image.starts_with(ETCD_REPOSITORY) {
+        return Ok(None);
+    }
+    let pods = host.objects::<Pod>().subresource("exec");
+    for program in PROGRAMS {
+        let run = async {
+            let parameters = AttachParams::default().container("etcd").stderr(false);
+            let mut process = pods.api.exec(&member, [program, "version"], &parameters).await?;
+            Ok(match process.take_status() {
+                Some(status) => status.await,
+                None => None,
+            })
+        };
+        let status = pods.send("create", Some(&member), run).await?.unwrap_or_default();
+        if status.status.as_deref() == Some("Success") {
+            return Ok(None);
+        }
+        let message = status.message.unwrap_or_else(|| "the command has given no result".to_owned());
+        if !is_missing(&message.to_lowercase()) {
+            return Err(Problem::Other(message));
+        }
+    }
+    Ok(Some(image))
+}
+
+/// The words of runc and crun.
+fn is_missing(message: &str) -> bool {
+    message.contains("executable file") && message.contains("not found") || message.contains("no such file")
+}
+
+fn running_image(pod: &Pod) -> Option<String> {
+    let etcd =
+        pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "etcd")?;
+    etcd.state.as_ref()?.running.as_ref()?;
+    pod.spec.as_ref()?.containers.iter().find(|container| container.name == "etcd")?.image.clone()
+}

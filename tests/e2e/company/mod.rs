@@ -1,0 +1,5 @@
+//! What a company prescribes: labels on every object, its own images, and volumes that grow.
+
+mod images;
+mod labels;
+mod volumes;
