@@ -98,6 +98,8 @@ pub struct Candidate {
     identity: String,
     authority: Arc<WritePermit>,
     times: LeaseTimes,
+    /// The watched namespaces; all if empty.
+    namespaces: Vec<String>,
     /// The resourceVersion of the Lease when last read, and when this replica saw it first.
     seen: Option<(String, Instant)>,
 }
@@ -116,11 +118,16 @@ impl Candidate {
     /// Creates a candidate that does not hold the Lease yet.
     pub fn new(client: Client, namespace: &str, identity: String, authority: Arc<WritePermit>) -> Self {
         let leases = Api::namespaced(client, namespace);
-        Self { leases, identity, authority, times: LeaseTimes::default(), seen: None }
+        Self { leases, identity, authority, times: LeaseTimes::default(), namespaces: Vec::new(), seen: None }
     }
 
     pub(crate) fn with_times(self, times: LeaseTimes) -> Self {
         Self { times, ..self }
+    }
+
+    /// The Lease names them, so that the command line knows which of several operators cares for a cluster.
+    pub(crate) fn with_namespaces(self, namespaces: Vec<String>) -> Self {
+        Self { namespaces, ..self }
     }
 
     /// Returns when this replica holds the Lease.
@@ -236,6 +243,12 @@ impl Candidate {
     fn renewed(&self, lease: Option<Lease>) -> Lease {
         let metadata = ObjectMeta { name: Some(names::LEASE.to_owned()), ..ObjectMeta::default() };
         let mut lease = lease.unwrap_or(Lease { metadata, spec: None });
+        let annotations = lease.metadata.annotations.get_or_insert_default();
+        if self.namespaces.is_empty() {
+            annotations.remove(names::WATCHED_NAMESPACES);
+        } else {
+            annotations.insert(names::WATCHED_NAMESPACES.to_owned(), self.namespaces.join(","));
+        }
         let before = lease.spec.take().unwrap_or_default();
         let now = MicroTime(jiff::Timestamp::now());
         let ours = before.holder_identity.as_deref() == Some(&self.identity);

@@ -89,7 +89,8 @@ async fn operate(config: OperatorConfig, further: FurtherConfig) -> Result<(), R
 
     let mut candidate =
         Candidate::new(client.clone(), &config.lease_namespace, config.identity.clone(), authority.clone())
-            .with_times(further.lease_times);
+            .with_times(further.lease_times)
+            .with_namespaces(config.namespaces.clone());
     tracing::info!(identity = config.identity, "waiting for the lease");
     tokio::select! {
         () = candidate.acquire() => {}

@@ -66,6 +66,8 @@ pub const CAUSE: &str = "quorate.dev/cause";
 pub const NODE: &str = "quorate.dev/node";
 /// Label: `etcd` for the objects of an EtcdCluster, and `quorate` for those of other kinds.
 pub const APPLICATION: &str = "app.kubernetes.io/name";
+/// Annotation on the operator's Lease: the namespaces that it watches, separated by commas. Without it, it watches all.
+pub const WATCHED_NAMESPACES: &str = "quorate.dev/watched-namespaces";
 /// Annotation on a volume: `status.nextSerial`, once the volume of the newest member is gone. An adoption continues from it.
 pub const NEXT_SERIAL: &str = "quorate.dev/next-serial";
 /// Annotation on an object: the labels and annotations that it has inherited from its custom resource, as JSON.

@@ -66,8 +66,8 @@ pub(crate) async fn read_one(host: &Host, name: &str) -> anyhow::Result<EtcdClus
 /// What the looks so far have shown.
 #[derive(Default)]
 pub(super) struct Freshness {
-    /// The resourceVersions of the Leases at the last look.
-    lease_versions: Option<Vec<Option<String>>>,
+    /// The Leases at the last look.
+    leases: Option<Vec<Lease>>,
     /// The clusters whose status was doubtful at the last look, with the members that seemed down.
     doubted: BTreeMap<Key, BTreeSet<String>>,
     outdated: BTreeMap<Key, Doubt>,
@@ -101,13 +101,16 @@ impl Freshness {
     }
 
     fn judge(&mut self, clusters: &[EtcdCluster], evidence: &Evidence) -> bool {
-        let versions: Vec<_> = evidence.leases.iter().map(Lease::resource_version).collect();
-        let is_unchanged = self.lease_versions.as_ref().is_none_or(|before| *before == versions);
         let doubted_before = std::mem::take(&mut self.doubted);
         let mut doubts = BTreeMap::new();
         for cluster in clusters {
             let Some(status) = reported(cluster) else { continue };
-            let has_operator = evidence.has_operator(cluster).map(|has| has || !is_unchanged);
+            let versions = |leases: &[Lease]| {
+                leases_of(cluster, leases).map(Lease::resource_version).collect::<Vec<_>>()
+            };
+            let is_renewed =
+                self.leases.as_ref().is_some_and(|before| versions(before) != versions(&evidence.leases));
+            let has_operator = evidence.has_operator(cluster).map(|has| has || is_renewed);
             let lacks_operator = has_operator == Some(false);
             let mut down = evidence.contradicted(cluster, status, has_operator == Some(true));
             if !lacks_operator && down.is_empty() {
@@ -121,7 +124,7 @@ impl Freshness {
             }
         }
         let has_changed = doubts != self.outdated;
-        (self.outdated, self.lease_versions) = (doubts, Some(versions));
+        (self.outdated, self.leases) = (doubts, Some(evidence.leases.clone()));
         has_changed
     }
 
@@ -198,7 +201,10 @@ impl Evidence {
                 .zip(written)
                 .is_some_and(|(renewed, written)| written.duration_since(renewed.0) > LONGEST_LEASE)
         };
-        self.leases.iter().filter(|lease| !is_former(lease)).map(|lease| !has_expired(lease, self.now)).max()
+        leases_of(cluster, &self.leases)
+            .filter(|lease| !is_former(lease))
+            .map(|lease| !has_expired(lease, self.now))
+            .max()
     }
 
     fn contradicted(
@@ -260,6 +266,15 @@ fn is_on_silent_node(pod: &Pod) -> bool {
     let has_gates = pod.spec.as_ref().is_some_and(|spec| spec.readiness_gates.is_some());
     let is = |type_: &str, value: &str| conditions().any(|one| one.type_ == type_ && one.status == value);
     is("Ready", "False") && is("ContainersReady", "True") && !has_gates
+}
+
+/// The Leases of the operators that watch the namespace of a cluster.
+fn leases_of<'a>(cluster: &EtcdCluster, leases: &'a [Lease]) -> impl Iterator<Item = &'a Lease> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    leases.iter().filter(move |lease| {
+        let watched = lease.annotations().get(names::WATCHED_NAMESPACES);
+        watched.is_none_or(|watched| watched.split(',').any(|one| one == namespace))
+    })
 }
 
 fn has_expired(lease: &Lease, now: Timestamp) -> bool {
@@ -377,6 +392,20 @@ mod tests {
         let [old, renewed] = ["1", "2"].map(|version| evidence(&pods, (version, 60)));
         assert_eq!(verdict(&[&old, &old]), ("OUTDATED", Exit::Degraded));
         assert_eq!(verdict(&[&old, &renewed]), ("HEALTHY", Exit::Done), "only the clocks differ");
+    }
+
+    #[test]
+    fn an_operator_for_other_namespaces_does_not_hide_a_dead_one() {
+        let pods = [running(900, true), running(900, true), running(900, true)];
+        for (watched, state) in [("a,b", "OUTDATED"), ("a,default", "HEALTHY")] {
+            let [first, second] = ["7", "8"].map(|version| {
+                let (mut seen, mut other) = (evidence(&pods, ("1", 60)), evidence(&[], (version, 1)).leases);
+                other[0].annotations_mut().insert(names::WATCHED_NAMESPACES.to_owned(), watched.to_owned());
+                seen.leases.append(&mut other);
+                seen
+            });
+            assert_eq!(verdict(&[&first, &second]).0, state);
+        }
     }
 
     #[test]
