@@ -39,7 +39,11 @@ pub(crate) fn provide(filters: &[&str], plan: &mut Plan) -> Result<()> {
     }
     for filter in filters {
         let (variable, path) = match *filter {
-            ADDONS => ("QUORATE_ADDONS", programs::addons()?),
+            ADDONS => {
+                plan.variables
+                    .push(("QUORATE_ARGO_CD".to_owned(), programs::argo_cd()?.display().to_string()));
+                ("QUORATE_ADDONS", programs::addons()?)
+            }
             DASHBOARDS => ("QUORATE_PROMETHEUS", programs::from_debian("prometheus")?.join("prometheus")),
             ROBUSTNESS => ("QUORATE_ROBUSTNESS", programs::robustness()?),
             CLIENTS => {

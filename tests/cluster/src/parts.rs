@@ -77,7 +77,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "addons",
-        shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits, and bring back a lost namespace; cert-manager's renew certificates",
+        shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits, and bring back a lost namespace; Argo CD syncs, heals and prunes without a lasting diff; cert-manager's renew certificates",
         run: Run::Stories(ADDONS),
         variables: &[],
         minutes: 60,

@@ -175,11 +175,14 @@ const ADDONS: Module = Module {
     extents: &[],
 };
 
-/// The Go module of each addon that has CRDs, and their directory in it.
-const CRDS: [(&str, &str); 3] = [
-    ("github.com/fluxcd/source-controller", "config/crd/bases"),
-    ("github.com/fluxcd/kustomize-controller", "config/crd/bases"),
-    ("github.com/cert-manager/cert-manager", "deploy/crds"),
+/// It needs other versions of Kubernetes' libraries than the other addons.
+const ARGO_CD: Module = Module { name: "argocd", packages: &["."], ..ADDONS };
+
+/// For each addon that has CRDs: its program, its Go module, and their directory in that.
+const CRDS: [(&str, &str, &str); 3] = [
+    ("source-controller", "github.com/fluxcd/source-controller", "config/crd/bases"),
+    ("kustomize-controller", "github.com/fluxcd/kustomize-controller", "config/crd/bases"),
+    ("cert-manager", "github.com/cert-manager/cert-manager", "deploy/crds"),
 ];
 
 const fn etcd(name: &'static str, extents: &'static [Extent]) -> Module {
@@ -295,17 +298,28 @@ pub(crate) fn for_tests() -> Result<PathBuf> {
     Ok(link)
 }
 
-/// Builds Flux's and cert-manager's controllers. Returns their directory, which has the CRDs of each in `crds/PROGRAM`.
+/// Builds Flux's and cert-manager's controllers, and returns their directory.
 pub(crate) fn addons() -> Result<PathBuf> {
-    let (source, go) = (source(&ADDONS)?, Go::find()?);
-    once(place(&cache()?, &ADDONS, &go)?, |directory| {
-        go_build(&go, &ADDONS, &source, directory)?;
-        for (module, crds) in CRDS {
+    build_with_crds(&ADDONS, &CRDS)
+}
+
+/// The same for Argo CD.
+pub(crate) fn argo_cd() -> Result<PathBuf> {
+    build_with_crds(&ARGO_CD, &[("argocd", "github.com/argoproj/argo-cd/v3", "manifests/crds")])
+}
+
+/// The directory has the CRDs of each program in `crds/PROGRAM`.
+fn build_with_crds(addons: &Module, crds: &[(&str, &str, &str)]) -> Result<PathBuf> {
+    let (source, go) = (source(addons)?, Go::find()?);
+    once(place(&cache()?, addons, &go)?, |directory| {
+        go_build(&go, addons, &source, directory)?;
+        for (program, module, crds) in crds {
             let from =
                 finish(go.command().current_dir(&source).args(["list", "-m", "-f", "{{.Dir}}", module]))?;
-            let to = directory.join("crds").join(module.rsplit('/').next().unwrap_or(module));
+            let to = directory.join("crds").join(program);
             fs::create_dir_all(&to)?;
-            for file in fs::read_dir(Path::new(from.trim()).join(crds))?.flatten() {
+            let files = fs::read_dir(Path::new(from.trim()).join(crds))?.flatten();
+            for file in files.filter(|file| file.file_name() != "kustomization.yaml") {
                 fs::copy(file.path(), to.join(file.file_name()))?;
             }
         }

@@ -1,8 +1,6 @@
 //! Flux creates, upgrades, restores and prunes a cluster from commits. Whenever it reports a commit as ready, that must be true.
 
-use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use quorate::api::EtcdCluster;
@@ -10,7 +8,8 @@ use quorate_pair::programs::{Running, own_addresses};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{addons, apply, install, read};
+use super::repository::Repository;
+use super::{apply, install, read};
 use crate::namespace::{Delivery, GUIDE_NAMESPACES, losses};
 use crate::support::{Story, copy, eventually, kubectl, measured, story};
 
@@ -77,14 +76,10 @@ async fn a_lost_namespace_comes_back() {
 
 impl Delivery for Flux<'_> {
     fn apply(&self, repository: &Path) {
-        copy(&repository.join("."), &self.directory.path().join("repository"));
-        self.git(&["add", "--all"]);
-        self.git(&["commit", "--allow-empty", "--message", "live"]);
+        copy(&repository.join("."), &self.repository.path());
         // Flux would otherwise begin with the commit that it has fetched before.
-        let fetched = format!(
-            "--for=jsonpath={{.status.artifact.revision}}=main@sha1:{}",
-            self.git(&["rev-parse", "HEAD"])
-        );
+        let commit = self.repository.commit("live");
+        let fetched = format!("--for=jsonpath={{.status.artifact.revision}}=main@sha1:{commit}");
         kubectl(&["wait", "-n", &self.story.namespace, "gitrepository/git", &fetched, "--timeout=2m"]);
         self.patch(&json!({"suspend": false}));
     }
@@ -108,14 +103,14 @@ async fn assert_runs(story: &Story, minor: &str) {
 
 struct Flux<'a> {
     story: &'a Story,
-    _processes: [Running; 3],
-    /// The repository is `repository`.
-    directory: TempDir,
+    _processes: [Running; 2],
+    _artifacts: TempDir,
+    repository: Repository,
 }
 
 impl<'a> Flux<'a> {
     fn start(story: &'a Story) -> Self {
-        let (directory, [git, artifacts]) = (TempDir::new().unwrap(), own_addresses());
+        let (storage, [artifacts, _]) = (TempDir::new().unwrap(), own_addresses());
         let controller = |program: &str| {
             let mut command = install(program);
             command.args([
@@ -127,24 +122,16 @@ impl<'a> Flux<'a> {
             command.env("RUNTIME_NAMESPACE", &story.namespace);
             command
         };
-        let storage = directory.path().join("artifacts");
-        fs::create_dir(&storage).unwrap();
         let mut source = controller("source-controller");
         source.args([format!("--storage-addr={artifacts}"), format!("--storage-adv-addr={artifacts}")]);
         let processes = [
-            Running::start(
-                Command::new(addons().join("git-server")).arg(git.to_string()).arg(directory.path()),
-            ),
-            Running::start(source.arg("--storage-path").arg(storage)),
+            Running::start(source.arg("--storage-path").arg(storage.path())),
             Running::start(&mut controller("kustomize-controller")),
         ];
-        let flux = Self { story, _processes: processes, directory };
-        fs::create_dir(flux.directory.path().join("repository")).unwrap();
-        flux.git(&["init", "--initial-branch=main"]);
-        // Flux needs a file that stays.
-        fs::write(flux.directory.path().join("repository/README"), "Clusters\n").unwrap();
+        let flux =
+            Self { story, _processes: processes, _artifacts: storage, repository: Repository::start() };
         let source = json!({"apiVersion": "source.toolkit.fluxcd.io/v1", "kind": "GitRepository", "metadata": {"name": "git"},
-            "spec": {"url": format!("http://{git}/repository"), "ref": {"branch": "main"}, "interval": "2s"}});
+            "spec": {"url": flux.repository.url, "ref": {"branch": "main"}, "interval": "2s"}});
         // With such intervals it applies the commit again and again while the operator works.
         let applier = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization", "metadata": {"name": "etcd"},
             "spec": {"sourceRef": {"kind": "GitRepository", "name": "git"}, "targetNamespace": story.namespace,
@@ -170,25 +157,9 @@ impl<'a> Flux<'a> {
         ]);
     }
 
-    fn git(&self, arguments: &[&str]) -> String {
-        let mut git = Command::new("git");
-        git.current_dir(self.directory.path().join("repository")).env("GIT_CONFIG_GLOBAL", "/dev/null");
-        let output = git
-            .args(["-c", "user.name=test", "-c", "user.email=test@example.com"])
-            .args(arguments)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap().trim().to_owned()
-    }
-
     /// Writes or removes a file, and waits until Flux reports that commit as ready, or as failed with these words.
     async fn commit(&self, name: &str, text: Option<&str>, expected: Result<(), &str>) {
-        let file = self.directory.path().join(format!("repository/{name}.yaml"));
-        text.map_or_else(|| fs::remove_file(&file), |text| fs::write(&file, text)).unwrap();
-        self.git(&["add", "--all"]);
-        self.git(&["commit", "--message", name]);
-        let revision = format!("main@sha1:{}", self.git(&["rev-parse", "HEAD"]));
+        let revision = format!("main@sha1:{}", self.repository.commit_file(name, text));
         let mut last = String::new();
         let is_reported = async || {
             let object = kubectl(&["get", "-n", &self.story.namespace, "kustomization/etcd", "-o", "json"]);

@@ -1,8 +1,10 @@
-//! Flux's and cert-manager's own controllers, as processes of this machine that watch one namespace. Only `cargo verify --full` runs these
+//! Flux's, Argo CD's and cert-manager's own controllers, as processes of this machine that watch one namespace. Only `cargo verify --full` runs these
 //! stories.
 
+mod argo_cd;
 mod cert_manager;
 mod flux;
+mod repository;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,18 +12,22 @@ use std::process::Command;
 
 use crate::support::{Story, kubectl};
 
-fn addons() -> PathBuf {
-    std::env::var_os("QUORATE_ADDONS")
-        .expect("`cargo verify --full --part addons` sets QUORATE_ADDONS")
-        .into()
+/// The directory with a program and its CRDs.
+fn directory_of(program: &str) -> PathBuf {
+    let variable = if program == "argocd" { "QUORATE_ARGO_CD" } else { "QUORATE_ADDONS" };
+    std::env::var_os(variable).expect("`cargo verify --full --part addons` builds the addons").into()
+}
+
+fn command(program: &str) -> Command {
+    Command::new(directory_of(program).join(program))
 }
 
 /// Installs the CRDs of a program, and returns the command that starts it.
 fn install(program: &str) -> Command {
-    let crds = addons().join("crds").join(program).display().to_string();
+    let crds = directory_of(program).join("crds").join(program).display().to_string();
     kubectl(&["apply", "--server-side", "-f", &crds]);
     kubectl(&["wait", "--for=condition=Established", "--timeout=2m", "-f", &crds]);
-    Command::new(addons().join(program))
+    command(program)
 }
 
 fn read(path: &str) -> String {
