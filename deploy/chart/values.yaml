@@ -62,7 +62,7 @@ etcd:
   # namespaces of these.
   pullSecrets: []
 
-# Labels of all objects of this chart, and of the operator's Pods.
+# Labels of all objects of this chart, and of the operator's Pods and Lease.
 commonLabels: {}
 # Labels of an EtcdCluster, or of another of Quorate's kinds, that all of its objects inherit, such as [team, example.com/*].
 inheritedLabels: []
@@ -74,6 +74,8 @@ allowedEndpoints:
   enabled: false
   # Hosts, with or without a port; * stands for one DNS label. Such as [etcd.north.example:2379, "*.etcd-headless.db.svc.cluster.local"].
   hosts: []
+  # The namespaces in which a handover may begin then.
+  handoverNamespaces: []
 
 rollOuts:
   # Number of EtcdClusters in which members restart or move for an edit at the same time; 0: no limit.

@@ -48,11 +48,10 @@ pub(crate) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject
     }
 }
 
-/// What the objects of a cluster inherit from it. A command does not know the operator's settings, so it reads the record on the
-/// client Service. Without the permission for that, nothing is inherited.
-pub(crate) async fn inherited(host: &Host, name: &str) -> Inherited {
-    let service = host.objects::<Service>().find(name).await.unwrap_or_default();
-    service.map(|service| Inherited::recorded_on(&service.metadata)).unwrap_or_default()
+/// What the objects of a cluster inherit from it, as its client Service shows. Without the permission to read that, it is nothing.
+pub(crate) async fn inherited(host: &Host, cluster: &EtcdCluster) -> Inherited {
+    let service = host.objects::<Service>().find(&cluster.name_any()).await.unwrap_or_default();
+    service.map(|service| Inherited::shared_by(&cluster.metadata, &service.metadata)).unwrap_or_default()
 }
 
 /// Reads all clusters of a namespace, or of all namespaces.

@@ -1,5 +1,6 @@
 //! `operator`: reads the operator's settings from arguments and the Pod's environment.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
@@ -41,6 +42,9 @@ pub(crate) struct Arguments {
     /// Interval of the attempts to take or renew the lease; at most half of the renew deadline.
     #[arg(long, env = "QUORATE_LEASE_RETRY_PERIOD", value_name = "DURATION", default_value = "2s", value_parser = crate::connect::positive)]
     lease_retry_period: Duration,
+    /// Labels of the lease, as a JSON object.
+    #[arg(long, env = "QUORATE_LEASE_LABELS", value_name = "JSON", default_value = "{}", value_parser = parse_labels)]
+    lease_labels: BTreeMap<String, String>,
     /// Name of this replica in the lease; default: the host name.
     #[arg(long, env = "POD_NAME", value_name = "NAME")]
     identity: Option<String>,
@@ -82,6 +86,10 @@ pub(crate) struct Arguments {
     /// Format of the log.
     #[arg(long, env = "QUORATE_LOG_FORMAT", value_name = "FORMAT", default_value = "auto")]
     log_format: logging::Format,
+}
+
+fn parse_labels(text: &str) -> serde_json::Result<BTreeMap<String, String>> {
+    serde_json::from_str(text)
 }
 
 /// A user ID, or none.
@@ -156,7 +164,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         OperatorConfig { namespaces: named(namespaces), listen, lease_namespace, identity, installation };
     let inheritance =
         InheritanceRules { labels: arguments.inherited_labels, annotations: arguments.inherited_annotations };
-    run_with(config, FurtherConfig { lease_times, inheritance }).await?;
+    run_with(config, FurtherConfig { lease_times, lease_labels: arguments.lease_labels, inheritance })
+        .await?;
     Ok(Exit::Done)
 }
 

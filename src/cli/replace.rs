@@ -90,8 +90,12 @@ enum Strategy {
 /// Creates the EtcdMemberReplacement. With `--wait` it returns when the replacement has ended.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
+    let mut object = arguments.object();
     let (status, quota) = match clusters::read(&host, &arguments.cluster).await {
-        Ok(cluster) => (cluster.status.unwrap_or_default(), cluster.spec.quota_backend),
+        Ok(cluster) => {
+            clusters::inherited(&host, &cluster).await.add_without_record(&mut object.metadata);
+            (cluster.status.unwrap_or_default(), cluster.spec.quota_backend)
+        }
         // Earlier releases needed this permission only for a dry run.
         Err(error) if problem::exit(&error) == Exit::Forbidden && !arguments.dry_run => Default::default(),
         Err(error) => return Err(error),
@@ -105,8 +109,6 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     arguments.warn_of_empty_zone(&host).await;
     let replacements = host.objects::<EtcdMemberReplacement>();
     let parameters = PostParams { dry_run: arguments.dry_run, field_manager: Some("quorate-cli".to_owned()) };
-    let mut object = arguments.object();
-    clusters::inherited(&host, &object.spec.cluster_ref.name).await.add_without_record(&mut object.metadata);
     let created = replacements.send("create", None, replacements.api.create(&parameters, &object)).await?;
     let name = created.name_any();
     if arguments.dry_run {

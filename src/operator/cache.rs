@@ -101,7 +101,9 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
     }
 
     fn compare_inherited(&self, kind: &str, inheritance: &Inheritance) {
-        self.iter().for_each(|object| inheritance.note(kind, object));
+        for object in self.iter() {
+            inheritance.note(kind, object);
+        }
     }
 }
 
@@ -113,7 +115,9 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
     }
 
     fn compare_inherited(&self, kind: &str, inheritance: &Inheritance) {
-        self.iter().for_each(|object| inheritance.note(kind, object));
+        for object in self.iter() {
+            inheritance.note(kind, object);
+        }
     }
 }
 

@@ -11,19 +11,19 @@ use kube::{Resource, ResourceExt};
 use quorate_api::GROUP;
 use quorate_plan::inheritance::{InheritanceRules, Inherited};
 use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::common::name_of;
 use quorate_plan::names;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::lock::lock;
 
-/// The kinds that Quorate makes for a custom resource.
-const CHILDREN: [ObjectKind; 11] = [
+/// The kinds that Quorate makes for a custom resource, and may change afterwards.
+const CHILDREN: [ObjectKind; 10] = [
     ObjectKind::ConfigMap,
     ObjectKind::CronJob,
     ObjectKind::Deployment,
     ObjectKind::EndpointSlice,
-    ObjectKind::EtcdMemberReplacement,
     ObjectKind::Job,
     ObjectKind::PersistentVolumeClaim,
     ObjectKind::Pod,
@@ -35,28 +35,41 @@ const CHILDREN: [ObjectKind; 11] = [
 /// The state of one pass over one custom resource.
 #[derive(Default)]
 pub(crate) struct Inheritance {
-    pub(crate) metadata: Inherited,
+    metadata: Inherited,
     /// UID of the custom resource; `None` outside of a pass.
     pub(crate) owner: Option<String>,
     /// Merge patches for the objects that were read with other metadata, by kind and name.
     patches: Mutex<BTreeMap<(ObjectKind, String), Value>>,
+    /// What an object inherits, if others have set some of the keys on it.
+    exceptions: Mutex<BTreeMap<(ObjectKind, String), Inherited>>,
 }
 
 impl Inheritance {
     pub(crate) fn of(rules: &InheritanceRules, resource: &ObjectMeta) -> Self {
-        Self { metadata: rules.select(resource), owner: resource.uid.clone(), patches: Mutex::default() }
+        Self { metadata: rules.select(resource), owner: resource.uid.clone(), ..Self::default() }
     }
 
     /// Compares an object that was read.
     pub(crate) fn note<K: Resource + Serialize>(&self, kind: &str, object: &K) {
         let metadata = object.meta();
-        if self.metadata.is_on(metadata) || metadata.deletion_timestamp.is_some() || !self.owns(metadata) {
+        let Some(kind) = CHILDREN.into_iter().find(|child| child.name() == kind) else { return };
+        if metadata.deletion_timestamp.is_some() || !self.owns(metadata) {
             return;
         }
-        if let Some(kind) = CHILDREN.into_iter().find(|child| child.name() == kind) {
+        let applicable = self.metadata.applicable_to(metadata);
+        if applicable != self.metadata {
+            lock(&self.exceptions).insert((kind, object.name_any()), applicable);
+        }
+        if !self.metadata.is_on(metadata) {
             lock(&self.patches)
                 .insert((kind, object.name_any()), self.metadata.patch_for(kind, &json!(object)));
         }
+    }
+
+    /// The manifest with what its object inherits.
+    pub(crate) fn added_to(&self, kind: ObjectKind, manifest: &Value) -> Value {
+        let exceptions = lock(&self.exceptions);
+        exceptions.get(&(kind, name_of(manifest))).unwrap_or(&self.metadata).added_to(kind, manifest)
     }
 
     /// I-11. An object has one custom resource at most, so that two never revert each other's metadata.

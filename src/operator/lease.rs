@@ -11,6 +11,7 @@
 //! A Lease does not guarantee that only one replica writes, because a paused process may resume in the middle of a
 //! request. So writes that could do harm also have the UID and the resourceVersion of their object.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -98,6 +99,7 @@ pub struct Candidate {
     identity: String,
     authority: Arc<WritePermit>,
     times: LeaseTimes,
+    labels: BTreeMap<String, String>,
     /// The watched namespaces; all if empty.
     namespaces: Vec<String>,
     /// The resourceVersion of the Lease when last read, and when this replica saw it first.
@@ -118,16 +120,24 @@ impl Candidate {
     /// Creates a candidate that does not hold the Lease yet.
     pub fn new(client: Client, namespace: &str, identity: String, authority: Arc<WritePermit>) -> Self {
         let leases = Api::namespaced(client, namespace);
-        Self { leases, identity, authority, times: LeaseTimes::default(), namespaces: Vec::new(), seen: None }
+        Self {
+            leases,
+            identity,
+            authority,
+            times: LeaseTimes::default(),
+            labels: BTreeMap::new(),
+            namespaces: Vec::new(),
+            seen: None,
+        }
     }
 
     pub(crate) fn with_times(self, times: LeaseTimes) -> Self {
         Self { times, ..self }
     }
 
-    /// The Lease names them, so that the command line knows which of several operators cares for a cluster.
-    pub(crate) fn with_namespaces(self, namespaces: Vec<String>) -> Self {
-        Self { namespaces, ..self }
+    /// The Lease names the watched namespaces, so that the command line knows which of several operators cares for a cluster.
+    pub(crate) fn with_metadata(self, labels: BTreeMap<String, String>, namespaces: Vec<String>) -> Self {
+        Self { labels, namespaces, ..self }
     }
 
     /// Returns when this replica holds the Lease.
@@ -243,6 +253,7 @@ impl Candidate {
     fn renewed(&self, lease: Option<Lease>) -> Lease {
         let metadata = ObjectMeta { name: Some(names::LEASE.to_owned()), ..ObjectMeta::default() };
         let mut lease = lease.unwrap_or(Lease { metadata, spec: None });
+        lease.metadata.labels.get_or_insert_default().extend(self.labels.clone());
         let annotations = lease.metadata.annotations.get_or_insert_default();
         if self.namespaces.is_empty() {
             annotations.remove(names::WATCHED_NAMESPACES);

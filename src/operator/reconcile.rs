@@ -97,8 +97,8 @@ pub trait Kind:
         false
     }
 
-    /// Whether the user has asked the operator to change none of its objects.
-    fn is_paused(&self) -> bool {
+    /// Whether the inherited metadata of its existing objects must not be changed now.
+    fn defers_inheritance(&self) -> bool {
         false
     }
 
@@ -201,7 +201,7 @@ async fn pass<K: Kind>(object: &K, context: &Context, scope: Option<&str>) -> Re
         Ok(pass) => matches!(pass, Pass::Done(_)),
         Err(error) => matches!(error, ReconcileError::Apply(error) if error.is_refusal()),
     };
-    if has_ended && !object.is_paused() {
+    if has_ended && !object.defers_inheritance() {
         update_inherited(&context, object).await?;
     }
     result

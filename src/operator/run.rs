@@ -1,5 +1,6 @@
 //! Starts the operator's tasks, and stops them in the right order: first the reconciles, then the lease.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub struct OperatorConfig {
 #[derive(Default)]
 pub struct FurtherConfig {
     pub lease_times: LeaseTimes,
+    pub lease_labels: BTreeMap<String, String>,
     pub inheritance: InheritanceRules,
 }
 
@@ -90,7 +92,7 @@ async fn operate(config: OperatorConfig, further: FurtherConfig) -> Result<(), R
     let mut candidate =
         Candidate::new(client.clone(), &config.lease_namespace, config.identity.clone(), authority.clone())
             .with_times(further.lease_times)
-            .with_namespaces(config.namespaces.clone());
+            .with_metadata(further.lease_labels, config.namespaces.clone());
     tracing::info!(identity = config.identity, "waiting for the lease");
     tokio::select! {
         () = candidate.acquire() => {}

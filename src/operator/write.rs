@@ -3,7 +3,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures::future::BoxFuture;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ObjectMeta, Patch, PatchParams, Preconditions};
+use kube::api::{
+    ApiResource, DeleteParams, DynamicObject, ObjectMeta, Patch, PatchParams, PostParams, Preconditions,
+};
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Resource, ResourceExt};
 use quorate_api::reason::Reason;
@@ -79,23 +81,63 @@ pub(crate) async fn put(
     if before.is_some_and(|before| context.memory.futile(of, &object, before) == Some(applied)) {
         return Ok(false);
     }
-    let (parameters, patch) = if manifest.get("kind").is_some() {
+    let what = format!("{kind} {name}");
+    let after = if manifest.get("kind").is_some() {
         // The apply replaces the record of inherited keys, so former ones must be removed first.
         if let Some(patch) = context.inheritance.take_patch(&object) {
             patch_inherited(context, api, &object, &patch).await?;
         }
-        let manifest = context.inheritance.metadata.added_to(kind, manifest);
-        (PatchParams::apply(names::MANAGER).force(), Patch::Apply(manifest))
+        let (parameters, name, what) = (&PatchParams::apply(names::MANAGER).force(), &name, &what);
+        let apply = |manifest| async move {
+            write(context, "apply", what.clone(), api.patch(name, parameters, &Patch::Apply(manifest))).await
+        };
+        with_inherited(context, kind, manifest, apply).await?
     } else {
-        (merge_parameters(), Patch::Merge(manifest.clone()))
+        write(context, "apply", what, api.patch(&name, &merge_parameters(), &Patch::Merge(manifest))).await?
     };
-    let after =
-        write(context, "apply", format!("{kind} {name}"), api.patch(&name, &parameters, &patch)).await?;
     let same = before.filter(|before| after.resource_version().as_deref() == Some(*before));
     if let Some(same) = same {
         context.memory.was_futile(of, object, applied, same);
     }
     Ok(same.is_none())
+}
+
+/// Creates an object, with the metadata that it inherits.
+pub(crate) async fn post(
+    context: &Context,
+    namespace: &str,
+    kind: ObjectKind,
+    manifest: &Value,
+) -> Result<(), ApplyError> {
+    let parameters = &PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() };
+    let (api, what) = (&api(context, namespace, kind), &format!("{kind} {}", name_of(manifest)));
+    let create = |manifest| {
+        write(context, "create", what.clone(), async move {
+            api.create(parameters, &serde_json::from_value(manifest).map_err(kube::Error::SerdeError)?).await
+        })
+    };
+    with_inherited(context, kind, manifest, create).await.map(drop)
+}
+
+/// Sends a manifest with the metadata that it inherits. If that is refused, it is sent without, so that a label never blocks a
+/// repair; [`update_inherited`] then reports the refusal.
+async fn with_inherited<Sent>(
+    context: &Context,
+    kind: ObjectKind,
+    manifest: &Value,
+    send: impl Fn(Value) -> Sent,
+) -> Result<DynamicObject, ApplyError>
+where
+    Sent: Future<Output = Result<DynamicObject, ApplyError>>,
+{
+    let whole = context.inheritance.added_to(kind, manifest);
+    let inherits = whole != *manifest;
+    match send(whole).await {
+        Err(error) if inherits && error.is_refusal() && !error.is_overtaken() => {
+            send(manifest.clone()).await.map_err(|second| if second.is_overtaken() { second } else { error })
+        }
+        result => result,
+    }
 }
 
 fn merge_parameters() -> PatchParams {

@@ -130,6 +130,31 @@ impl Inherited {
         recorded
     }
 
+    /// What a child has in common with its custom resource. So a command finds what is inherited, without the operator's settings.
+    pub fn shared_by(resource: &ObjectMeta, child: &ObjectMeta) -> Self {
+        let shared = |own: &Option<BTreeMap<String, String>>, other: &Option<BTreeMap<String, String>>| {
+            let mut shared = own.clone().unwrap_or_default();
+            shared.retain(|key, value| {
+                !is_reserved(key) && other.as_ref().and_then(|other| other.get(key)) == Some(value)
+            });
+            shared
+        };
+        Self {
+            labels: shared(&resource.labels, &child.labels),
+            annotations: shared(&resource.annotations, &child.annotations),
+        }
+    }
+
+    /// Without the keys that the spec or another client has set on an object.
+    #[must_use]
+    pub fn applicable_to(&self, object: &ObjectMeta) -> Self {
+        let recorded = Self::recorded_on(object);
+        Self {
+            labels: compare(&self.labels, &recorded.labels, object.labels.as_ref()).0,
+            annotations: compare(&self.annotations, &recorded.annotations, object.annotations.as_ref()).0,
+        }
+    }
+
     /// Adds the metadata to an object that is not the operator's, and so gets no record. Its own values take precedence.
     pub fn add_without_record(&self, object: &mut ObjectMeta) {
         for (inherited, own) in

@@ -222,6 +222,7 @@ fn every_value_has_an_effect() {
         "inheritedAnnotations={example.com/*}",
         "allowedEndpoints.enabled=true",
         "allowedEndpoints.enabled=true,allowedEndpoints.hosts={etcd.example}",
+        "allowedEndpoints.enabled=true,allowedEndpoints.handoverNamespaces={db}",
         "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=zone",
         "podLabels.team=shop",
         "podAnnotations.team=shop",

@@ -46,7 +46,12 @@ fn specs_arrive_unchanged_and_every_object_has_the_common_metadata() {
         assert_eq!(object["metadata"]["annotations"]["note"], "a: b", "{name}");
     }
     let main = json!({"name": "main"});
-    assert_eq!(all["EtcdCluster db main"]["spec"], cluster);
+    let mut with_consent = cluster;
+    with_consent["access"] = json!({"namespaces": [{"name": "db", "prefixes": ["/ü/"]}]});
+    assert_eq!(all["EtcdCluster db main"]["spec"], with_consent);
+    let users = json!({"app": {"permissions": [{"prefix": "/other/"}]}});
+    let own_consent = render(&json!({"cluster": with_consent, "users": users})).unwrap();
+    assert_eq!(own_consent["EtcdCluster db shop-etcd"]["spec"], with_consent);
     let user = json!({"clusterRef": main, "password": false, "permissions": [{"prefix": "/ü/"}]});
     assert_eq!(all["EtcdUser db app"]["spec"], user);
     let schedule = json!({"clusterRef": main, "keep": 3, "store": {"claimName": "main-backups"}});

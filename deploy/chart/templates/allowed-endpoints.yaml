@@ -41,6 +41,12 @@ spec:
         {{- end }}
         !variables.old.exists(known, url in known))).filter(urls, size(urls) > 0)
   validations:
+    {{- /* The operator also connects to the addresses in the member list, and the owner of a cluster can write any there. */}}
+    - expression: >-
+        !object.spec.?handover.hasValue() || oldObject != null && oldObject.spec.?handover.hasValue() ||
+        request.namespace in {{ toJson (.Values.allowedEndpoints.handoverNamespaces | default list) }}
+      reason: Forbidden
+      message: Handovers are not allowed in this namespace. Ask your administrator to add it to allowedEndpoints.handoverNamespaces of the operator
     - expression: size(variables.refused) == 0
       reason: Forbidden
       messageExpression: >-

@@ -158,6 +158,10 @@ spec:
             - name: QUORATE_WATCH_NAMESPACES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with .Values.commonLabels }}
+            - name: QUORATE_LEASE_LABELS
+              value: {{ toJson . | quote }}
+            {{- end }}
             {{- with .Values.inheritedLabels }}
             - name: QUORATE_INHERITED_LABELS
               value: {{ join "," . | quote }}

@@ -4,12 +4,14 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::AttachParams;
 use quorate_plan::installation::ETCD_REPOSITORY;
+use tokio::io::AsyncReadExt as _;
 
 use crate::connect::Host;
 use crate::problem::Problem;
 
 /// Where the guard looks for it: on the PATH, and in the directory of etcd's own images.
 const PROGRAMS: [&str; 2] = ["etcdutl", "/usr/local/bin/etcdutl"];
+const LONGEST_ERROR_BYTES: u64 = 1024;
 
 /// The image of a running member, if it lacks the program. etcd's own images are not tried.
 pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Result<Option<String>, Problem> {
@@ -23,18 +25,27 @@ pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Resul
     let pods = host.objects::<Pod>().subresource("exec");
     for program in PROGRAMS {
         let run = async {
-            let parameters = AttachParams::default().container("etcd").stderr(false);
-            let mut process = pods.api.exec(&member, [program, "version"], &parameters).await?;
-            Ok(match process.take_status() {
+            let mut process = pods
+                .api
+                .exec(&member, [program, "version"], &AttachParams::default().container("etcd"))
+                .await?;
+            // CRI-O has the runtime's error only there.
+            let mut errors = String::new();
+            if let Some(stream) = process.stderr() {
+                drop(stream.take(LONGEST_ERROR_BYTES).read_to_string(&mut errors).await);
+            }
+            let status = match process.take_status() {
                 Some(status) => status.await,
                 None => None,
-            })
+            };
+            Ok((status.unwrap_or_default(), errors))
         };
-        let status = pods.send("create", Some(&member), run).await?.unwrap_or_default();
+        let (status, errors) = pods.send("create", Some(&member), run).await?;
         if status.status.as_deref() == Some("Success") {
             return Ok(None);
         }
-        let message = status.message.unwrap_or_else(|| "the command has given no result".to_owned());
+        let message =
+            format!("{} {errors}", status.message.as_deref().unwrap_or("the command has given no result"));
         if !is_missing(&message.to_lowercase()) {
             return Err(Problem::Other(message));
         }

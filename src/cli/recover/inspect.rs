@@ -78,7 +78,7 @@ impl Inspection<'_> {
             "the volume {member} is being deleted, and would go when the members stop. If you need its data, save them first with `kubectl quorate backup save`. Then delete the Pod {member}"
         );
         let seconds = i64::try_from(self.patience.as_secs()).unwrap_or(i64::MAX).saturating_add(60);
-        let inherited = Inherited::recorded_on(&claim.metadata);
+        let inherited = Inherited::shared_by(&self.model.cluster.metadata, &claim.metadata);
         let [little, larger] = self.model.inspection(member, node.as_deref(), seconds).map(|mut pod| {
             inherited.add_without_record(&mut pod.metadata);
             pod

@@ -88,7 +88,7 @@ pub(crate) async fn upload(
     if found.as_ref().is_some_and(|claim| claim.annotations().contains_key(UPLOADED)) {
         return Ok((name, FILE.to_owned()));
     }
-    let inherited = crate::clusters::inherited(host, &cluster.name_any()).await;
+    let inherited = crate::clusters::inherited(host, cluster).await;
     let mut pod = receiver(host, cluster, &name, bytes).await?;
     inherited.add_without_record(&mut pod.metadata);
     if found.is_none() {

@@ -91,7 +91,7 @@ impl Kind for EtcdCluster {
         status::only_reports(before, after)
     }
 
-    fn is_paused(&self) -> bool {
+    fn defers_inheritance(&self) -> bool {
         self.spec.paused
     }
 

@@ -64,6 +64,12 @@ impl Kind for EtcdMirror {
         status::differs(before, after, now)
     }
 
+    /// New metadata would replace the agent's Pod in the middle of a switchover.
+    fn defers_inheritance(&self) -> bool {
+        let switch = self.status.as_ref().and_then(|status| status.switch.as_ref());
+        switch.is_some_and(|switch| switch.finished_at.is_none())
+    }
+
     fn events(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus) -> Notes {
         let mut notes = Notes::new();
         if let (Some(was), Some(is)) = (&before.source, &after.source)

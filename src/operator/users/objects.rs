@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{Namespace, Pod, Secret};
-use kube::api::{ApiResource, DynamicObject, ListParams, PatchParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, ListParams, PatchParams};
 use kube::{Api, ResourceExt};
 use quorate_api::access::{AccessSpec, NamespaceAccess};
 use quorate_api::condition::{READY, is_true};
@@ -34,7 +34,7 @@ use crate::failure::{ApplyError, ObserveError};
 use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
 use crate::read::{list, read};
 use crate::scope::Scope;
-use crate::write::{publish, put_status, write};
+use crate::write::{post, publish, put_status, write};
 
 /// The metrics of an EtcdUser.
 #[derive(Clone, Debug, PartialEq)]
@@ -233,21 +233,14 @@ pub(super) async fn put_secret(
     user: &EtcdUser,
     manifest: &Value,
 ) -> Result<(), ApplyError> {
-    let (name, field_manager) = (user.secret_name(), Some(names::MANAGER.to_owned()));
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), &user.namespace().unwrap_or_default());
-    let what = format!("Secret {name}");
-    if manifest.get("kind").is_none() {
-        let (parameters, patch) =
-            (PatchParams { field_manager, ..PatchParams::default() }, kube::api::Patch::Merge(manifest));
-        return write(context, "patch", what, api.patch(&name, &parameters, &patch)).await.map(drop);
+    let (name, namespace) = (user.secret_name(), user.namespace().unwrap_or_default());
+    if manifest.get("kind").is_some() {
+        return post(context, &namespace, ObjectKind::Secret, manifest).await;
     }
-    let create = async {
-        let secret =
-            serde_json::from_value(context.inheritance.metadata.added_to(ObjectKind::Secret, manifest))
-                .map_err(kube::Error::SerdeError)?;
-        api.create(&PostParams { field_manager, dry_run: false }, &secret).await
-    };
-    write(context, "create", what, create).await.map(drop)
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
+    let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
+    let patch = kube::api::Patch::Merge(manifest);
+    write(context, "patch", format!("Secret {name}"), api.patch(&name, &parameters, &patch)).await.map(drop)
 }
 
 /// Writes the status if it has changed, and an event if its reason has.

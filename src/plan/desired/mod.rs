@@ -328,13 +328,11 @@ pub(crate) fn image(spec: &EtcdClusterSpec, installation: &Installation, version
     let image = spec.image.clone().unwrap_or_default();
     let repository = image.repository.as_ref().unwrap_or(&installation.etcd_repository);
     let prefix = image.tag_prefix.as_ref().unwrap_or(&installation.etcd_tag_prefix);
-    match image.digest {
-        Some(digest) => format!("{repository}@{digest}"),
-        None => {
-            let (prefix, suffix) = prefix.split_once("{version}").unwrap_or((prefix, ""));
-            format!("{repository}:{prefix}{version}{suffix}")
-        }
+    if let Some(digest) = image.digest {
+        return format!("{repository}@{digest}");
     }
+    let (prefix, suffix) = prefix.split_once("{version}").unwrap_or((prefix, ""));
+    format!("{repository}:{prefix}{version}{suffix}")
 }
 
 /// A duration from the spec; `otherwise` if it is invalid, which the schema does not allow.

@@ -10,6 +10,7 @@ use kube::ResourceExt;
 use quorate_api::backup::RestoredFrom;
 
 use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, kept_entries, quota};
+use quorate_etcd::version::Version;
 
 use super::guard_report::{GuardReport, OUT_OF_MEMORY};
 use super::member_pod::{MemberPod, READY, STARTING, may_wait, waits_since};
@@ -207,12 +208,12 @@ pub(super) fn command(pod: &Pod) -> Vec<String> {
 fn release(pod: &Pod) -> Option<String> {
     let image = etcd_of(pod)?.image.as_deref().filter(|image| !image.contains('@'))?;
     let (_, tag) = image.rsplit_once(':')?;
-    // The last version counts, because the prefix of a tag may contain digits, too.
+    // The prefix and the suffix of a tag may contain digits, too.
     tag.rmatch_indices("3.").find_map(|(at, _)| {
         let mut parts =
             tag.split_at(at).1.split(|character: char| character != '.' && !character.is_ascii_digit());
         let numbers = parts.next()?.trim_end_matches('.');
-        (numbers.matches('.').count() == 2).then(|| numbers.to_owned())
+        numbers.parse::<Version>().is_ok().then(|| numbers.to_owned())
     })
 }
 

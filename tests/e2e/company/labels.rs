@@ -44,7 +44,7 @@ async fn under_the_policy(story: &Story) {
     let operator = format!(
         "helm install quorate deploy/chart {HELM_LABELS} --wait --timeout=150s --values - \
          --set 'watchNamespaces={{{namespace}}},crds.enabled=false,aggregateRoles=false,podDisruptionBudget.enabled=true' \
-         --set 'allowedEndpoints.enabled=true,allowedEndpoints.hosts={{*.north.example:2379}}' <<'END'\n{}\nEND",
+         --set 'allowedEndpoints.enabled=true,allowedEndpoints.hosts={{*.north.example:2379}},allowedEndpoints.handoverNamespaces={{{namespace}}}' <<'END'\n{}\nEND",
         block(GUIDE, "commonLabels:")
     );
     shell(story, &operator).await;
@@ -90,6 +90,12 @@ async fn under_the_policy(story: &Story) {
     .await;
     assert_eq!(members(story).await, before);
     limit_of_endpoints(story).await;
+    shell(story, &format!("helm upgrade quorate deploy/chart {HELM_LABELS} --reuse-values --set 'allowedEndpoints.handoverNamespaces={{other}}'")).await;
+    let give = r#"kubectl patch ec main --dry-run=server --type=merge --patch '{"spec": {"handover": {"goal": "Give", "clusterID": "1", "voters": 3, "peers": ["http://*.north.example:2379"]}}}'"#;
+    eventually("a handover is refused", async || {
+        try_shell(story, give).await.1.contains("not allowed in this namespace").then_some(())
+    })
+    .await;
 }
 
 async fn members(story: &Story) -> Vec<Option<String>> {

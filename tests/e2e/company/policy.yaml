@@ -10,7 +10,7 @@ spec:
     resourceRules:
       - {apiGroups: ["*"], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: ["*"], scope: Namespaced}
     excludeResourceRules:
-      - {apiGroups: ["*"], apiVersions: ["*"], operations: ["*"], resources: [events, bindings, leases, endpoints]}
+      - {apiGroups: ["*"], apiVersions: ["*"], operations: ["*"], resources: [events, bindings, endpoints]}
   matchConditions:
     - name: not-of-kubernetes
       expression: "!(request.name in ['default', 'kube-root-ca.crt'])"

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
-use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::core::PartialObjectMetaExt as _;
 use quorate_api::replacement::EtcdMemberReplacement;
 use quorate_plan::actions::{Precondition, StatusUpdate};
@@ -148,23 +148,14 @@ pub(crate) async fn create(
     manifest: &Value,
 ) -> Result<Done, ApplyError> {
     let name = name_of(manifest);
-    let bug = |source| ApplyError::Refused {
-        verb: "create",
-        what: format!("{kind} {name}"),
-        source: kube::Error::SerdeError(source),
-    };
-    let object: DynamicObject =
-        serde_json::from_value(context.inheritance.metadata.added_to(kind, manifest)).map_err(bug)?;
-    let parameters = PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() };
-    let api = api(context, &desired.namespace, kind);
-    match write(context, "create", format!("{kind} {name}"), api.create(&parameters, &object)).await {
+    match write::post(context, &desired.namespace, kind, manifest).await {
         Err(error) if error.is_conflict() && kind == ObjectKind::PersistentVolumeClaim => {
             // The next observation asks for it by name.
             context.memory.claim_is_taken(&desired.uid, name);
             Err(error)
         }
         Err(error) if error.is_conflict() => existing(context, desired, kind, manifest, error).await,
-        done => done.map(|_| Done::Changed),
+        done => done.map(|()| Done::Changed),
     }
 }
 

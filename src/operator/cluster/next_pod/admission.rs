@@ -22,7 +22,7 @@ use crate::remedy::cure;
 
 /// The Pods that the operator would try to create for a manifest, in its order (`create_pod`).
 fn list_variants(context: &Context, desired: &Desired, manifest: &Value) -> Vec<Pod> {
-    let manifest = context.inheritance.metadata.added_to(ObjectKind::Pod, manifest);
+    let manifest = context.inheritance.added_to(ObjectKind::Pod, manifest);
     let mounted = context.memory.mounts_guard(&desired.namespace).then(|| guard::mounted(&manifest));
     mounted.into_iter().chain([manifest]).filter_map(|pod| serde_json::from_value(pod).ok()).collect()
 }

@@ -122,10 +122,10 @@ fn size(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan) -> String 
     let Inputs { desired, observed } = inputs;
     let has = parse_bytes(&volume.requested).unwrap_or(u64::MAX);
     let refused = observed.internal().volumes.get(name).and_then(|details| details.refused_bytes);
-    if refused == Some(has)
-        && let Some(capacity) = volume.capacity
-    {
-        return size_after_refusal(inputs, name, volume, capacity, plan);
+    let of_spec_bytes = parse_bytes(&desired.spec.storage.size).unwrap_or(has);
+    let needed = of_spec_bytes.max(quota_growth::needed(inputs).unwrap_or(0));
+    if refused == Some(has) && needed <= has {
+        return size_after_refusal(name, volume, needed, plan);
     }
     let for_quota = quota_growth::needed(inputs).filter(|bytes| *bytes > has).map(mebibytes);
     let of_spec = Some(desired.spec.storage.size.clone()).filter(|size| volume.is_smaller_than(size));
@@ -155,17 +155,15 @@ fn size(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan) -> String 
 }
 
 /// The size to request once the storage driver has refused the present request: a lower one, if the spec permits that.
-fn size_after_refusal(inputs: Inputs, name: &str, volume: &Volume, capacity: u64, plan: &mut Plan) -> String {
+fn size_after_refusal(name: &str, volume: &Volume, needed: u64, plan: &mut Plan) -> String {
     /// Kubernetes accepts a lower request only if it is still above the volume's capacity.
     const SMALLEST_STEP: u64 = 1 << 20;
-    let of_spec = parse_bytes(&inputs.desired.spec.storage.size).unwrap_or(u64::MAX);
-    let wanted =
-        of_spec.max(quota_growth::needed(inputs).unwrap_or(0)).max(capacity.saturating_add(SMALLEST_STEP));
-    if parse_bytes(&volume.requested).is_ok_and(|refused| wanted < refused) {
-        return mebibytes(wanted);
+    let Some(capacity) = volume.capacity else { return volume.requested.clone() };
+    let lower = needed.max(capacity.saturating_add(SMALLEST_STEP));
+    if parse_bytes(&volume.requested).is_ok_and(|refused| lower < refused) {
+        return mebibytes(lower);
     }
-    let is_taken_back = wanted == capacity.saturating_add(SMALLEST_STEP);
-    if !is_taken_back {
+    if needed > capacity {
         plan.report(MemberState::ExpansionRefused { name, volume });
     }
     volume.requested.clone()
