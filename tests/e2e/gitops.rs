@@ -143,8 +143,9 @@ async fn alerts_name_metrics_that_exist(story: &Story) {
     let is_of_a_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let prefixes = ["etcd_", "quorate_", "grpc_server_"];
     let words: BTreeSet<&str> = rules.split(|letter| !is_of_a_name(letter)).collect();
-    let named: Vec<&&str> =
-        words.iter().filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix))).collect();
+    let is_label = |word: &str| rules.contains(&format!("$labels.{word} "));
+    let is_metric = |word: &str| prefixes.iter().any(|prefix| word.starts_with(prefix)) && !is_label(word);
+    let named: Vec<&&str> = words.iter().filter(|word| is_metric(word)).collect();
     assert!(named.len() > 15, "{named:?}");
     let missing: Vec<_> = named.into_iter().filter(|name| !served.contains(**name)).collect();
     assert!(missing.is_empty(), "no process serves {missing:?}");
