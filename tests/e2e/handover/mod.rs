@@ -485,7 +485,13 @@ async fn a_hook_and_a_stop_of_all_guests_lose_no_write() {
             shell(story, "kubectl scale sts etcd --replicas=3").await;
             story.condition("Handover", "WaitingForGuest").await;
             let member = story.status().await.members.remove(2).member_id.unwrap();
-            shell(story, &format!("until quorate ctl main --root --member main-0 -- member remove {member}; do sleep 1; done")).await;
+            // A follower may count its restarted peers as inactive for good, and then refuses. So each member is asked in turn.
+            let remove = format!(
+                "until quorate ctl main --root --member main-$((turn++ % 3)) -- member remove {member}; do
+                    quorate ctl main --root --member main-0 -- member list | grep {member} || break; sleep 1
+                done"
+            );
+            shell(story, &remove).await;
             assert!(story.condition("Stalled", "RemovedByOthers").await.contains("delete pod,pvc main-2"));
             shell(story, "kubectl delete pod,pvc main-2").await;
             take(story).await;
