@@ -216,7 +216,7 @@ fn every_value_has_an_effect() {
         "etcd.repository=registry.example/etcd",
         "etcd.tagPrefix=",
         "etcd.pullSecrets={registry-credentials}",
-        "etcd.tagSuffix=-0",
+        "etcd.tagSuffix=-r0",
         "commonLabels.team=shop",
         "inheritedLabels={team}",
         "inheritedAnnotations={example.com/*}",

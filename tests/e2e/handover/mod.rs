@@ -497,7 +497,10 @@ async fn a_hook_and_a_stop_of_all_guests_lose_no_write() {
             take(story).await;
         })
         .await;
-        measured(&format!("all guests stopped at 3+3, and a member removed by another client; {}", verdict.summary()));
+        measured(&format!(
+            "all guests stopped at 3+3, and a member removed by another client; {}",
+            verdict.summary()
+        ));
     })
     .await;
 }
