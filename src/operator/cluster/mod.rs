@@ -1,9 +1,10 @@
 //! EtcdCluster: the operator is the only writer of its members.
 //!
-//! [`observe`] reads Kubernetes and etcd, `quorate-plan` decides and makes the status, and [`apply`] writes.
+//! [`mod@reconcile`] has the main path: [`observe`] reads Kubernetes and etcd, `quorate-plan` decides and makes the status, and [`apply`] writes.
 
 pub mod apply;
 pub(crate) mod defragmentation;
+mod events;
 pub mod examiner;
 mod finalizer;
 pub mod metrics;
@@ -12,6 +13,7 @@ mod next_pod;
 pub mod observe;
 mod planning;
 pub mod reconcile;
+mod report;
 pub mod restore_order;
 mod slots;
 mod timeouts;

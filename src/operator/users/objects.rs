@@ -28,7 +28,7 @@ use serde_json::Value;
 
 use super::watch::cluster_of;
 use crate::change::Key;
-use crate::cluster::observe::is_member_name;
+use crate::cluster::observe::objects::is_member_name;
 use crate::context::Context;
 use crate::failure::{ApplyError, ObserveError};
 use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};

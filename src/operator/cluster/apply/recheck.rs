@@ -14,7 +14,8 @@ use quorate_plan::facts::safety::Stays;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::{Inputs, Observed};
 
-use crate::cluster::observe::{guests, pods};
+use crate::cluster::observe::guests;
+use crate::cluster::observe::objects::read_pods;
 use crate::context::Context;
 use crate::read::read;
 
@@ -90,7 +91,7 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
 }
 
 async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), Stays> {
-    let (now, _) = pods(context, inputs.desired).await.map_err(|_| Stays::PodsUnknown)?;
+    let (now, _) = read_pods(context, inputs.desired).await.map_err(|_| Stays::PodsUnknown)?;
     safety::same_pods(inputs.observed, &now)
 }
 

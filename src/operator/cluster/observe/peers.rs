@@ -1,0 +1,72 @@
+//! Whether members reach each other.
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::LogParams;
+use quorate_etcd::survey::Peers;
+use quorate_plan::observed::Inputs;
+use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::nat::{Translated, translated};
+
+use super::silence;
+use crate::context::Context;
+
+/// After this time without quorum, the log of a running member is read.
+const MIN_TIME_WITHOUT_QUORUM: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
+/// Interval at which it is read again.
+const LOG_READ_INTERVAL: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
+/// Deadline for a log. It comes from the kubelet, which may not answer.
+const LOG_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
+/// Maximum number of bytes that are read.
+const MAX_LOG_BYTES: i64 = 64 * 1024;
+
+/// Asks the serving voters which members they are connected with, if the replacement of a member depends on it.
+pub(super) async fn ask_for_peers(context: &Context, Inputs { desired, observed }: Inputs<'_>) -> Peers {
+    if observed.out_of_sight.is_empty() {
+        return Peers::new();
+    }
+    let members = observed.addresses.iter().filter(|(name, _)| observed.serves(name));
+    let members = members.map(|(name, address)| (name.clone(), address.clone())).collect();
+    let mut peers = context.etcd.peers(members).await;
+    // A member may count a peer as inactive although it is connected (etcd issue 14523). Heartbeats and their answers still arrive.
+    let within = silence::listening_time(desired);
+    let add_heard = peers.iter_mut().filter_map(|(name, connected)| {
+        let (address, connected) = (observed.addresses.get(name)?.clone(), connected.as_mut().ok()?);
+        Some(async move { connected.extend(context.etcd.heard(address, within).await.unwrap_or_default()) })
+    });
+    join_all(add_heard.collect::<Vec<_>>()).await;
+    peers
+}
+
+/// Reads the log of a member that runs and does not serve, to find out whether it refuses its peers because of their
+/// addresses. Nothing depends on that but a message, so a log that cannot be read says nothing.
+pub(super) async fn find_translated_peer(context: &Context, inputs: Inputs<'_>) -> Option<Translated> {
+    let Inputs { desired, observed } = inputs;
+    if observed.pods.len() < 2 || !desired.tls() {
+        return None;
+    }
+    let may_be_refused = |(name, pod): &(&String, &MemberPod)| {
+        // A refused member is not ready. One on a node that has just died is, and its log would only time out.
+        let is_unready = pod.running && !pod.ready && !pod.has_fallen_silent();
+        let has_run_long = pod
+            .running_since
+            .is_some_and(|since| observed.now.duration_since(since) >= MIN_TIME_WITHOUT_QUORUM);
+        is_unready && has_run_long && !observed.serves(name)
+    };
+    let (name, _) = observed.pods.iter().find(may_be_refused)?;
+    if let Some(known) = context.memory.translated(&desired.uid, LOG_READ_INTERVAL) {
+        return known;
+    }
+    let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let parameters = LogParams {
+        container: Some("etcd".to_owned()),
+        since_seconds: Some(MIN_TIME_WITHOUT_QUORUM.as_secs()),
+        limit_bytes: Some(MAX_LOG_BYTES),
+        ..LogParams::default()
+    };
+    let log = tokio::time::timeout(LOG_DEADLINE, api.logs(name, &parameters)).await;
+    let found = log.ok()?.ok().and_then(|log| translated(name, &log, &observed.pods));
+    context.memory.keep_translated(&desired.uid, found.clone());
+    found
+}
