@@ -12,6 +12,7 @@ use quorate_plan::installation::Installation;
 use quorate_plan::invariants::checked_plan;
 use quorate_plan::rules::Planner;
 
+use crate::auth_store::{AuthStoreConnector, GrpcConnector};
 use crate::cache::{Cache, Reads};
 use crate::clock::Clock;
 use crate::failure::ApplyError;
@@ -51,6 +52,7 @@ pub struct Context {
     /// Checked before every write.
     pub authority: Arc<WritePermit>,
     pub memory: Arc<Memory>,
+    pub(crate) auth_store: Arc<dyn AuthStoreConnector>,
     /// The watched namespaces.
     pub(crate) scopes: Arc<[Scope]>,
     pub(crate) view: View,
@@ -80,6 +82,7 @@ impl Context {
             planner: checked_plan,
             authority,
             memory: Arc::new(Memory::new(clock.clone())),
+            auth_store: Arc::new(GrpcConnector),
             scopes: Arc::new([Scope::All]),
             view: View::default(),
             inheritance_rules: Arc::default(),
@@ -97,6 +100,11 @@ impl Context {
     /// Sets which labels and annotations the objects of a custom resource inherit from it.
     pub fn set_inheritance_rules(&mut self, rules: InheritanceRules) {
         self.inheritance_rules = Arc::new(rules);
+    }
+
+    /// Replaces the way to etcd's auth, users and roles.
+    pub fn set_auth_store(&mut self, connector: Arc<dyn AuthStoreConnector>) {
+        self.auth_store = connector;
     }
 
     /// The context of one pass over this custom resource.

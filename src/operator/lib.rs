@@ -1,5 +1,6 @@
 //! The controllers: observe → plan → apply → status, for every kind. Kinds share data only through the apiserver.
 
+pub mod auth_store;
 pub mod backup;
 pub mod cache;
 pub mod change;

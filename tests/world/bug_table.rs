@@ -6,16 +6,15 @@ use std::path::{Path, PathBuf};
 
 use super::bugs::BUGS;
 use super::scripted_bugs::SCRIPTED;
+use super::users::bugs::USER_BUGS;
 
 /// Invariants that the simulator does not check, and where they are tested.
-const ELSEWHERE: [(&[&str], &str); 7] = [
+const ELSEWHERE: [(&[&str], &str); 5] = [
     (&["A-2"], "tests/plan/handover.rs"),
     (&["G-1", "G-2", "G-3", "G-4", "G-5", "G-6", "G-7"], "src/guard/tests"),
     (&["H-5"], "tests/plan/plan.rs"),
     (&["H-7"], "tests/plan/handover.rs"),
     (&["I-18"], "tests/world/next_pod.rs"),
-    (&["U-1", "U-2", "U-3", "U-4", "U-5"], "tests/plan/users.rs"),
-    (&["U-6", "U-7", "U-8"], "tests/e2e/users/access.rs"),
 ];
 /// The files that define invariants, as in `I-1: …`.
 const DEFINED_IN: [&str; 6] = [
@@ -34,7 +33,9 @@ fn path(from_root: &str) -> PathBuf {
 
 /// The rule that each bug breaks, and what it does.
 fn planted() -> impl Iterator<Item = (&'static str, &'static str)> {
-    BUGS.iter().map(|bug| (bug.rule, bug.what)).chain(SCRIPTED.iter().map(|bug| (bug.rule, bug.what)))
+    let of_clusters =
+        BUGS.iter().map(|bug| (bug.rule, bug.what)).chain(SCRIPTED.iter().map(|bug| (bug.rule, bug.what)));
+    of_clusters.chain(USER_BUGS.iter().map(|bug| (bug.rule, bug.what)))
 }
 
 /// `('I', 12)` of "I-12" or "I-12 truth".
@@ -58,6 +59,7 @@ fn every_numbered_check_has_a_planted_bug() {
     let files = fs::read_dir(path("tests/world")).unwrap().map(|entry| entry.unwrap().path());
     let files =
         files.filter(|file| file.is_file() && !file.file_name().unwrap().to_string_lossy().contains("bug"));
+    let files = files.chain([path("tests/world/users/checks.rs")]);
     let code: String = files.map(|file| fs::read_to_string(file).unwrap()).collect();
     let is_rule = |text: &&str| number(text).is_some() && !text.contains(':');
     let checked: BTreeSet<&str> = code.split('"').filter(is_rule).collect();

@@ -3,6 +3,7 @@
 //!
 //! - [`etcd`]: etcd's own rules, with a real count of the quorum; [`conformance`] compares it with real etcd processes
 //! - [`apiserver`]: the rules of the Kubernetes API, with the rights of the chart's roles, quotas and policies
+//! - [`auth_store`]: the operator's client for etcd's auth, users and roles
 //! - [`kubelet`]: nodes, scheduling and containers; the guard's real code decides whether etcd starts
 //! - [`size`]: large databases, with which starts, hashes and defragmentations take time
 //! - [`contents`]: silent damage to the data, which a snapshot copies
@@ -25,6 +26,7 @@
 //! - [`restores`]: an EtcdRestore, with its own reconcile beside that of the cluster
 //! - [`every_field`]: an edit of each field of the spec, against a cluster that was created with the result
 //! - [`transcripts`]: all that a user sees during the most common operations and faults
+//! - [`users`]: EtcdUsers and etcd's auth, with a crash after each write
 //! - [`upgrade`]: a cluster as the first release left it
 //! - [`bugs`]: planners that break an invariant; the search must find each of them. [`scripted_bugs`] come with their
 //!   stories, and [`bug_table`] lists both in docs/contributing/simulator.md
@@ -39,6 +41,7 @@
 )]
 
 pub(crate) mod apiserver;
+mod auth_store;
 mod bug_table;
 mod bugs;
 pub(crate) mod compactions;
@@ -75,6 +78,7 @@ mod strangers;
 mod transcript;
 mod transcripts;
 mod upgrade;
+mod users;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -141,6 +145,7 @@ pub(crate) struct World {
     pub(crate) inheritance: quorate_plan::inheritance::InheritanceRules,
     pub(crate) illnesses: illness::Illnesses,
     pub(crate) contents: contents::Contents,
+    pub(crate) users: users::state::UserState,
     /// How long a volume takes to attach to a new Pod.
     pub(crate) attaching: Millis,
     /// The last watch events of Pods that have ended in order.
@@ -203,6 +208,7 @@ impl World {
             inheritance: quorate_plan::inheritance::InheritanceRules::default(),
             illnesses: illness::Illnesses::default(),
             contents: contents::Contents::default(),
+            users: users::state::UserState::default(),
             attaching: 0,
             last_events: Vec::new(),
             endless: BTreeSet::new(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,7 @@ use quorate_operator::failure::ReconcileError;
 use quorate_operator::metrics::Metrics;
 use quorate_operator::permit::WritePermit;
 use quorate_operator::reconcile::{Action, Kind, reconcile};
+use quorate_operator::users::UserSync;
 use quorate_plan::facts::aliases::published;
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::high_water;
@@ -41,7 +43,7 @@ use super::apiserver::{Request, failure, name_of, text, uid_of};
 use super::delay::{self, Read, Reads};
 use super::etcd::{self, Error, Millis};
 use super::watches::Watches;
-use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet, size, status};
+use super::{CLUSTER, NAMESPACE, World, disruption, invariants, kubelet, size, status, users};
 
 /// What goes wrong in a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,8 +121,10 @@ impl Orders {
     }
 }
 
-struct Gate {
-    world: Shared,
+pub(crate) struct Gate {
+    pub(crate) world: Shared,
+    /// Requests that were begun beside the last write may still arrive.
+    pub(crate) has_crashed: AtomicBool,
     orders: Mutex<Orders>,
     known: Mutex<invariants::Known>,
     signals: mpsc::UnboundedSender<Signal>,
@@ -139,16 +143,16 @@ pub(crate) fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 const HANGS_UP: Millis = 8_000;
 
 /// How a request is to be treated.
-struct Ruling {
+pub(crate) struct Ruling {
     /// How long the request was held.
     held: Millis,
-    code: Option<u16>,
+    pub(crate) code: Option<u16>,
     crash: bool,
-    lose: bool,
+    pub(crate) lose: bool,
 }
 
 impl Gate {
-    async fn enter(&self, is_write: bool, what: impl Fn() -> String) -> Ruling {
+    pub(crate) async fn enter(&self, is_write: bool, what: impl Fn() -> String) -> Ruling {
         let fault = lock(&self.orders).count(is_write, &what);
         let sent = lock(&self.world).now;
         let held = matches!(fault, Some(Fault::Hold(_)));
@@ -168,8 +172,9 @@ impl Gate {
     }
 
     /// After a write: the answer may be lost.
-    async fn leave(&self, ruling: &Ruling) {
+    pub(crate) async fn leave(&self, ruling: &Ruling) {
         if ruling.crash {
+            self.has_crashed.store(true, Ordering::Relaxed);
             self.signals.send(Signal::Crashed).unwrap();
         }
         if ruling.crash || ruling.lose {
@@ -194,6 +199,8 @@ pub(crate) struct Operator {
     /// How many of the last events of Pods its watch has delivered, or has missed.
     watched: usize,
     watches: Option<Arc<Mutex<Watches>>>,
+    /// `None` unless the run has a controller of EtcdUsers.
+    user_sync: Option<Arc<tokio::sync::Mutex<UserSync>>>,
 }
 
 impl Operator {
@@ -201,6 +208,7 @@ impl Operator {
         let (sender, signals) = mpsc::unbounded_channel();
         let gate = Arc::new(Gate {
             world: world.clone(),
+            has_crashed: AtomicBool::default(),
             orders: Mutex::default(),
             known: Mutex::default(),
             signals: sender,
@@ -209,7 +217,10 @@ impl Operator {
         });
         let context = context(name, world, &gate, planner);
         let watched = lock(world).last_events.len();
+        let has_users = lock(world).users.has_controller;
+        let user_sync = has_users.then(|| Arc::new(UserSync::start(&context, NAMESPACE, CLUSTER).into()));
         Self {
+            user_sync,
             name,
             world: world.clone(),
             planner,
@@ -298,6 +309,23 @@ impl Operator {
             Ok(action)
         }));
         self.drive().await;
+    }
+
+    /// Runs a sync of the EtcdUsers until it ends, is held or crashes.
+    pub(crate) async fn sync_users(&mut self, fault: Option<Fault>) {
+        *lock(&self.gate.orders) = Orders { fault, ..Orders::default() };
+        let (sync, context) = (self.user_sync.clone().unwrap(), self.context.clone());
+        self.reads = Reads::default();
+        self.pass = Some(Box::pin(async move {
+            sync.lock().await.run(&context).await?;
+            Ok(Action::AwaitChange)
+        }));
+        self.drive().await;
+    }
+
+    /// How many requests the last pass sent.
+    pub(crate) fn requests(&self) -> usize {
+        lock(&self.gate.orders).requests
     }
 
     /// Whether the process has sent no request yet, as after a crash.
@@ -390,6 +418,7 @@ fn context(name: &'static str, world: &Shared, gate: &Arc<Gate>, planner: Planne
     let (way, image, metrics) = (Way(gate.clone()), Installation::of("quorate:world"), Metrics::new());
     let mut context = Context::new(client, Arc::new(way), clock.clock(), image, Arc::new(metrics), authority);
     context.planner = planner;
+    context.set_auth_store(Arc::new(super::auth_store::Connector(gate.clone())));
     context.set_inheritance_rules(lock(world).inheritance.clone());
     Arc::new(context)
 }
@@ -408,6 +437,7 @@ async fn serve(gate: &Gate, request: HttpRequest<Body>) -> Response<Body> {
         gate.enter(request.is_write(), || request.words()).await
     };
     plant_status_bug(&lock(&gate.world), &mut request);
+    users::state::plant_bug_in_request(&lock(&gate.world).users, &mut request);
     let failed = |code, reason: &str, words: &str| {
         let (code, answer) = failure(code, reason, words);
         (code, answer.to_string())
@@ -457,7 +487,7 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
             known.spec = cluster["spec"].clone();
         }
         remember(world, request, code, &answer);
-        return (code, answer);
+        return (code, users::state::plant_bug_in_answer(&world.users, request, answer));
     }
     let now = world.clock();
     if request.kind == "Event" {
@@ -486,6 +516,7 @@ fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (
     if code < 300 {
         world.wrote += 1;
         world.note(&what);
+        users::checks::after_write(world, request);
         kubelet::restored(world);
         let time = world.timestamp();
         if let Some((transcript, cluster)) =

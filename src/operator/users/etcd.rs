@@ -1,9 +1,9 @@
 //! Brings the users in one etcd to what is wanted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures::future::join_all;
-use quorate_client::users::Admin;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::read_limits::ReadLimits;
@@ -14,11 +14,13 @@ use quorate_mirror::switchover::fenced_keys::{Correction, corrections, fences};
 use quorate_plan::users::changes::{Wanted, owned, read_only, removal, replacement, update};
 use quorate_plan::users::status::InEtcd;
 
+use crate::auth_store::{AuthStoreClient, AuthStoreConnector, RootAccess};
 use crate::context::Context;
 
 /// How to reach a cluster as root.
 #[derive(Clone)]
 pub(super) struct Members {
+    pub(super) connector: Arc<dyn AuthStoreConnector>,
     pub(super) cluster_id: ClusterId,
     pub(super) addresses: Vec<Address>,
     pub(super) identity: ClientIdentity,
@@ -41,13 +43,13 @@ pub(super) struct Known {
 
 impl Members {
     /// A member that reads with quorum, and the fenced keys.
-    pub(super) async fn connect(&self) -> Result<(Admin, Fences), Silence> {
+    pub(super) async fn connect(&self) -> Result<(Box<dyn AuthStoreClient>, Fences), Silence> {
         let mut why = "no member runs".to_owned();
         for address in &self.addresses {
             let asked = async {
-                let mut admin = Admin::connect(address, &self.identity).await?;
-                admin.pauses_for_logins = self.has_clients;
-                self.fenced(&admin).await.map(|fenced| (admin, fenced))
+                let member = RootAccess { address, identity: &self.identity };
+                let admin = self.connector.connect(member, self.has_clients).await?;
+                self.read_fences(&*admin).await.map(|fenced| (admin, fenced))
             };
             match asked.await {
                 Ok(found) => return Ok(found),
@@ -57,7 +59,7 @@ impl Members {
         Err(why)
     }
 
-    async fn fenced(&self, admin: &Admin) -> Result<Fences, Silence> {
+    async fn read_fences(&self, admin: &dyn AuthStoreClient) -> Result<Fences, Silence> {
         Ok(fences(&admin.keys(self.cluster_id, OWN_KEYS).await?))
     }
 }
@@ -65,7 +67,7 @@ impl Members {
 /// One sync.
 struct Session<'a> {
     context: &'a Context,
-    admin: Admin,
+    admin: Box<dyn AuthStoreClient>,
     store: AuthStore,
     fenced: Fences,
     is_enforced: bool,
@@ -113,8 +115,9 @@ impl Known {
         }
         let is_enforced = !wanted.is_empty() && admin.is_auth_on().await?;
         let store = admin.read(&wanted.keys().cloned().collect()).await?;
-        correct_fences(context, (&admin, members.cluster_id), &store, (wanted, kept)).await?;
-        let session = Session { context, fenced: members.fenced(&admin).await?, admin, store, is_enforced };
+        correct_fences(context, &*admin, members.cluster_id, &store, wanted, kept).await?;
+        let session =
+            Session { context, fenced: members.read_fences(&*admin).await?, admin, store, is_enforced };
 
         let unwanted =
             owned(&session.store).filter(|name| !wanted.contains_key(*name) && !kept.contains(*name));
@@ -126,7 +129,7 @@ impl Known {
         let mut applied = join_all(each).await;
 
         // A fence that has closed meanwhile may not have seen the new permissions (U-4).
-        self.fenced = members.fenced(&session.admin).await?;
+        self.fenced = members.read_fences(&*session.admin).await?;
         for Applied { done, result, .. } in &mut applied {
             let undo = done.iter().filter_map(|change| {
                 let AuthChange::Grant(role, grant) = change else { return None };
@@ -160,9 +163,11 @@ impl Known {
 /// Removes from the mirrors' fences what Quorate's users may no longer write, because a fence gives back all that it lists.
 async fn correct_fences(
     context: &Context,
-    (admin, cluster): (&Admin, ClusterId),
+    admin: &dyn AuthStoreClient,
+    cluster: ClusterId,
     store: &AuthStore,
-    (wanted, kept): (&BTreeMap<String, Wanted>, &BTreeSet<String>),
+    wanted: &BTreeMap<String, Wanted>,
+    kept: &BTreeSet<String>,
 ) -> Result<(), Silence> {
     let is_withdrawn = |role: &str, range: &Range| {
         let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);

@@ -54,6 +54,27 @@ pub(crate) async fn control(scopes: &[Scope], shared: &Arc<Shared>) {
     drive(users, watch::watch(scopes, &shared.watching).changes(), shared).await;
 }
 
+/// The syncs of one cluster's users without the controller's watches and timers, so that the simulator can choose their times.
+pub struct UserSync {
+    cluster: Key,
+    state: State,
+}
+
+impl UserSync {
+    /// From now on a cluster that begins with auth waits for a sync, as it does for the controller.
+    pub fn start(context: &Context, namespace: &str, cluster: &str) -> Self {
+        context.memory.has_users.store(true, Ordering::Relaxed);
+        Self {
+            cluster: Key { namespace: namespace.to_owned(), name: cluster.to_owned() },
+            state: State::default(),
+        }
+    }
+
+    pub async fn run(&mut self, context: &Context) -> Result<(), ReconcileError> {
+        sync::sync(context, &context.scopes, &self.cluster, &mut self.state).await.map(drop)
+    }
+}
+
 impl Controller for Users {
     type Object = EtcdCluster;
     const IS_CACHED: bool = false;

@@ -93,7 +93,7 @@ impl Sizes {
             let (prefixes, mut meter) = (self.wanted.prefixes(), Meter::new(self.wanted.clone()));
             let limits = members.read_limits;
             self.running.spawn(async move {
-                admin.scan(&prefixes, limits, |key, bytes, lease| meter.add(key, bytes, lease)).await?;
+                admin.scan(&prefixes, limits, &mut |key, bytes, lease| meter.add(key, bytes, lease)).await?;
                 Ok(Measured { usage: meter.finish(), position })
             });
         }

@@ -467,7 +467,8 @@ async fn change_etcd(
     };
     let has_clients = !cluster.object.status.as_ref().is_some_and(EtcdClusterStatus::awaits_auth);
     let (addresses, read_limits) = objects::addresses(context, &cluster.desired).await?;
-    let members = Members { cluster_id, addresses, identity, has_clients, read_limits };
+    let connector = context.auth_store.clone();
+    let members = Members { connector, cluster_id, addresses, identity, has_clients, read_limits };
     let wanted: BTreeMap<String, Wanted> = users
         .iter()
         .filter(|user| !user.verdict.grants.is_empty())

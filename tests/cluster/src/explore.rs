@@ -8,11 +8,12 @@ use crate::tally::Tally;
 use crate::{process, workspace};
 
 /// The test target and the filter of each search.
-const SEARCHES: [(&str, &str); 6] = [
+const SEARCHES: [(&str, &str); 7] = [
     ("world", "search::no_schedule"),
     ("world", "contents::no_schedule"),
     ("world", "guests::no_handover"),
     ("world", "illness::no_schedule"),
+    ("world", "users::runs::no_seeded_run"),
     ("model", "no_history"),
     ("model", "sites::no_history"),
 ];

@@ -62,7 +62,7 @@ pub(crate) struct Request {
 pub(crate) type Answer = (u16, Value);
 
 /// Plural, kind and version.
-const KINDS: [(&str, &str, &str); 25] = [
+const KINDS: [(&str, &str, &str); 26] = [
     ("serviceaccounts", "ServiceAccount", "v1"),
     ("resourcequotas", "ResourceQuota", "v1"),
     ("persistentvolumes", "PersistentVolume", "v1"),
@@ -84,6 +84,7 @@ const KINDS: [(&str, &str, &str); 25] = [
     ("etcdbackups", "EtcdBackup", "quorate.dev/v1alpha1"),
     ("etcdbackupschedules", "EtcdBackupSchedule", "quorate.dev/v1alpha1"),
     ("etcdrestores", "EtcdRestore", "quorate.dev/v1alpha1"),
+    ("etcdusers", "EtcdUser", "quorate.dev/v1alpha1"),
     ("deployments", "Deployment", "apps/v1"),
     ("jobs", "Job", "batch/v1"),
     ("cronjobs", "CronJob", "batch/v1"),

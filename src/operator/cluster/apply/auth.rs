@@ -1,14 +1,13 @@
 //! Turns etcd's auth on or off.
 
 use quorate_api::reason::Reason;
-use quorate_client::auth;
-use quorate_client::connect::Dialer;
 use quorate_client::error::chain;
 use quorate_plan::actions::finding::Finding;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
 use quorate_plan::tls::credentials::Auth;
 
+use crate::auth_store::RootAccess;
 use crate::context::Context;
 use crate::failure::ApplyError;
 
@@ -30,7 +29,7 @@ pub(super) async fn set_auth(
     let (Some(address), Some(identity)) = (address, &observed.credentials.operator) else {
         return Ok(Err(pending("spec.auth cannot be applied yet, because no member serves.".to_owned())));
     };
-    let (user, dialer) = (names::client_certificate(&desired.name), &Dialer::new(Some(identity)));
+    let (user, member) = (names::client_certificate(&desired.name), RootAccess { address, identity });
     let (done, note) = if on {
         let note = if observed.credentials.auth == Some(Auth::Unfinished) {
             format!(
@@ -41,10 +40,10 @@ pub(super) async fn set_auth(
                 "auth is on: a client's user is the common name of its certificate; {user} may use every key; clients of the HTTP gateway need an EtcdUser with a password"
             )
         };
-        (auth::turn_on(address, dialer, &user).await, (Reason::AuthEnabled, note))
+        (context.auth_store.enable_auth(member, &user).await, (Reason::AuthEnabled, note))
     } else {
         let note = "auth is off: every client with a certificate may do everything".to_owned();
-        (auth::turn_off(address, dialer).await, (Reason::AuthDisabled, note))
+        (context.auth_store.disable_auth(member).await, (Reason::AuthDisabled, note))
     };
     Ok(match done {
         Ok(()) => Ok(note),

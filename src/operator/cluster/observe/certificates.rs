@@ -11,14 +11,12 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::reference::SecretRef;
-use quorate_client::auth::{AuthError, has_role, is_enabled};
-use quorate_client::connect::{Dialer, connect};
+use quorate_client::auth::AuthError;
 use quorate_client::error::chain;
 use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::survey::Survey;
 use quorate_etcd::tls_failure::TlsFailure;
-use quorate_mirror::switchover::fenced_keys::fenced_by;
 use quorate_plan::desired::Desired;
 use quorate_plan::names;
 use quorate_plan::observed::member_volume::{Volume, holders};
@@ -31,6 +29,7 @@ use quorate_plan::tls::credentials::{
 use quorate_plan::tls::loaded_files::{Files, ObservedFiles};
 use quorate_plan::tls::{credentials, pem, user_certificates};
 
+use crate::auth_store::RootAccess;
 use crate::cluster::apply::issue::issue_old_client;
 use crate::context::Context;
 use crate::failure::ObserveError;
@@ -321,7 +320,7 @@ async fn fences(
     if !context.memory.is_due(&desired.uid, Question::Fences, FENCES_PAUSE) {
         return None;
     }
-    let asked = async { fenced_by(&connect(leader, Some(identity)).await.ok()?).await.ok() };
+    let asked = context.auth_store.list_fences(RootAccess { address: leader, identity });
     tokio::time::timeout(FENCES_DEADLINE, asked).await.ok()?
 }
 
@@ -345,13 +344,15 @@ async fn auth(
     if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
         return None;
     }
-    let (user, dialer) = (names::client_certificate(&desired.name), &Dialer::new(Some(identity)));
+    let user = names::client_certificate(&desired.name);
     let ask = async |address: &Address| {
-        Ok::<_, AuthError>(match is_enabled(address, dialer).await? {
-            false => Auth::Off,
-            true if !wanted || seen == Some(Auth::On) || has_role(address, dialer, &user).await? => Auth::On,
-            true => Auth::Unfinished,
-        })
+        let member = RootAccess { address, identity };
+        if !context.auth_store.is_auth_enabled(member).await? {
+            return Ok::<_, AuthError>(Auth::Off);
+        }
+        let is_finished =
+            !wanted || seen == Some(Auth::On) || context.auth_store.has_role(member, &user).await?;
+        Ok(if is_finished { Auth::On } else { Auth::Unfinished })
     };
     // An ill member must not delay the observation, which its clients wait for.
     let in_turn = async |(turn, address): (u32, &Address)| {

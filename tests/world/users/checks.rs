@@ -1,0 +1,240 @@
+//! The invariants U-1 to U-8 (`src/plan/users/mod.rs`), and the state that users must reach in the end.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::ByteString;
+use quorate_etcd::flags::REVOCATION_LIST;
+use quorate_etcd::users::{AuthChange, Credential, Grant, MARKER, PermissionKind, Range};
+use quorate_plan::names;
+use quorate_plan::tls::revocation::{ISSUED, LIST};
+use serde_json::Value;
+use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
+
+use super::state::MIRRORED;
+use crate::apiserver::{Request, has_voter_label, name_of, text};
+use crate::{CLUSTER, NAMESPACE, World};
+
+fn with_certificate<T>(pem: &str, read: impl FnOnce(&X509Certificate) -> T) -> T {
+    let (_, block) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap();
+    read(&block.parse_x509().unwrap())
+}
+
+fn common_name(pem: &str) -> Option<String> {
+    with_certificate(pem, |certificate| {
+        Some(certificate.subject().iter_common_name().next()?.as_str().ok()?.to_owned())
+    })
+}
+
+fn revocations(world: &World) -> &Value {
+    world.api.get("ConfigMap", &names::revocations(CLUSTER)).unwrap_or(&Value::Null)
+}
+
+/// `null` if the certificate is not in the ledger.
+fn ledger_entry(world: &World, pem: &str) -> Value {
+    let ledger: Value =
+        serde_json::from_str(revocations(world)["data"][ISSUED].as_str().unwrap_or("{}")).unwrap();
+    ledger[with_certificate(pem, |certificate| certificate.raw_serial_as_string().replace(':', ""))].clone()
+}
+
+fn is_in_revocation_list(world: &World, pem: &str) -> bool {
+    let ByteString(der) = serde_json::from_value(revocations(world)["binaryData"][LIST].clone()).unwrap();
+    let (_, list) = CertificateRevocationList::from_der(&der).unwrap();
+    with_certificate(pem, |certificate| {
+        list.iter_revoked_certificates().any(|entry| *entry.serial() == certificate.serial)
+    })
+}
+
+fn secret_field(secret: &Value, name: &str) -> Option<String> {
+    let ByteString(bytes) = serde_json::from_value(secret["data"][name].clone()).ok()?;
+    String::from_utf8(bytes).ok()
+}
+
+fn has_consent(cluster_spec: &Value, range: &Range) -> bool {
+    let mut prefixes = cluster_spec["access"]["namespaces"][0]["prefixes"].as_array().into_iter().flatten();
+    prefixes.any(|prefix| range.key.starts_with(prefix.as_str().unwrap().as_bytes()))
+        && !range.overlaps(&Range::prefix("/__quorate/"))
+}
+
+/// A held sync may act on the spec that it has read at its start.
+pub(crate) fn before_auth_change(world: &mut World, change: &AuthChange) {
+    let specs = [world.users.spec_at_start.clone(), world.cluster().unwrap()["spec"].clone()];
+    if let AuthChange::Grant(role, grant) = change
+        && !specs.iter().any(|spec| has_consent(spec, &grant.range))
+    {
+        world.violate("U-1 consent", &format!("grants {role} keys without consent"));
+    }
+    if specs.iter().all(|spec| !spec["handover"].is_null()) {
+        world.violate("U-5 handover", "changes a user during a handover");
+    }
+
+    let (AuthChange::AddUser(name, _)
+    | AuthChange::DeleteUser(name)
+    | AuthChange::AddRole(name)
+    | AuthChange::DeleteRole(name)
+    | AuthChange::GrantRole { user: name, .. }
+    | AuthChange::RevokeRole { user: name, .. }
+    | AuthChange::Grant(name, _)
+    | AuthChange::Revoke(name, _)) = change;
+    let etcd = &world.users.etcd;
+    match name.strip_prefix(MARKER) {
+        Some(marked) if etcd.users.contains_key(marked) || etcd.roles.contains_key(marked) => {
+            world.violate("U-2 marker", &format!("adds or deletes the marker of {marked}, which exists"));
+        }
+        None if !etcd.has_marker(name) => {
+            world.violate("U-2 marker", &format!("changes {name}, which has no marker"));
+        }
+        Some(_) | None => {}
+    }
+
+    if matches!(change, AuthChange::AddUser(..)) {
+        world.users.ever_marked.insert(name.clone());
+        if world.users.revoked.iter().any(|pem| common_name(pem).as_ref() == Some(name)) {
+            world
+                .violate("U-6 revocation", &format!("adds {name}, the common name of a revoked certificate"));
+        }
+    }
+}
+
+/// After each successful write to Kubernetes.
+pub(crate) fn after_write(world: &mut World, request: &Request) {
+    if !world.users.has_controller {
+        return;
+    }
+    let Some(object) = world.api.get(request.kind, &request.object()).cloned() else { return };
+    match request.kind {
+        "Secret" if !object["metadata"]["labels"][names::USER].is_null() => check_secret(world, &object),
+        "ConfigMap" => check_ledger(world),
+        "Pod" => check_pod(world, &object),
+        _ => {}
+    }
+}
+
+fn check_secret(world: &mut World, secret: &Value) {
+    let (certificate, user) =
+        (secret_field(secret, "tls.crt").unwrap(), secret_field(secret, "username").unwrap());
+    if !world.users.ever_marked.contains(&user) {
+        world.violate("U-3 certificates", &format!("issues a certificate for {user}, which etcd never had"));
+    }
+    if ledger_entry(world, &certificate).is_null() {
+        world.violate("U-6 revocation", &format!("gives {user} a certificate that is not in the ledger"));
+    }
+    let owner = text(secret, "/metadata/ownerReferences/0/uid").unwrap();
+    world.users.issued.entry(certificate).or_insert(owner);
+}
+
+fn check_ledger(world: &mut World) {
+    let issued = world.users.issued.keys();
+    let revoked: BTreeSet<String> =
+        issued.filter(|pem| !ledger_entry(world, pem)["revoked"].is_null()).cloned().collect();
+    if !revoked.is_superset(&world.users.revoked) {
+        world.violate("U-6 revocation", "makes a revoked certificate valid again");
+    }
+    world.users.revoked = revoked;
+}
+
+fn check_pod(world: &mut World, pod: &Value) {
+    let names_list = pod["spec"]["containers"][0]["command"].to_string().contains(REVOCATION_LIST);
+    if names_list && revocations(world)["binaryData"][LIST].is_null() {
+        world.violate("U-7 revocation list", &format!("{} names a list that does not exist", name_of(pod)));
+    }
+    if has_voter_label(pod) && !std::mem::replace(&mut world.users.has_had_clients, true) {
+        let problem =
+            if world.users.etcd.is_enabled { find_wrong_user(world) } else { Some("auth is off".to_owned()) };
+        if let Some(problem) = problem {
+            world.violate(
+                "U-8 closed Service",
+                &format!("puts {} into the Service, but {problem}", name_of(pod)),
+            );
+        }
+    }
+}
+
+/// After a sync in which no request has failed.
+pub(crate) fn after_complete_sync(world: &mut World) {
+    let etcd = &world.users.etcd;
+    let specs = [&world.users.spec_at_start, &world.cluster().unwrap()["spec"]];
+    if !etcd.is_fenced() || specs.iter().any(|spec| !spec["handover"].is_null()) {
+        return;
+    }
+    let opens_fence =
+        |grant: &Grant| grant.kind != PermissionKind::Read && grant.range.overlaps(&Range::prefix(MIRRORED));
+    let writer =
+        etcd.roles.iter().find(|(role, grants)| etcd.has_marker(role) && grants.iter().any(opens_fence));
+    if let Some(role) = writer.map(|(role, _)| role.clone()) {
+        world.violate("U-4 fence", &format!("leaves {role} a permission to write fenced keys"));
+    }
+}
+
+fn etcd_name(user: &Value) -> String {
+    text(user, "/status/user").unwrap_or_else(|| format!("{NAMESPACE}/{}", name_of(user)))
+}
+
+/// The EtcdUsers that should exist in etcd, each with its permission.
+fn granted_users(world: &World) -> Vec<(&Value, Grant)> {
+    let (etcd, mut granted) = (&world.users.etcd, Vec::new());
+    for user in world.api.all("EtcdUser") {
+        let range = Range::prefix(user["spec"]["permissions"][0]["prefix"].as_str().unwrap());
+        let is_foreign = etcd.users.contains_key(&etcd_name(user)) && !etcd.has_marker(&etcd_name(user));
+        if has_consent(&world.cluster().unwrap()["spec"], &range) && !is_foreign {
+            let is_fenced = etcd.is_fenced() && range.overlaps(&Range::prefix(MIRRORED));
+            let kind = if is_fenced { PermissionKind::Read } else { PermissionKind::ReadWrite };
+            granted.push((user, Grant { kind, range }));
+        }
+    }
+    granted
+}
+
+/// How the users in etcd differ from the EtcdUsers.
+fn find_wrong_user(world: &World) -> Option<String> {
+    let (etcd, granted) = (&world.users.etcd, granted_users(world));
+    for (user, grant) in &granted {
+        let name = etcd_name(user);
+        let has_own_role = etcd.users.get(&name).is_some_and(|found| found.roles == [name.clone()].into());
+        if !has_own_role || etcd.roles.get(&name) != Some(&vec![grant.clone()]) {
+            return Some(format!("{name} is not in etcd as its spec says"));
+        }
+    }
+    let mut marked = etcd.roles.keys().filter_map(|role| role.strip_prefix(MARKER));
+    let left = marked.find(|name| granted.iter().all(|(user, _)| etcd_name(user) != *name))?;
+    Some(format!("{left} is left in etcd"))
+}
+
+/// Why the Secret of a user would not let its application in.
+fn find_wrong_secret(world: &World, user: &Value) -> Option<String> {
+    let name = etcd_name(user);
+    let is_own = |secret: &&Value| secret["metadata"]["ownerReferences"][0]["uid"] == user["metadata"]["uid"];
+    let Some(secret) = world.api.all("Secret").find(is_own) else {
+        return Some(format!("{name} has no Secret"));
+    };
+    let certificate = secret_field(secret, "tls.crt").unwrap();
+    let credential = if user["spec"]["password"] == true {
+        secret_field(secret, "password").map(Credential::Password)
+    } else {
+        (common_name(&certificate).as_ref() == Some(&name)).then_some(Credential::Certificate)
+    };
+    let logs_in = secret_field(secret, "username").as_ref() == Some(&name)
+        && credential.as_ref() == Some(&world.users.etcd.users[&name].credential);
+    if !logs_in || world.users.revoked.contains(&certificate) {
+        return Some(format!("etcd refuses the Secret of {name}"));
+    }
+    None
+}
+
+/// When the operator writes nothing more.
+pub(crate) fn at_rest(world: &mut World) {
+    if world.users.to_revoke.iter().any(|pem| !is_in_revocation_list(world, pem)) {
+        world.violate("U-6 revocation", "a certificate that must be revoked is not in the list");
+    }
+    let mut revoked_names = world.users.revoked.iter().filter_map(|pem| common_name(pem));
+    if let Some(name) = revoked_names.find(|name| world.users.etcd.has_marker(name)) {
+        world.violate("U-6 revocation", &format!("keeps {name}, the common name of a revoked certificate"));
+    }
+    let undeleted = world.api.all("EtcdUser").find(|user| !user["metadata"]["deletionTimestamp"].is_null());
+    let problem = undeleted
+        .map(|user| format!("the deletion of {} does not end", name_of(user)))
+        .or_else(|| find_wrong_user(world))
+        .or_else(|| granted_users(world).iter().find_map(|(user, _)| find_wrong_secret(world, user)));
+    if let Some(problem) = problem {
+        world.violate("ESR", &problem);
+    }
+}
