@@ -13,7 +13,8 @@ use quorate_etcd::address::ClientIdentity;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-use super::pem::{each_certificate, field, trust, with_certificate, wrong_encoding};
+use super::pem::{each_certificate, field, first_block, trust, with_certificate, wrong_encoding};
+use super::pem_file::PemFile;
 use crate::desired::Desired;
 use crate::names;
 use crate::ownership::Holder;
@@ -343,6 +344,7 @@ pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), Str
 /// Why the text of a CA's files cannot be read.
 fn unreadable(chain: &str, key: &str) -> Option<String> {
     const CONVERT: &str = "convert it with openssl pkcs8 -topk8 -nocrypt -in tls.key -out new.key";
+    let key_file = PemFile::parse(key);
     Some(if chain.trim().is_empty() {
         "tls.crt is empty".to_owned()
     } else if chain.contains('\r') && !chain.trim_end().contains('\n') {
@@ -351,9 +353,13 @@ fn unreadable(chain: &str, key: &str) -> Option<String> {
         return None;
     } else if key.trim().is_empty() {
         "tls.key is empty".to_owned()
-    } else if key.contains("ENCRYPTED") {
+    } else if key_file.is_encrypted() {
         format!("tls.key has a passphrase; {CONVERT}")
-    } else if key.contains("BEGIN RSA PRIVATE KEY") || key.contains("BEGIN EC PRIVATE KEY") {
+    } else if key_file
+        .all_blocks()
+        .iter()
+        .any(|block| matches!(block.label(), "RSA PRIVATE KEY" | "EC PRIVATE KEY"))
+    {
         format!("tls.key is not in PKCS#8; {CONVERT}")
     } else {
         "tls.key is no RSA, ECDSA or Ed25519 key in PKCS#8".to_owned()
@@ -516,8 +522,11 @@ pub fn stored(secret: &Secret) -> Option<MemberSecret> {
         Timestamp::from_second(certificate.validity().not_before.timestamp())
             .map_err(|error| error.to_string())
     });
-    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
-    Some(MemberSecret { server: pem.contents, version, issued: begin.ok()? + CLOCK_SKEW })
+    Some(MemberSecret {
+        server: first_block(&certificate)?.to_vec(),
+        version,
+        issued: begin.ok()? + CLOCK_SKEW,
+    })
 }
 
 /// Content of the user's own Secrets for members. It is not known when they were changed, so `now` is used.

@@ -20,15 +20,15 @@ use k8s_openapi::api::core::v1::Secret;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::ring::default_provider;
 use rustls::crypto::ring::sign::any_supported_type;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, RootCertStore};
 use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
 use super::credentials::{SecretProblem, common_name};
-use super::pem::{certificates, field, field_as_etcd_reads_it, has_other_blocks, is_plain, wrong_encoding};
+use super::pem::{field, is_plain, wrong_encoding};
+use super::pem_file::{Block, PemFile, Reader};
 use crate::desired::Desired;
 use crate::names;
 
@@ -241,21 +241,23 @@ impl Use {
         matches!(self, Self::Server | Self::Peer)
     }
 
-    /// The text of a field. What only Go skips in the Secret of a client must not hold back the members' restarts.
-    fn read(self, secret: &Secret, name: &str) -> Result<String, String> {
-        if self.is_read_by_members() { field_as_etcd_reads_it(secret, name) } else { field(secret, name) }
+    /// What only Go skips in the Secret of a client must not hold back the members' restarts.
+    fn reader(self) -> Reader {
+        if self.is_read_by_members() { Reader::Etcd } else { Reader::Operator }
     }
 
     /// The certificates in a field. Other PEM blocks are ignored.
     pub(super) fn chain(self, secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-        certificates(self.read(secret, name)?.as_bytes()).ok_or_else(|| format!("{name} is not PEM"))
+        PemFile::parse(&field(secret, name)?)
+            .certificates(self.reader())
+            .ok_or_else(|| format!("{name} is not PEM"))
     }
 }
 
 /// Checks a Secret on its own. Returns when its certificate expires.
 fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
     let use_ = supplied.use_;
-    let (leafs, key) = (use_.chain(secret, "tls.crt")?, use_.read(secret, "tls.key")?);
+    let (leafs, key) = (use_.chain(secret, "tls.crt")?, field(secret, "tls.key")?);
     let leaf = leafs.first().ok_or("tls.crt is not a certificate in PEM")?;
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;
@@ -270,13 +272,11 @@ fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, Stri
 
 /// etcd and etcdctl parse every block of `ca.crt` as a certificate, and do not start if one is not (`tlsutil.NewCertPool`).
 fn check_only_certificates(secret: &Secret) -> Result<(), String> {
-    // rustls skips this type. openssl appends its trust settings to the certificate, if there are any.
-    let pem =
-        field_as_etcd_reads_it(secret, "ca.crt")?.replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----");
-    let mut blocks = pem.lines().filter(|line| line.starts_with("-----BEGIN "));
-    if blocks.any(has_other_blocks)
-        || !certificates(pem.as_bytes()).is_some_and(|all| all.iter().all(is_plain))
-    {
+    // The type TRUSTED CERTIFICATE passes unless openssl has appended trust settings to the certificate.
+    let is_plain_certificate = |block: &Block| {
+        block.label().ends_with("CERTIFICATE") && block.decode().is_some_and(|der| is_plain(&der))
+    };
+    if !PemFile::parse(&field(secret, "ca.crt")?).blocks(Reader::Etcd).iter().all(is_plain_certificate) {
         return Err("ca.crt has a block that is not a plain certificate, such as a key or a TRUSTED CERTIFICATE. Keep only blocks of the type CERTIFICATE".to_owned());
     }
     Ok(())
@@ -285,9 +285,10 @@ fn check_only_certificates(secret: &Secret) -> Result<(), String> {
 /// Checks that the key belongs to the certificate. It may be PKCS#8, PKCS#1 or SEC1, as cert-manager, cfssl and openssl
 /// write them: etcd supports all of them.
 fn check_key(use_: Use, pem: &str, certificate: &X509Certificate) -> Result<(), String> {
-    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+    let file = PemFile::parse(pem);
+    let key = file.private_key(use_.reader()).ok_or_else(|| {
         let encrypted = "tls.key is encrypted, and etcd supports no passphrase. Store it without one";
-        if pem.contains("ENCRYPTED") { encrypted } else { "tls.key is not a private key" }
+        if file.is_encrypted() { encrypted } else { "tls.key is not a private key" }
     })?;
     let ring = Ring::of(certificate);
     if !ring.signs && use_ == Use::Operator {
