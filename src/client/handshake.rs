@@ -33,11 +33,41 @@ pub enum Handshake {
 }
 
 pub async fn probe(address: &Address, identity: &ClientIdentity) -> Handshake {
-    match tokio::time::timeout(DEADLINE, shake(address, identity)).await {
-        Err(_) => Handshake::Failed(format!("no answer within {}s", DEADLINE.as_secs())),
-        Ok(Ok(served)) => Handshake::Accepted(served),
-        Ok(Err(error)) => failed(&error),
+    match try_handshake(address, identity).await {
+        Ok(served) => Handshake::Accepted(served),
+        Err(HandshakeError::UnknownCa) => Handshake::UnknownAuthority,
+        Err(error) => Handshake::Failed(error.to_string()),
     }
+}
+
+/// Why a handshake has failed, in more detail than the exported [`Handshake`] can have.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    #[error("the member does not know the CA of the client certificate")]
+    UnknownCa,
+    /// The member's certificate lacks the name that was dialled.
+    #[error("{0}")]
+    WrongName(std::io::Error),
+    /// The member's certificate is refused for another reason.
+    #[error("{0}")]
+    InvalidCertificate(std::io::Error),
+    #[error("no answer within {}s", DEADLINE.as_secs())]
+    Deadline,
+    #[error("{0}")]
+    Other(std::io::Error),
+}
+
+/// Returns the certificate that the member serves, as DER.
+pub async fn try_handshake(address: &Address, identity: &ClientIdentity) -> Result<Vec<u8>, HandshakeError> {
+    let result = tokio::time::timeout(DEADLINE, shake(address, identity)).await;
+    result.map_err(|_| HandshakeError::Deadline)?.map_err(|error| match tls_error(&error) {
+        Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA)) => HandshakeError::UnknownCa,
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        )) => HandshakeError::WrongName(error),
+        Some(rustls::Error::InvalidCertificate(_)) => HandshakeError::InvalidCertificate(error),
+        Some(_) | None => HandshakeError::Other(error),
+    })
 }
 
 /// Why the handshake fails, if the member answers and TLS is the cause.
@@ -115,13 +145,6 @@ pub async fn expiry(address: &Address, time: Duration) -> Result<Option<u64>, St
         }
         Some(rustls::Error::InvalidCertificate(_)) => Ok(None),
         Some(_) | None => Err(error.to_string()),
-    }
-}
-
-fn failed(error: &std::io::Error) -> Handshake {
-    match tls_error(error) {
-        Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA)) => Handshake::UnknownAuthority,
-        Some(_) | None => Handshake::Failed(error.to_string()),
     }
 }
 

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdUser;
-use quorate_client::handshake::{Handshake, probe};
+use quorate_client::handshake::{HandshakeError, try_handshake};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_plan::names::is_name;
 use tempfile::TempDir;
@@ -114,7 +114,6 @@ impl CertificateFiles {
     /// the certificate of the member behind `port` has, and in mode Secrets the user has chosen the names. If the
     /// handshake does not tell, the first name is used that it has not refused.
     pub(super) async fn name_of(&self, port: u16, server: &str) -> anyhow::Result<&'static str> {
-        const WRONG_NAME: &str = "not valid for name";
         const REPEATED_HANDSHAKES: usize = 3;
         let read = |key: &str| std::fs::read(self.folder.path().join(key));
         let identity = ClientIdentity {
@@ -124,15 +123,15 @@ impl CertificateFiles {
         };
         for name in [ADDRESS, "localhost"] {
             let address = Address { dial: format!("{ADDRESS}:{port}"), name: name.to_owned() };
-            let mut handshake = probe(&address, &identity).await;
+            let mut handshake = try_handshake(&address, &identity).await;
             // A port that is forwarded through a slow apiserver can miss the deadline.
             for _ in 0..REPEATED_HANDSHAKES {
-                if !matches!(&handshake, Handshake::Failed(why) if !why.contains(WRONG_NAME)) {
+                if !matches!(handshake, Err(HandshakeError::Deadline | HandshakeError::Other(_))) {
                     break;
                 }
-                handshake = probe(&address, &identity).await;
+                handshake = try_handshake(&address, &identity).await;
             }
-            if !matches!(&handshake, Handshake::Failed(why) if why.contains(WRONG_NAME)) {
+            if !matches!(handshake, Err(HandshakeError::WrongName(_))) {
                 return Ok(name);
             }
         }

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Api;
 use quorate_api::handover::{Goal, HandoverSpec};
-use quorate_client::handshake::{Handshake, probe};
+use quorate_client::handshake::{HandshakeError, try_handshake};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::membership::Members;
@@ -185,15 +185,15 @@ async fn distrust(
         (None, ..) => None,
     };
     let Some(identity) = identity else { return Ok(Some("the members have no certificates yet".to_owned())) };
-    Ok(match probe(peer, &identity).await {
-        Handshake::UnknownAuthority if desired.secrets().is_some() => {
+    Ok(match try_handshake(peer, &identity).await {
+        Err(HandshakeError::UnknownCa) if desired.secrets().is_some() => {
             Some(format!("{} does not know the members' CA", peer.name))
         }
-        Handshake::Failed(why) if why.contains("invalid peer certificate") => {
+        Err(HandshakeError::WrongName(why) | HandshakeError::InvalidCertificate(why)) => {
             Some(format!("{}: {why}", peer.name))
         }
         // A NetworkPolicy may let members in, and not the operator.
-        Handshake::Accepted(_) | Handshake::UnknownAuthority | Handshake::Failed(_) => None,
+        Ok(_) | Err(HandshakeError::UnknownCa | HandshakeError::Deadline | HandshakeError::Other(_)) => None,
     })
 }
 
