@@ -22,7 +22,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::crd::{bound_resources, change};
+use crate::crd::{bound_resources, change_property};
 use crate::pod::PodMetadata;
 use crate::reference::{ClusterRef, SecretRef};
 use crate::{crd, rules};
@@ -84,7 +84,7 @@ use crate::{crd, rules};
         priority = 1,
         description = "What was seen, and what to do"
     ),
-    validation = stays()
+    validation = immutability_rule()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupSpec {
@@ -330,11 +330,11 @@ fn default_keep() -> i32 {
 
 /// The CRDs.
 pub(crate) fn definitions() -> [CustomResourceDefinition; 2] {
-    let bound = |root: &mut JSONSchemaProps| change(root, &["spec", "resources"], bound_resources);
+    let bound = |root: &mut JSONSchemaProps| change_property(root, &["spec", "resources"], bound_resources);
     [crd::definition::<EtcdBackup>(bound), crd::definition::<EtcdBackupSchedule>(bound)]
 }
 
-fn stays() -> Rule {
+fn immutability_rule() -> Rule {
     Rule::new("!has(oldSelf.spec) || self.spec == oldSelf.spec")
         .message("spec of an EtcdBackup cannot change, because it is made once. Create another EtcdBackup.")
 }

@@ -9,15 +9,15 @@ use kube::CustomResourceExt;
 use serde_json::json;
 
 /// Maximum length of a value in a map of strings: etcd's longest flags are lists of ciphers and of origins.
-const LONGEST_VALUE: i64 = 4096;
+const MAX_VALUE: i64 = 4096;
 /// Maximum number of entries of a map that declares no limit of its own. The apiserver estimates the cost of a
 /// validation rule by it.
-pub(crate) const MOST_ENTRIES: i64 = 64;
+pub(crate) const MAX_ENTRIES: i64 = 64;
 
 /// Maximum number of resources of a container: CPU, memory, ephemeral storage, huge pages.
-const MOST_AMOUNTS: i64 = 16;
+const MAX_AMOUNTS: i64 = 16;
 /// Maximum length of a resource amount, which is more than users need.
-const LONGEST_AMOUNT: i64 = 32;
+const MAX_AMOUNT: i64 = 32;
 
 /// The CRD of a kind. `complete` changes the derived schema.
 pub(crate) fn definition<K: CustomResourceExt>(
@@ -27,7 +27,7 @@ pub(crate) fn definition<K: CustomResourceExt>(
     let versions = definition.spec.versions.iter_mut();
     for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut()) {
         // Argo CD, Flux and `kubectl wait` must not take an object for ready that no operator has seen.
-        if let Some(status) = property(root, &["status"]) {
+        if let Some(status) = find_property(root, &["status"]) {
             status.default = Some(JSON(json!({"observedGeneration": -1})));
         }
         // The admission policy crd-downgrade reads this. An annotation would survive an older CRD from another field manager.
@@ -45,14 +45,18 @@ pub(crate) fn definition<K: CustomResourceExt>(
 }
 
 /// Changes the property with this path, if the schema has it.
-pub(crate) fn change(root: &mut JSONSchemaProps, path: &[&str], change: impl FnOnce(&mut JSONSchemaProps)) {
-    if let Some(property) = property(root, path) {
+pub(crate) fn change_property(
+    root: &mut JSONSchemaProps,
+    path: &[&str],
+    change: impl FnOnce(&mut JSONSchemaProps),
+) {
+    if let Some(property) = find_property(root, path) {
         change(property);
     }
 }
 
 /// The schemas of properties, items and values.
-fn children(schema: &mut JSONSchemaProps) -> impl Iterator<Item = &mut JSONSchemaProps> {
+fn child_schemas(schema: &mut JSONSchemaProps) -> impl Iterator<Item = &mut JSONSchemaProps> {
     let item = match &mut schema.items {
         Some(JSONSchemaPropsOrArray::Schema(item)) => Some(&mut **item),
         _ => None,
@@ -66,7 +70,7 @@ fn children(schema: &mut JSONSchemaProps) -> impl Iterator<Item = &mut JSONSchem
 
 /// Removes the texts within a type of Kubernetes, which `kubectl explain pod` has, too: they would be a third of the CRD.
 pub(crate) fn drop_descriptions(schema: &mut JSONSchemaProps) {
-    for child in children(schema) {
+    for child in child_schemas(schema) {
         child.description = None;
         drop_descriptions(child);
     }
@@ -79,10 +83,10 @@ fn unwrap_paragraphs(schema: &mut JSONSchemaProps) {
         let paragraphs: Vec<String> = description.split("\n\n").map(|text| text.replace('\n', " ")).collect();
         *description = paragraphs.join("\n\n");
     }
-    children(schema).for_each(unwrap_paragraphs);
+    child_schemas(schema).for_each(unwrap_paragraphs);
 }
 
-fn property<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&'a mut JSONSchemaProps> {
+fn find_property<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&'a mut JSONSchemaProps> {
     path.iter().try_fold(schema, |schema, name| schema.properties.as_mut()?.get_mut(*name))
 }
 
@@ -96,7 +100,7 @@ pub(crate) fn bound_resources(resources: &mut JSONSchemaProps) {
     // `claims` refers to a part of the Pod that the spec does not offer.
     resources.properties.get_or_insert_default().remove("claims");
     for map in ["requests", "limits"] {
-        if let Some(map) = property(resources, &[map]) {
+        if let Some(map) = find_property(resources, &[map]) {
             bound_amounts(map);
         }
     }
@@ -104,9 +108,9 @@ pub(crate) fn bound_resources(resources: &mut JSONSchemaProps) {
 
 /// Sets limits, because the apiserver estimates the cost of a validation rule by the largest possible value.
 fn bound_amounts(map: &mut JSONSchemaProps) {
-    map.max_properties = Some(MOST_AMOUNTS);
+    map.max_properties = Some(MAX_AMOUNTS);
     if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut map.additional_properties {
-        value.max_length = Some(LONGEST_AMOUNT);
+        value.max_length = Some(MAX_AMOUNT);
         value.description = Some(
             "An amount, such as 500m, 2 or 1Gi. One with a decimal point needs quotation marks.".to_owned(),
         );
@@ -115,13 +119,13 @@ fn bound_amounts(map: &mut JSONSchemaProps) {
 
 pub(crate) fn bound_values(map: &mut JSONSchemaProps) {
     if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut map.additional_properties {
-        value.max_length = Some(LONGEST_VALUE);
+        value.max_length = Some(MAX_VALUE);
     }
 }
 
 /// Limits the `name` of a list's items, for the cost of the rules about it.
 pub(crate) fn bound_names(list: &mut JSONSchemaProps) {
-    for item in children(list) {
-        change(item, &["name"], |name| name.max_length = Some(253));
+    for item in child_schemas(list) {
+        change_property(item, &["name"], |name| name.max_length = Some(253));
     }
 }

@@ -18,7 +18,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::crd::{bound_resources, bound_values, change};
+use crate::crd::{bound_resources, bound_values, change_property};
 use crate::pod::PodMetadata;
 use crate::reference::SecretRef;
 use crate::{crd, mirror_rules, rules};
@@ -757,23 +757,23 @@ pub struct SiteStatus {
 }
 
 /// Maximum length of a key prefix: whole keys of etcd are rarely longer.
-const LONGEST_PREFIX: i64 = 512;
+const MAX_PREFIX: i64 = 512;
 
 /// The CRD.
 pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdMirror>(|root| {
-        change(root, &["spec", "agent", "resources"], bound_resources);
-        change(root, &["spec", "mappings"], |mappings| {
+        change_property(root, &["spec", "agent", "resources"], bound_resources);
+        change_property(root, &["spec", "mappings"], |mappings| {
             let Some(JSONSchemaPropsOrArray::Schema(mapping)) = &mut mappings.items else { return };
-            change(mapping, &["prefixes"], |prefixes| {
+            change_property(mapping, &["prefixes"], |prefixes| {
                 if let Some(JSONSchemaPropsOrBool::Schema(prefix)) = &mut prefixes.additional_properties {
-                    prefix.max_length = Some(LONGEST_PREFIX);
+                    prefix.max_length = Some(MAX_PREFIX);
                 }
             });
         });
         let template = ["spec", "agent", "podTemplate"];
         for map in [&["metadata", "labels"][..], &["metadata", "annotations"], &["nodeSelector"]] {
-            change(root, &[&template, map].concat(), bound_values);
+            change_property(root, &[&template, map].concat(), bound_values);
         }
     })
 }

@@ -4,7 +4,7 @@
 
 use kube::core::Rule;
 
-use crate::rules::explained;
+use crate::rules::rule_with_message_expression;
 
 /// Both names for messages, which appear only if there are two sites. (The apiserver assumes an unlimited cost for
 /// `join`.)
@@ -21,7 +21,7 @@ pub(crate) fn name_leaves_room_for_children() -> Rule {
 }
 
 pub(crate) fn sites_are_two() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.size() == 2".to_owned(),
         "'sites must be exactly two, the active one and the one that follows, and there are ' + \
          (self.size() < 2 ? 'fewer' : 'more') + '. Use one EtcdMirror for each pair of sites.'",
@@ -53,7 +53,7 @@ pub(crate) fn sites_share_no_endpoint() -> Rule {
 }
 
 pub(crate) fn sites_keep_their_names() -> Rule {
-    explained(
+    rule_with_message_expression(
         "oldSelf.all(old, self.exists(site, site.name == old.name))".to_owned(),
         "'names of sites cannot change: the records in etcd contain them. Keep ' + oldSelf[0].name + ' and ' + \
          oldSelf[1].name + ', or create a new EtcdMirror with another id.'",
@@ -68,7 +68,7 @@ pub(crate) fn site_is_one_thing() -> Rule {
 }
 
 pub(crate) fn site_name_can_be_a_file() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.matches('^[a-z]([-a-z0-9]{0,29}[a-z0-9])?$')".to_owned(),
         "'the name ' + self + ' in sites must be at most 31 small letters, digits and dashes, beginning with a \
          letter. Use one such as south.'",
@@ -76,14 +76,14 @@ pub(crate) fn site_name_can_be_a_file() -> Rule {
 }
 
 pub(crate) fn active_is_a_site() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.sites.size() != 2 || self.sites.exists(site, site.name == self.active)".to_owned(),
         &format!("'active ' + self.active + ' is no name in sites. Use ' + {EITHER} + '.'"),
     )
 }
 
 pub(crate) fn ignore_site_is_a_site() -> Rule {
-    explained(
+    rule_with_message_expression(
         "!has(self.ignoreSite) || self.sites.size() != 2 || self.sites.exists(site, site.name == self.ignoreSite)"
             .to_owned(),
         &format!("'ignoreSite ' + self.ignoreSite + ' is no name in sites. Use ' + {EITHER} + '.'"),
@@ -91,7 +91,7 @@ pub(crate) fn ignore_site_is_a_site() -> Rule {
 }
 
 pub(crate) fn id_can_be_a_key() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.matches('^[a-z0-9-]{1,63}$') && self != 'claims'".to_owned(),
         "'id ' + self + ' cannot be a part of a key: it must be 1 to 63 small letters, digits and dashes, and not \
          claims. Use one such as default.'",
@@ -99,7 +99,7 @@ pub(crate) fn id_can_be_a_key() -> Rule {
 }
 
 pub(crate) fn id_stays() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self == oldSelf".to_owned(),
         "'id cannot change (' + oldSelf + ' -> ' + self + '): the checkpoint in etcd is stored under it. Keep ' + \
          oldSelf + ', or create a new EtcdMirror.'",
@@ -107,7 +107,7 @@ pub(crate) fn id_stays() -> Rule {
 }
 
 pub(crate) fn mappings_name_both_sites() -> Rule {
-    explained(
+    rule_with_message_expression(
         "!has(self.mappings) || self.sites.size() != 2 || self.mappings.all(mapping, mapping.prefixes.size() == 2 && \
          self.sites.all(site, site.name in mapping.prefixes))"
             .to_owned(),
@@ -153,7 +153,7 @@ pub(crate) fn endpoints_are_there() -> Rule {
 }
 
 pub(crate) fn endpoints_are_urls() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.all(endpoint, endpoint.matches('^https?://([a-zA-Z0-9._-]+|\\\\[[0-9a-fA-F:.]+\\\\]):[0-9]{1,5}$'))"
             .to_owned(),
         "'external.endpoints must be URLs with a port and without a path, and one of ' + self.join(', ') + ' is \
@@ -246,7 +246,7 @@ pub(crate) fn fence_reaches_both_sites() -> Rule {
 }
 
 pub(crate) fn roots_are_of_sites() -> Rule {
-    explained(
+    rule_with_message_expression(
         "!has(self.fence) || self.fence.mode != 'Roles' || !has(self.fence.root) || self.sites.size() != 2 || \
          self.fence.root.all(root, self.sites.exists(site, site.name == root.site))"
             .to_owned(),

@@ -15,7 +15,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::crd::{bound_values, change, take_bytes};
+use crate::crd::{bound_values, change_property, take_bytes};
 use crate::reference::ClusterRef;
 use crate::{crd, rules};
 
@@ -291,7 +291,7 @@ fn default_time_limit() -> String {
 /// The CRD.
 pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdMemberReplacement>(|root| {
-        change(root, &["spec", "placement", "nodeSelector"], bound_values);
-        change(root, &["spec", "storage", "size"], take_bytes);
+        change_property(root, &["spec", "placement", "nodeSelector"], bound_values);
+        change_property(root, &["spec", "storage", "size"], take_bytes);
     })
 }

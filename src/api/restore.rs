@@ -41,7 +41,7 @@ use crate::rules::name_fits_a_label;
     printcolumn(name = "Status", type_ = "string", json_path = ".status.reason", description = "RestoreDone, or the reason why not, which kubectl quorate explain describes"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp", description = "Time since the EtcdRestore was created"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.summary", priority = 1, description = "What was seen, and what to do"),
-    validation = stays(),
+    validation = immutability_rule(),
     validation = a_survivor_needs_consent(),
     validation = name_fits_a_label()
 )]
@@ -214,7 +214,7 @@ pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdRestore>(|_| ())
 }
 
-fn stays() -> Rule {
+fn immutability_rule() -> Rule {
     Rule::new("!has(oldSelf.spec) || self.spec == oldSelf.spec")
         .message("spec of an EtcdRestore cannot change, because it happens once. Create another EtcdRestore.")
 }

@@ -120,7 +120,7 @@ pub(crate) fn name_fits_a_label() -> Rule {
 }
 
 /// A rule whose message is an expression too, so that it shows the refused values.
-pub(crate) fn explained(rule: String, message: &str) -> Rule {
+pub(crate) fn rule_with_message_expression(rule: String, message: &str) -> Rule {
     Rule { message: Some(Message::Expression(message.to_owned())), ..Rule::new(rule) }
 }
 
@@ -132,7 +132,7 @@ fn is_text(amount: &str) -> String {
 
 /// Turns an amount, which is text or a number, into a quantity. `quantity(string(…))` would be simpler, but the
 /// apiserver assumes an unlimited cost for it.
-fn quantity(amount: &str) -> String {
+fn cel_quantity(amount: &str) -> String {
     format!("({} ? quantity({amount}) : quantity('0').add({amount}))", is_text(amount))
 }
 
@@ -146,7 +146,7 @@ fn is_a_quantity(amount: &str) -> String {
 }
 
 /// A size as part of a message. Messages cannot turn numbers into text either.
-fn shown(amount: &str) -> String {
+fn cel_size_text(amount: &str) -> String {
     format!("({} ? {amount} : '(in bytes)')", is_text(amount))
 }
 
@@ -180,7 +180,7 @@ pub(crate) fn replicas_are_odd() -> Rule {
 }
 
 pub(crate) fn version_is_known() -> Rule {
-    explained(
+    rule_with_message_expression(
         format!("self.matches('{VERSION}')"),
         "'version ' + self + ' is not known. Use 3.5, 3.6 or 3.7, or a patch of one of them such as 3.6.18.'",
     )
@@ -188,7 +188,7 @@ pub(crate) fn version_is_known() -> Rule {
 
 /// The lowest versions are those of `etcd::version`; a test compares them.
 pub(crate) fn version_is_not_dangerous() -> Rule {
-    explained(
+    rule_with_message_expression(
         format!(
             "!self.matches('{VERSION}') || self.split('.').size() < 3 || int(self.split('.')[2]) >= \
              (self.startsWith('3.5') ? 33 : (self.startsWith('3.6') ? 14 : 1))"
@@ -201,7 +201,7 @@ pub(crate) fn version_is_not_dangerous() -> Rule {
 /// Upgrades go one minor version at a time. Among the known versions only 3.5 and 3.7 are two apart, and a rule for
 /// each such pair costs the apiserver less than arithmetic.
 pub(crate) fn version_skips_no_minor() -> Rule {
-    explained(
+    rule_with_message_expression(
         "!self.spec.version.startsWith('3.7') || !oldSelf.spec.version.startsWith('3.5')".to_owned(),
         "'version ' + oldSelf.spec.version + ' -> ' + self.spec.version + ' skips 3.6; upgrade one minor at a \
          time. Use 3.6 first.'",
@@ -219,7 +219,7 @@ pub(crate) fn version_stays_while_hibernated() -> Rule {
 /// An upgrade ends when the last member runs the new version, so the spec may be ahead of the members by one minor
 /// version only.
 pub(crate) fn version_waits_for_members() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.spec.version == oldSelf.spec.version || !self.spec.version.startsWith('3.7') || !has(self.status) || \
          !has(self.status.members) || \
          !self.status.members.exists(member, has(member.version) && member.version.startsWith('3.5.'))"
@@ -232,7 +232,7 @@ pub(crate) fn version_waits_for_members() -> Rule {
 
 /// etcd goes down one minor version at a time, too. Before the cluster has formed, there are no data.
 pub(crate) fn version_goes_down_by_one() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.spec.version == oldSelf.spec.version || !self.spec.version.startsWith('3.5') || !has(self.status) || \
          !has(self.status.clusterID) || (!oldSelf.spec.version.startsWith('3.7') && (!has(self.status.members) || \
          !self.status.members.exists(member, has(member.version) && member.version.startsWith('3.7.'))))"
@@ -244,7 +244,7 @@ pub(crate) fn version_goes_down_by_one() -> Rule {
 }
 
 pub(crate) fn repository_has_no_tag() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.matches('^([a-zA-Z0-9.-]+(:[0-9]+)?/)?[a-z0-9]+([._/-]+[a-z0-9]+)*$')".to_owned(),
         "'image.repository ' + self + ' must be a repository without tag or digest, such as \
          registry.example/etcd. The tag comes from spec.version; use image.digest for a digest.'",
@@ -266,58 +266,58 @@ pub(crate) fn digest_is_sha256() -> Rule {
 
 /// `field` is the path below `spec`.
 pub(crate) fn is_size(field: &str) -> Rule {
-    explained(
+    rule_with_message_expression(
         is_a_size("self"),
         &format!(
             "'{field} ' + {} + ' is not a size. Use a whole number with Ki, Mi, Gi or Ti, such as 8Gi.'",
-            shown("self")
+            cel_size_text("self")
         ),
     )
 }
 
 pub(crate) fn quota_fits_the_volume() -> Rule {
     let (quota, size) = ("self.quotaBackend", "self.storage.size");
-    explained(
+    rule_with_message_expression(
         format!(
             "!{} || !{} || {}.compareTo({}) < 0",
             is_a_quantity(quota),
             is_a_quantity(size),
-            quantity(quota),
-            quantity(size)
+            cel_quantity(quota),
+            cel_quantity(size)
         ),
         &format!(
             "'quotaBackend ' + {} + ' must be smaller than storage.size ' + {} + ': the log and snapshots need space \
              too. Lower quotaBackend or raise storage.size.'",
-            shown(quota),
-            shown(size)
+            cel_size_text(quota),
+            cel_size_text(size)
         ),
     )
 }
 
 pub(crate) fn quota_grows_upwards() -> Rule {
     let (quota, most) = ("self.quotaBackend", "self.maintenance.growQuotaTo");
-    explained(
+    rule_with_message_expression(
         format!(
             "!has({most}) || !{} || !{} || {}.compareTo({}) < 0",
             is_a_quantity(quota),
             is_a_quantity(most),
-            quantity(quota),
-            quantity(most)
+            cel_quantity(quota),
+            cel_quantity(most)
         ),
         &format!(
             "'maintenance.growQuotaTo ' + {} + ' must be larger than quotaBackend ' + {} + '. Use a larger size, or leave it out.'",
-            shown(most),
-            shown(quota)
+            cel_size_text(most),
+            cel_size_text(quota)
         ),
     )
 }
 
 pub(crate) fn quota_is_enough() -> Rule {
-    explained(
-        format!("!{} || {}.compareTo(quantity('16Mi')) >= 0", is_a_size("self"), quantity("self")),
+    rule_with_message_expression(
+        format!("!{} || {}.compareTo(quantity('16Mi')) >= 0", is_a_size("self"), cel_quantity("self")),
         &format!(
             "'quotaBackend ' + {} + ' is too small for etcd to start with. Use 16Mi or more.'",
-            shown("self")
+            cel_size_text("self")
         ),
     )
 }
@@ -346,8 +346,8 @@ pub(crate) fn request_fits_limit(name: &str) -> Rule {
          {}.compareTo({}) <= 0",
         is_none(&request),
         is_none(&limit),
-        quantity(&request),
-        quantity(&limit)
+        cel_quantity(&request),
+        cel_quantity(&limit)
     ))
     .message(
         "resources.requests may not be above resources.limits of the same name. Lower the request or raise the \
@@ -356,7 +356,7 @@ pub(crate) fn request_fits_limit(name: &str) -> Rule {
 }
 
 pub(crate) fn retention_is_a_duration() -> Rule {
-    explained(
+    rule_with_message_expression(
         format!(
             "self.mode != 'Periodic' || (self.retention.matches('{DURATION}') && \
              duration(self.retention) > duration('0s'))"
@@ -367,7 +367,7 @@ pub(crate) fn retention_is_a_duration() -> Rule {
 }
 
 pub(crate) fn retention_is_a_number() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.mode != 'Revision' || self.retention.matches('^[1-9][0-9]{0,14}$')".to_owned(),
         "'compaction.retention ' + self.retention + ' is not a number of revisions. In mode Revision use one such \
          as 10000; mode Disabled compacts nothing.'",
@@ -375,14 +375,14 @@ pub(crate) fn retention_is_a_number() -> Rule {
 }
 
 pub(crate) fn deadline_is_a_duration() -> Rule {
-    explained(
+    rule_with_message_expression(
         format!("self.matches('{DURATION}') && duration(self) >= duration('1m')"),
         "'progressDeadline ' + self + ' is not a duration of at least one minute. Use one such as 15m or 1h30m.'",
     )
 }
 
 pub(crate) fn tls_mode_stays() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.mode == oldSelf.mode || (oldSelf.mode == 'Disabled' && has(self.plain) && size(self.plain) == 2)".to_owned(),
         "'tls.mode cannot change in place (' + oldSelf.mode + ' -> ' + self.mode + '): members with the old and the new \
          mode cannot connect to each other. ' + (oldSelf.mode == 'Disabled' ? 'Use tls.plain: [Clients, Peers] in the same \
@@ -485,7 +485,7 @@ pub(crate) fn rotation_leaves_time() -> Rule {
     let good = |field: &str| format!("!self.{field}.matches('{DURATION}')");
     let bad = format!("{} || {} || {}", good("renewBefore"), good("leafLife"), good("authorityLife"));
     let before = "duration(self.renewBefore)";
-    explained(
+    rule_with_message_expression(
         format!(
             "{bad} || ({before} >= duration('10s') && duration(self.leafLife) >= {before} + {before} && \
              duration(self.authorityLife) >= {before} + {before} + {before} + {before} && \
@@ -640,14 +640,14 @@ pub(crate) fn ranges_are_ranges() -> Rule {
 }
 
 pub(crate) fn window_starts_at_a_time() -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.matches('^([01]?[0-9]|2[0-3]):[0-5][0-9]$')".to_owned(),
         "'maintenance.window.start ' + self + ' is not a time of day. Use one from 00:00 to 23:59, in quotation marks.'",
     )
 }
 
 pub(crate) fn window_has_a_length() -> Rule {
-    explained(
+    rule_with_message_expression(
         format!(
             "self.matches('{DURATION}') && duration(self) >= duration('10m') && duration(self) <= duration('24h')"
         ),
@@ -682,12 +682,12 @@ pub(crate) fn flags_are_not_owned() -> Rule {
             message += &format!(" + ('{flag}' in self ? ' {flag}: {advice}.' : '')");
         }
     }
-    explained(format!("self.all(flag, !(flag in [{}]))", all.join(", ")), &message)
+    rule_with_message_expression(format!("self.all(flag, !(flag in [{}]))", all.join(", ")), &message)
 }
 
 /// `field` is the path below `spec`.
 pub(crate) fn is_duration(field: &str) -> Rule {
-    explained(
+    rule_with_message_expression(
         format!("self.matches('{DURATION}') && duration(self) >= duration('10s')"),
         &format!("'{field} ' + self + ' is not a duration of at least 10s. Use one such as 10m or 1h30m.'"),
     )
@@ -695,7 +695,7 @@ pub(crate) fn is_duration(field: &str) -> Rule {
 
 /// `field` is the path below `spec`.
 pub(crate) fn is_seconds_or_never(field: &str) -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.matches('^([1-9][0-9]{0,2}s|Never)$')".to_owned(),
         &format!(
             "'{field} ' + self + ' is neither a number of seconds nor Never. Use a value from 1s to 999s, or Never.'"
@@ -705,7 +705,7 @@ pub(crate) fn is_seconds_or_never(field: &str) -> Rule {
 
 /// `field` is the path below `spec`.
 pub(crate) fn is_hexadecimal(field: &str) -> Rule {
-    explained(
+    rule_with_message_expression(
         "self.matches('^[0-9a-fA-F]+$')".to_owned(),
         &format!(
             "'{field} ' + self + ' is not hexadecimal. Copy it from kubectl get ec -o yaml, such as 8e9e05c52164694d.'"

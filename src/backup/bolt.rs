@@ -46,11 +46,11 @@ pub(crate) const FREE: u16 = 16;
 pub(crate) const HEADER: usize = 16;
 pub(crate) const ROW: usize = 16;
 /// Length of the description of a database, without its checksum.
-const META: usize = 56;
+const META_BYTES: usize = 56;
 /// bbolt uses the page size of the machine on which the file was made.
 const PAGE_SIZES: [u64; 5] = [4096, 8192, 16384, 32768, 65536];
 /// A tree that is deeper refers to itself.
-const DEEPEST: usize = 32;
+const MAX_TREE_DEPTH: usize = 32;
 
 /// The description of a database. There are two, and the newer valid one counts.
 struct Meta {
@@ -66,10 +66,10 @@ struct Meta {
 impl Meta {
     fn parse(bytes: &[u8]) -> Option<Self> {
         let meta = bytes.get(HEADER..)?;
-        let sum = sum(meta.get(..META)?);
+        let sum = meta_checksum(meta.get(..META_BYTES)?);
         let page_size = u64::from(u32_at(meta, 8)?);
         let valid =
-            u32_at(meta, 0)? == MAGIC && u64_at(meta, META)? == sum && PAGE_SIZES.contains(&page_size);
+            u32_at(meta, 0)? == MAGIC && u64_at(meta, META_BYTES)? == sum && PAGE_SIZES.contains(&page_size);
         valid.then_some(Self {
             page_size,
             root: u64_at(meta, 16)?,
@@ -81,7 +81,7 @@ impl Meta {
 }
 
 /// The checksum of a description: 64 bits of FNV-1a.
-pub(crate) fn sum(bytes: &[u8]) -> u64 {
+pub(crate) fn meta_checksum(bytes: &[u8]) -> u64 {
     let add = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)
 }
@@ -105,7 +105,7 @@ fn usize_at(bytes: &[u8], at: usize) -> Option<usize> {
 impl<P: Pages> Database<P> {
     /// Opens the database in the first `length` bytes.
     pub fn open(pages: P, length: u64) -> Result<Self, Damage> {
-        let meta = |offset: u64| Meta::parse(&pages.part(offset, HEADER + META + 8).ok()?);
+        let meta = |offset: u64| Meta::parse(&pages.part(offset, HEADER + META_BYTES + 8).ok()?);
         let first = meta(0);
         let second = match &first {
             Some(first) => meta(first.page_size),
@@ -233,12 +233,12 @@ impl<P: Pages> Bucket<'_, P> {
 
     pub fn get(&self, wanted: &[u8]) -> Result<Option<Vec<u8>>, Damage> {
         let (mut page, mut number) = (self.page.clone(), self.number);
-        for _ in 0..DEEPEST {
+        for _ in 0..MAX_TREE_DEPTH {
             let damaged = || Damage::Page(number);
-            let (kind, rows) = rows(&page).ok_or_else(damaged)?;
+            let (kind, rows) = page_rows(&page).ok_or_else(damaged)?;
             if kind == LEAF {
                 for row in rows {
-                    let (key, value) = entry(&page, row).ok_or_else(damaged)?;
+                    let (key, value) = leaf_entry(&page, row).ok_or_else(damaged)?;
                     if key == wanted {
                         return Ok(Some(value.to_vec()));
                     }
@@ -268,10 +268,10 @@ impl<P: Pages> Bucket<'_, P> {
         each: &mut Each,
     ) -> Result<(), Damage> {
         let damaged = || Damage::Page(number);
-        let (kind, mut rows) = rows(page).ok_or_else(damaged)?;
+        let (kind, mut rows) = page_rows(page).ok_or_else(damaged)?;
         while let Some(row) = if walk.is_reversed { rows.next_back() } else { rows.next() } {
             if kind == LEAF {
-                let (key, value) = entry(page, row).ok_or_else(damaged)?;
+                let (key, value) = leaf_entry(page, row).ok_or_else(damaged)?;
                 if walk
                     .last
                     .as_deref()
@@ -281,7 +281,7 @@ impl<P: Pages> Bucket<'_, P> {
                 }
                 key.clone_into(walk.last.get_or_insert_default());
                 each(key, value)?;
-            } else if kind == BRANCH && depth < DEEPEST {
+            } else if kind == BRANCH && depth < MAX_TREE_DEPTH {
                 let child = u64_at(page, row + 8).ok_or_else(damaged)?;
                 let page = self.database.page_within(child, &mut walk.left)?;
                 self.walk(&page, child, depth + 1, walk, each)?;
@@ -294,7 +294,7 @@ impl<P: Pages> Bucket<'_, P> {
 }
 
 /// The kind of a page, and the places of its rows.
-fn rows(page: &[u8]) -> Option<(u16, impl DoubleEndedIterator<Item = usize> + use<>)> {
+fn page_rows(page: &[u8]) -> Option<(u16, impl DoubleEndedIterator<Item = usize> + use<>)> {
     let count = usize::from(u16_at(page, 10)?);
     let kind = u16_at(page, 8).filter(|kind| *kind == LEAF || (*kind == BRANCH && count > 0))?;
     Some((kind, (0..count).map(|row| HEADER + row * ROW)))
@@ -307,7 +307,7 @@ fn first_key(page: &[u8], row: usize) -> Option<&[u8]> {
 }
 
 /// The key and the value of a row in a leaf. Their place is counted from the row.
-fn entry(page: &[u8], row: usize) -> Option<(&[u8], &[u8])> {
+fn leaf_entry(page: &[u8], row: usize) -> Option<(&[u8], &[u8])> {
     let key = row.checked_add(usize_at(page, row + 4)?)?;
     let value = key.checked_add(usize_at(page, row + 8)?)?;
     let end = value.checked_add(usize_at(page, row + 12)?)?;

@@ -4,19 +4,19 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 
-use crate::bolt::{BRANCH, FREE, HEADER, LEAF, MAGIC, ROW, sum};
+use crate::bolt::{BRANCH, FREE, HEADER, LEAF, MAGIC, ROW, meta_checksum};
 
 /// The usual size of a page.
 const PAGE: usize = 4096;
 const PAGE_BYTES: u32 = 4096;
 /// A page is full at this size, so that etcd has room for later changes.
-const FULL: usize = PAGE / 10 * 9;
+const PAGE_FILL_BYTES: usize = PAGE / 10 * 9;
 /// Two pages that describe the database, and one with the list of free pages, which is empty.
-const FIRST: u64 = 3;
-const DESCRIBES: u16 = 4;
+const FIRST_DATA_PAGE: u64 = 3;
+const META_PAGE_FLAG: u16 = 4;
 
 /// Marks an entry that is a bucket.
-const BUCKET: u32 = 1;
+const BUCKET_FLAG: u32 = 1;
 /// The version of the format.
 const VERSION: u32 = 2;
 
@@ -59,14 +59,15 @@ impl Rows {
     /// The page with these rows. A large one takes the place of several.
     fn page(&self, number: u64, kind: u16) -> io::Result<Vec<u8>> {
         let length = (HEADER + self.bytes).next_multiple_of(PAGE);
-        let mut page = header(number, kind, small(self.all.len())?, small(length / PAGE - 1)?);
+        let mut page =
+            page_header(number, kind, narrow_number(self.all.len())?, narrow_number(length / PAGE - 1)?);
         page.reserve_exact(length - HEADER);
         // Where the data of a row begin, counted from the row.
         let mut data = self.all.len() * ROW;
         for (row, key, value) in &self.all {
-            let (begin, key_length) = (small::<u32>(data)?, small::<u32>(key.len())?);
+            let (begin, key_length) = (narrow_number::<u32>(data)?, narrow_number::<u32>(key.len())?);
             if kind == LEAF {
-                let value_length = small::<u32>(value.len())?;
+                let value_length = narrow_number::<u32>(value.len())?;
                 for number in [*row, begin, key_length, value_length] {
                     page.extend(number.to_le_bytes());
                 }
@@ -89,11 +90,11 @@ impl Rows {
     }
 }
 
-fn small<T: TryFrom<usize>>(number: usize) -> io::Result<T> {
+fn narrow_number<T: TryFrom<usize>>(number: usize) -> io::Result<T> {
     T::try_from(number).map_err(|_| io::Error::other("an entry is too large for a database"))
 }
 
-fn header(number: u64, kind: u16, rows: u16, more: u32) -> Vec<u8> {
+fn page_header(number: u64, kind: u16, rows: u16, more: u32) -> Vec<u8> {
     let mut page = number.to_le_bytes().to_vec();
     page.extend(kind.to_le_bytes());
     page.extend(rows.to_le_bytes());
@@ -104,8 +105,8 @@ fn header(number: u64, kind: u16, rows: u16, more: u32) -> Vec<u8> {
 impl Writer {
     /// Begins in an empty file.
     pub fn new(mut file: File) -> io::Result<Self> {
-        file.seek(SeekFrom::Start(FIRST * PAGE as u64))?;
-        Ok(Self { file: BufWriter::with_capacity(1 << 20, file), next: FIRST, buckets: Vec::new() })
+        file.seek(SeekFrom::Start(FIRST_DATA_PAGE * PAGE as u64))?;
+        Ok(Self { file: BufWriter::with_capacity(1 << 20, file), next: FIRST_DATA_PAGE, buckets: Vec::new() })
     }
 
     pub fn bucket(&mut self, name: &[u8]) -> BucketWriter<'_> {
@@ -127,14 +128,14 @@ impl Writer {
         self.buckets.sort_unstable();
         for (name, root) in std::mem::take(&mut self.buckets) {
             // The page, and the last number that the bucket has given out.
-            rows.push(BUCKET, &name, &[root.to_le_bytes(), [0; 8]].concat());
+            rows.push(BUCKET_FLAG, &name, &[root.to_le_bytes(), [0; 8]].concat());
         }
         let root = self.add(&rows, LEAF)?;
         let next = self.next;
         let file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
-        for number in 0..FIRST {
-            let free = FIRST - 1;
-            let mut page = header(number, if number == free { FREE } else { DESCRIBES }, 0, 0);
+        for number in 0..FIRST_DATA_PAGE {
+            let free = FIRST_DATA_PAGE - 1;
+            let mut page = page_header(number, if number == free { FREE } else { META_PAGE_FLAG }, 0, 0);
             if number != free {
                 for number in [MAGIC, VERSION, PAGE_BYTES, 0] {
                     page.extend(number.to_le_bytes());
@@ -143,7 +144,7 @@ impl Writer {
                 for number in [root, 0, free, next, number] {
                     page.extend(number.to_le_bytes());
                 }
-                let sum = sum(page.get(HEADER..).unwrap_or_default());
+                let sum = meta_checksum(page.get(HEADER..).unwrap_or_default());
                 page.extend(sum.to_le_bytes());
             }
             page.resize(PAGE, 0);
@@ -159,7 +160,7 @@ impl BucketWriter<'_> {
         if !self.last.is_empty() && key <= self.last.as_slice() {
             return Err(io::Error::other("the entries are not in order"));
         }
-        if !self.rows.all.is_empty() && self.rows.bytes + ROW + key.len() + value.len() > FULL {
+        if !self.rows.all.is_empty() && self.rows.bytes + ROW + key.len() + value.len() > PAGE_FILL_BYTES {
             self.turn()?;
         }
         self.rows.push(0, key, value);
@@ -184,7 +185,7 @@ impl BucketWriter<'_> {
         let mut level = self.pages;
         while level.len() > 1 {
             let mut above = Vec::new();
-            for children in branches(level) {
+            for children in split_into_branches(level) {
                 let mut rows = Rows::default();
                 for (key, number) in &children {
                     rows.push(0, key, &number.to_le_bytes());
@@ -201,12 +202,12 @@ impl BucketWriter<'_> {
 
 /// Divides at least two pages among the branch pages above them. Each gets at least two: bbolt panics when it rebalances
 /// the only child of a branch (`rebalance` in node.go).
-fn branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
+fn split_into_branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
     let (mut all, mut children, mut bytes) = (Vec::new(), Vec::new(), 0);
     let mut left = pages.len();
     for child in pages {
         let size = ROW + child.0.len() + size_of::<u64>();
-        if children.len() >= 2 && left >= 2 && bytes + size > FULL {
+        if children.len() >= 2 && left >= 2 && bytes + size > PAGE_FILL_BYTES {
             all.push(std::mem::take(&mut children));
             bytes = 0;
         }
@@ -227,7 +228,7 @@ mod tests {
         for (key, pages) in
             [17, 1500, 5000].into_iter().flat_map(|key| (2..400).map(move |pages| (key, pages)))
         {
-            let all = branches((0..pages).map(|number| (vec![0; key], number)).collect());
+            let all = split_into_branches((0..pages).map(|number| (vec![0; key], number)).collect());
             assert!(all.iter().all(|children| children.len() >= 2), "{pages} pages with keys of {key} bytes");
             assert!(all.concat().into_iter().map(|(_, number)| number).eq(0..pages));
         }

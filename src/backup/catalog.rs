@@ -10,13 +10,13 @@ use quorate_report::backup::manifest::beside;
 use serde::de::DeserializeOwned;
 
 use crate::change_log::Piece;
-use crate::listing::{Outline, changes};
+use crate::listing::{Outline, list_change_files};
 use crate::store::{AT_ONCE, Kept, Store, StoreError};
 use crate::timeline::{Backup, Timeline};
 use crate::watch_note::WatchNote;
 
 /// A larger manifest or note is none of Quorate's.
-const SMALL: u64 = 1 << 20;
+const MAX_METADATA_BYTES: u64 = 1 << 20;
 /// How the names of other tools' snapshots usually end. Those of k3s and RKE2 have no ending.
 const ENDINGS: [&str; 5] = [quorate_report::backup::name::END, ".gz", ".zip", ".zst", ".snapshot"];
 
@@ -80,7 +80,9 @@ impl Catalog {
             if until < first || after >= last {
                 continue;
             }
-            timeline.pieces.extend(changes(store, &timeline.begin(), first, (after, until.min(last))).await?);
+            timeline
+                .pieces
+                .extend(list_change_files(store, &timeline.begin(), first, (after, until.min(last))).await?);
             timeline.pieces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
             timeline.pieces.dedup_by(|one, other| one.name == other.name);
             if until >= last {
@@ -96,7 +98,7 @@ impl Catalog {
         let small: BTreeMap<&str, &Kept> = outline
             .files
             .iter()
-            .filter(|file| file.name.ends_with(manifest::END) && file.bytes <= SMALL)
+            .filter(|file| file.name.ends_with(manifest::END) && file.bytes <= MAX_METADATA_BYTES)
             .map(|file| (file.name.as_str(), file))
             .collect();
         for timeline in catalog.timelines.iter_mut().filter(|timeline| wanted(&timeline.cluster)) {
@@ -109,7 +111,7 @@ impl Catalog {
                 error,
             };
             let read = stream::iter(&mut timeline.backups).map(async |backup| {
-                let found = json(store, &small, &beside(&backup.file)).await;
+                let found = read_json(store, &small, &beside(&backup.file)).await;
                 found
                     .map(|found| backup.manifest = found)
                     .err()
@@ -117,7 +119,7 @@ impl Catalog {
             });
             catalog.unread.extend(read.buffered(AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
             for (name, (_, note)) in &mut timeline.notes {
-                match json(store, &small, name).await {
+                match read_json(store, &small, name).await {
                     Ok(found) => *note = found.unwrap_or_default(),
                     Err(error) => {
                         let changed =
@@ -152,7 +154,7 @@ impl Catalog {
     pub fn of(files: &[Kept]) -> Self {
         let (mut timelines, mut others) = (BTreeMap::new(), Vec::new());
         for file in files {
-            if add(&mut timelines, file).is_none() && !file.name.starts_with('.') {
+            if add_to_timeline(&mut timelines, file).is_none() && !file.name.starts_with('.') {
                 others.push(file);
             }
         }
@@ -183,7 +185,7 @@ impl Catalog {
 }
 
 /// Adds a file to its timeline, if Quorate has named it.
-fn add(timelines: &mut BTreeMap<String, Timeline>, file: &Kept) -> Option<()> {
+fn add_to_timeline(timelines: &mut BTreeMap<String, Timeline>, file: &Kept) -> Option<()> {
     if let Some(name) = quorate_report::backup::name::parse(&file.name) {
         let backup = Backup {
             file: file.name.clone(),
@@ -194,18 +196,21 @@ fn add(timelines: &mut BTreeMap<String, Timeline>, file: &Kept) -> Option<()> {
             bytes: file.bytes,
             manifest: None,
         };
-        entry(timelines, name.cluster)?.backups.push(backup);
+        timeline_entry(timelines, name.cluster)?.backups.push(backup);
     } else if let Some((begin, schedule)) = WatchNote::parse_name(&file.name) {
         let note = (schedule.map(str::to_owned), WatchNote::default());
-        entry(timelines, begin)?.notes.insert(file.name.clone(), note);
+        timeline_entry(timelines, begin)?.notes.insert(file.name.clone(), note);
     } else {
         let (begin, piece) = Piece::with_timeline(&file.name)?;
-        entry(timelines, begin)?.pieces.push(piece);
+        timeline_entry(timelines, begin)?.pieces.push(piece);
     }
     Some(())
 }
 
-fn entry<'a>(timelines: &'a mut BTreeMap<String, Timeline>, begin: &str) -> Option<&'a mut Timeline> {
+fn timeline_entry<'a>(
+    timelines: &'a mut BTreeMap<String, Timeline>,
+    begin: &str,
+) -> Option<&'a mut Timeline> {
     let (cluster, id) = begin.rsplit_once('-')?;
     if !(1..=16).contains(&id.len()) || !id.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')) {
         return None;
@@ -215,7 +220,7 @@ fn entry<'a>(timelines: &'a mut BTreeMap<String, Timeline>, begin: &str) -> Opti
 }
 
 /// The content of one of the `small` files, unless it is gone or damaged.
-async fn json<T: DeserializeOwned>(
+async fn read_json<T: DeserializeOwned>(
     store: &Store,
     small: &BTreeMap<&str, &Kept>,
     name: &str,

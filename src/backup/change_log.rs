@@ -16,9 +16,9 @@ const END: &str = ".log";
 /// Begins the file.
 const MAGIC: &[u8] = b"quorate log 1\n";
 /// Length of the checksum at the end.
-const SUM: usize = 32;
+const CHECKSUM_BYTES: usize = 32;
 /// Digits of a revision in a name, so that names are in order.
-const DIGITS: usize = 19;
+const REVISION_DIGITS: usize = 19;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEntry {
@@ -53,7 +53,8 @@ impl Piece {
     /// The name of a file with these revisions.
     pub fn new(series: &Series, revisions: RangeInclusive<i64>, begins: i64) -> Self {
         let (first, last, time) = (revisions.start(), revisions.end(), stamp(begins));
-        let name = format!("{}-{first:0DIGITS$}-{last:0DIGITS$}-{time}{END}", series.begin());
+        let name =
+            format!("{}-{first:0REVISION_DIGITS$}-{last:0REVISION_DIGITS$}-{time}{END}", series.begin());
         Self { name, revisions, begins }
     }
 
@@ -63,7 +64,7 @@ impl Piece {
         let (first, rest) = rest.split_once('-')?;
         let (last, time) = rest.split_once('-')?;
         let (revisions, begins) = (first.parse().ok()?..=last.parse().ok()?, moment(time)?);
-        let fits = first.len() == DIGITS && last.len() == DIGITS;
+        let fits = first.len() == REVISION_DIGITS && last.len() == REVISION_DIGITS;
         fits.then(|| Self { name: name.to_owned(), revisions, begins })
     }
 
@@ -75,7 +76,7 @@ impl Piece {
 
     /// A name directly before those of the files that begin with a revision.
     pub(crate) fn before(begin: &str, revision: i64) -> String {
-        format!("{begin}-{revision:0DIGITS$}")
+        format!("{begin}-{revision:0REVISION_DIGITS$}")
     }
 
     /// A name after those of all changes below the revision 10^17, and before those of the snapshots.
@@ -107,7 +108,7 @@ pub fn text(entries: &[LogEntry]) -> Vec<u8> {
 }
 
 pub fn parse(bytes: &[u8]) -> Result<Vec<LogEntry>, Damaged> {
-    let (body, sum) = bytes.split_at_checked(bytes.len().saturating_sub(SUM)).ok_or(Damaged)?;
+    let (body, sum) = bytes.split_at_checked(bytes.len().saturating_sub(CHECKSUM_BYTES)).ok_or(Damaged)?;
     if Sha256::digest(body).as_slice() != sum {
         return Err(Damaged);
     }

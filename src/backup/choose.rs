@@ -19,9 +19,9 @@ use crate::timeline::{Backup, PIECE_SPAN, SECOND, Stretch, Timeline};
 /// A restore raises the revision by this unless a user names one, so a cluster with lower ones may have begun empty.
 pub const REVISION_BUMP: i64 = 1_000_000_000;
 /// The least that it adds if a user names the revision, because the highest known one is not always the last.
-const LEAST_BUMP: i64 = 100_000;
+const MIN_BUMP: i64 = 100_000;
 /// The clock that named a backup may be so far ahead of this one.
-const AHEAD: i64 = 600 * SECOND;
+const MAX_CLOCK_SKEW: i64 = 600 * SECOND;
 
 /// Which state of a timeline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,7 +141,8 @@ impl Request {
             Target::Time(time) => {
                 revisions().find(|(_, backup)| backup.reached() <= time)?;
                 let after = named.unwrap_or_else(|| timeline.recent_revision(time));
-                let next = revisions().find(|(at, backup)| *at > after && backup.made > time + AHEAD);
+                let next =
+                    revisions().find(|(at, backup)| *at > after && backup.made > time + MAX_CLOCK_SKEW);
                 Some((after, next.map_or(i64::MAX, |(at, _)| at)))
             }
         }
@@ -149,7 +150,7 @@ impl Request {
 }
 
 /// Chooses the state. The store is read only for a time, to find its revision.
-pub async fn choose(
+pub async fn choose_state(
     store: &Store,
     catalog: &Catalog,
     request: &Request,
@@ -160,7 +161,7 @@ pub async fn choose(
     {
         return Ok(Choice { file: file.clone(), ..Choice::default() });
     }
-    let timelines = timelines(catalog, request)?;
+    let timelines = timelines_of_cluster(catalog, request)?;
     let is_base =
         |(_, backup): &(i64, &Backup)| request.file.as_ref().is_none_or(|file| *file == backup.file);
     let mut stretches: Vec<Stretch> = timelines.iter().flat_map(|timeline| timeline.stretches()).collect();
@@ -175,7 +176,7 @@ pub async fn choose(
             (stretch, revision_at(store, stretch, time).await?, Some(time))
         }
         Target::Backup | Target::Latest => {
-            let Some((timeline, backup)) = newest(catalog, &timelines, request, now)? else {
+            let Some((timeline, backup)) = named_or_newest(catalog, &timelines, request, now)? else {
                 return only_foreign(catalog);
             };
             let own = stretches.iter().filter(|stretch| stretch.timeline.id == timeline.id);
@@ -187,13 +188,13 @@ pub async fn choose(
                 |stretch: &&Stretch| backup.manifest.is_some() || stretch.window.at >= backup.made;
             match latest.filter(is_newest).filter(|_| request.target == Target::Latest) {
                 Some(stretch) => (stretch, stretch.window.last, Some(stretch.window.at)),
-                None => return Ok(whole(timeline, undisputed(backup, request)?, own)),
+                None => return Ok(whole_snapshot(timeline, check_undisputed(backup, request)?, own)),
             }
         }
     };
     let (after, base) = stretch.base_for(revision).ok_or(Refusal::NotKept(Missing::TooEarly))?;
     Ok(Choice {
-        file: undisputed(base, request)?.file.clone(),
+        file: check_undisputed(base, request)?.file.clone(),
         cluster_id: Some(stretch.timeline.id.clone()),
         revision: Some(revision),
         pieces: stretch.between(after, revision),
@@ -214,7 +215,7 @@ pub fn highest_revision(catalog: &Catalog, request: &Request, choice: &Choice) -
 pub fn first_revision(highest_known: i64, named: Option<i64>) -> Option<i64> {
     match named {
         None => highest_known.checked_add(REVISION_BUMP),
-        Some(named) => Some(highest_known.checked_add(LEAST_BUMP)?.max(named)),
+        Some(named) => Some(highest_known.checked_add(MIN_BUMP)?.max(named)),
     }
 }
 
@@ -229,7 +230,7 @@ pub fn passed_over<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice)
 }
 
 /// An earlier snapshot is not chosen instead, since that would silently leave writes behind.
-fn undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Backup, Refusal> {
+fn check_undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Backup, Refusal> {
     if backup.is_from_tie() && request.file.is_none() {
         return Err(Refusal::Tie(backup.file.clone()));
     }
@@ -237,7 +238,7 @@ fn undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Backup, R
 }
 
 /// A snapshot as it is.
-fn whole<'a>(
+fn whole_snapshot<'a>(
     timeline: &Timeline,
     backup: &Backup,
     mut stretches: impl Iterator<Item = &'a Stretch<'a>>,
@@ -257,7 +258,10 @@ fn only_foreign(catalog: &Catalog) -> Result<Choice, Refusal> {
 }
 
 /// The timelines of the one cluster that is meant, in the order of the catalog.
-pub fn timelines<'a>(catalog: &'a Catalog, request: &Request) -> Result<Vec<&'a Timeline>, Refusal> {
+pub fn timelines_of_cluster<'a>(
+    catalog: &'a Catalog,
+    request: &Request,
+) -> Result<Vec<&'a Timeline>, Refusal> {
     let mut all: Vec<&Timeline> = catalog.timelines.iter().filter(|one| !one.backups.is_empty()).collect();
     let names = |all: &[&Timeline]| -> Vec<String> {
         all.iter().map(|one| one.cluster.clone()).collect::<BTreeSet<_>>().into_iter().collect()
@@ -298,7 +302,7 @@ pub fn timelines<'a>(catalog: &'a Catalog, request: &Request) -> Result<Vec<&'a 
 }
 
 /// The named backup, or the newest one of the timeline that goes on.
-fn newest<'a>(
+fn named_or_newest<'a>(
     catalog: &'a Catalog,
     timelines: &[&'a Timeline],
     request: &Request,
@@ -320,16 +324,16 @@ fn newest<'a>(
     };
     let competitors: Vec<&Timeline> = timelines.iter().copied().filter(competes).collect();
     if present.is_none() && !competitors.is_empty() {
-        return Err(several(competitors.into_iter().chain([timeline])));
+        return Err(several_clusters_refusal(competitors.into_iter().chain([timeline])));
     }
     let Some(backup) = timeline.backups.last() else { return Ok(None) };
-    if backup.made > now + AHEAD && (timelines.len() > 1 || timeline.backups.len() > 1) {
+    if backup.made > now + MAX_CLOCK_SKEW && (timelines.len() > 1 || timeline.backups.len() > 1) {
         return Err(Refusal::Future(backup.file.clone()));
     }
     Ok(Some((timeline, backup)))
 }
 
-fn several<'a>(timelines: impl Iterator<Item = &'a Timeline>) -> Refusal {
+fn several_clusters_refusal<'a>(timelines: impl Iterator<Item = &'a Timeline>) -> Refusal {
     let ids: BTreeSet<String> = timelines.map(|timeline| timeline.id.clone()).collect();
     Refusal::SeveralIds(ids.into_iter().collect())
 }
@@ -338,7 +342,7 @@ fn several<'a>(timelines: impl Iterator<Item = &'a Timeline>) -> Refusal {
 fn one_of<'a, 'b>(found: &[&'a Stretch<'b>]) -> Result<Option<&'a Stretch<'b>>, Refusal> {
     let newest = found.iter().copied().max_by_key(|stretch| stretch.window.at);
     if newest.is_some_and(|newest| found.iter().any(|other| other.timeline.id != newest.timeline.id)) {
-        return Err(several(found.iter().map(|stretch| stretch.timeline)));
+        return Err(several_clusters_refusal(found.iter().map(|stretch| stretch.timeline)));
     }
     Ok(newest)
 }

@@ -16,7 +16,7 @@ pub const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"
 
 /// What Quorate's own keys begin with, and how many of them are remembered.
 const OWN_KEYS: &[u8] = b"/__quorate/";
-const MOST_OWN_KEYS: usize = 1000;
+const MAX_OWN_KEYS: usize = 1000;
 
 /// What a comparison with a member's keys needs to know of those of the last revision.
 pub(crate) struct KeySummary {
@@ -126,7 +126,7 @@ pub fn revision(name: &[u8]) -> Option<(Revision, bool)> {
 }
 
 /// Calls `each` for every record: its name, its revision, whether its key was deleted, and its value.
-pub(crate) fn records<P: Pages>(
+pub(crate) fn for_each_record<P: Pages>(
     database: &Database<P>,
     mut each: impl FnMut(&[u8], Revision, bool, &[u8]) -> Result<(), Damage>,
 ) -> Result<(), Damage> {
@@ -136,12 +136,12 @@ pub(crate) fn records<P: Pages>(
     })
 }
 
-pub(crate) fn decoded<T: prost::Message + Default>(value: &[u8]) -> Result<T, Damage> {
+pub(crate) fn decode_record<T: prost::Message + Default>(value: &[u8]) -> Result<T, Damage> {
     T::decode(value).map_err(|_| Damage::Record)
 }
 
 /// Adds a record to the hash of a member.
-pub(crate) fn add(hash: u32, name: &[u8], value: &[u8]) -> u32 {
+pub(crate) fn add_to_hash(hash: u32, name: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(hash, name), value)
 }
 
@@ -171,11 +171,11 @@ impl Contents {
         contents.revision = contents.revision.max(contents.compacted);
         // The hash leaves out those that were compacted, which are usually not there any more.
         let (mut hash, mut early) = (crc32c::crc32c(KEYS), 0);
-        records(database, |name, at, deleted, value| {
-            let Leased { key, lease } = decoded(value)?;
+        for_each_record(database, |name, at, deleted, value| {
+            let Leased { key, lease } = decode_record(value)?;
             if key.starts_with(OWN_KEYS) {
                 contents.own_keys.remove(&key);
-                if !deleted && contents.own_keys.len() < MOST_OWN_KEYS {
+                if !deleted && contents.own_keys.len() < MAX_OWN_KEYS {
                     contents.own_keys.insert(key.clone());
                 }
             }
@@ -188,7 +188,7 @@ impl Contents {
             }
             contents.revision = contents.revision.max(at.0);
             if at.0 != contents.compacted || !deleted {
-                hash = add(hash, name, value);
+                hash = add_to_hash(hash, name, value);
                 early += usize::from(at.0 <= contents.compacted);
             }
             if deleted {
@@ -230,7 +230,12 @@ impl Contents {
     pub(crate) fn summarize_keys<P: Pages>(&self, database: &Database<P>) -> Result<KeySummary, Damage> {
         let (mut hash, mut largest) = (0, LargestEntries::default());
         self.for_each_key(database, |key, Record { value, lease, created, modified, version }| {
-            hash = quorate_client::key_hash::add(hash, &key, &value, [created, modified, version, lease]);
+            hash = quorate_client::key_hash::add_to_hash(
+                hash,
+                &key,
+                &value,
+                [created, modified, version, lease],
+            );
             largest.add((key.len() + value.len()) as u64);
         })?;
         Ok(KeySummary { hash, largest })
@@ -242,8 +247,8 @@ impl Contents {
         database: &Database<P>,
         mut each: impl FnMut(Vec<u8>, Record),
     ) -> Result<(), Damage> {
-        records(database, |_, at, _, value| {
-            let Versioned { key, created, modified, version, value, lease } = decoded(value)?;
+        for_each_record(database, |_, at, _, value| {
+            let Versioned { key, created, modified, version, value, lease } = decode_record(value)?;
             if !key.is_empty() && self.is_living(&key, at) {
                 each(key, Record { value, lease, created, modified, version });
             }
@@ -258,12 +263,13 @@ impl Contents {
             return Ok(hash);
         }
         let mut hash = crc32c::crc32c(KEYS);
-        records(database, |name, at, deleted, value| {
-            let is_outdated = || decoded::<Leased>(value).map(|record| !self.is_living(&record.key, at));
+        for_each_record(database, |name, at, deleted, value| {
+            let is_outdated =
+                || decode_record::<Leased>(value).map(|record| !self.is_living(&record.key, at));
             let left_out = (at.0 <= compacted && !self.living.is_empty() && is_outdated()?)
                 || (at.0 == compacted && deleted);
             if !left_out {
-                hash = add(hash, name, value);
+                hash = add_to_hash(hash, name, value);
             }
             Ok(())
         })?;
@@ -274,8 +280,8 @@ impl Contents {
 /// The leases of living keys.
 pub(crate) fn used_leases<P: Pages>(database: &Database<P>) -> Result<BTreeSet<i64>, Damage> {
     let mut leases = HashMap::new();
-    records(database, |_, _, deleted, value| {
-        let Leased { key, lease } = decoded(value)?;
+    for_each_record(database, |_, _, deleted, value| {
+        let Leased { key, lease } = decode_record(value)?;
         if deleted || lease == 0 {
             leases.remove(&key);
         } else {
@@ -289,5 +295,5 @@ pub(crate) fn used_leases<P: Pages>(database: &Database<P>) -> Result<BTreeSet<i
 /// The value in a record.
 pub fn value_of<P: Pages>(database: &Database<P>, record: &[u8]) -> Result<Vec<u8>, Damage> {
     let keys = database.bucket(KEYS)?.ok_or(Damage::Record)?;
-    Ok(decoded::<KeyValue>(&keys.get(record)?.ok_or(Damage::Record)?)?.value)
+    Ok(decode_record::<KeyValue>(&keys.get(record)?.ok_or(Damage::Record)?)?.value)
 }

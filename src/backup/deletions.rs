@@ -13,7 +13,7 @@ use std::pin::pin;
 use futures::{Stream, TryStreamExt as _};
 
 use crate::bolt::{Damage, Pages as _};
-use crate::contents::{Leased, Versioned, decoded, records};
+use crate::contents::{Leased, Versioned, decode_record, for_each_record};
 use crate::inspect::Snapshot;
 use crate::replay::{Change, Moment, RebuildError, Replay};
 use crate::restore::{KeyState, Wanted};
@@ -23,7 +23,7 @@ use crate::store::PieceFile;
 const PAUSE_REVISIONS: i64 = 1000;
 const PAUSE_MILLISECONDS: i64 = 60_000;
 /// The most keys below the prefix, present and deleted ones together. They take about 600 MiB.
-const MOST_KEYS: usize = 3_000_000;
+const MAX_KEYS: usize = 3_000_000;
 
 /// Where a value lies in the temporary file.
 #[derive(Clone, Copy, Debug)]
@@ -129,19 +129,19 @@ impl<'a> Recorder<'a> {
         let (length, values) = (values.metadata()?.len(), BufWriter::with_capacity(1 << 20, values));
         let mut recorder =
             Self { prefix, after, values, length, present: HashMap::new(), deleted: Vec::new() };
-        records(&snapshot.database, |_, (revision, _), deleted, record| {
+        for_each_record(&snapshot.database, |_, (revision, _), deleted, record| {
             recorder.add(revision, deleted, record)
         })?;
         Ok(recorder)
     }
 
     fn add(&mut self, revision: i64, is_deletion: bool, record: &[u8]) -> Result<(), Damage> {
-        let Leased { key, lease } = decoded(record)?;
+        let Leased { key, lease } = decode_record(record)?;
         // `etcdutl` leaves a record without a key when it raises the revision.
         if key.is_empty() || !key.starts_with(self.prefix) {
             return Ok(());
         }
-        if self.present.len() + self.deleted.len() > MOST_KEYS {
+        if self.present.len() + self.deleted.len() > MAX_KEYS {
             return Err(
                 io::Error::other("the prefix has more than three million keys: name a longer one").into()
             );
@@ -154,7 +154,7 @@ impl<'a> Recorder<'a> {
             }
             return Ok(());
         }
-        let Versioned { created, value, .. } = decoded(record)?;
+        let Versioned { created, value, .. } = decode_record(record)?;
         let span = (lease == 0).then_some(Span { offset: self.length, length: value.len() as u64 });
         if span.is_some() {
             self.values.write_all(&value)?;

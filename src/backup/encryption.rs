@@ -10,7 +10,7 @@ use age::{DecryptError, Decryptor, Encryptor, x25519};
 /// Begins such a file.
 pub const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 /// A longer header is damaged.
-const LONGEST: u64 = 64 << 10;
+const MAX_HEADER_BYTES: u64 = 64 << 10;
 
 /// A public key, `age1…`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,16 +83,16 @@ pub fn open(
     from: &mut impl BufRead,
     into: &mut impl Write,
 ) -> Result<(), OpenError> {
-    io::copy(&mut decrypted(identities, from)?, into).map(drop).map_err(OpenError::of)
+    io::copy(&mut decrypting_reader(identities, from)?, into).map(drop).map_err(OpenError::of)
 }
 
 /// The content of such a file.
-pub(crate) fn decrypted<R: BufRead>(
+pub(crate) fn decrypting_reader<R: BufRead>(
     identities: &[PrivateKey],
     mut from: R,
 ) -> Result<impl Read + use<R>, OpenError> {
     let mut begin = Vec::new();
-    from.by_ref().take(LONGEST).read_to_end(&mut begin)?;
+    from.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut begin)?;
     // The library would read a header of any length into memory.
     Decryptor::new_buffered(begin.as_slice()).map_err(|_| OpenError::Damaged)?;
     let keys = identities.iter().map(|identity| &identity.0 as &dyn age::Identity);

@@ -20,21 +20,21 @@ use crate::store::{Store, StoreError};
 use crate::watch_note::WatchNote;
 
 /// Changes are kept so long after the first one.
-const PAUSE: Duration = Duration::from_secs(8);
+const FLUSH_DELAY: Duration = Duration::from_secs(8);
 /// Time between two notes that all is kept.
 pub const NOTE_INTERVAL: Duration = Duration::from_mins(1);
 /// A file has no more bytes than this, apart from its last revision.
-const MOST_BYTES: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 /// If the watch is not read for longer, in milliseconds, the time of its next changes is not known.
-const SLOW: i64 = 2000;
+const MAX_READ_GAP_MILLIS: i64 = 2000;
 /// Largest answer of a watch: etcd sends up to a thousand revisions in one.
-const ANSWER: usize = 1 << 30;
+const MAX_ANSWER_BYTES: usize = 1 << 30;
 /// How long etcd may take to begin the watch, or to tell the time to live of a lease.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
 /// What a lease gets that has ended before it was asked for.
 const ENDED_SECONDS: i64 = 60;
 /// Leases that are remembered. Otherwise they are written anew.
-const LEASES: usize = 100_000;
+const MAX_REMEMBERED_LEASES: usize = 100_000;
 
 /// The changes are not kept any more.
 #[derive(Debug, thiserror::Error)]
@@ -114,11 +114,12 @@ impl Follower<'_> {
         // 3.5.16 lose deletes of the first revision if history is compacted up to it.
         let options =
             WatchOptions::new().with_from_key().with_start_revision(start.kept.max(1)).with_fragment();
-        let mut watches = self.client.watch_client().max_decoding_message_size(ANSWER);
+        let mut watches = self.client.watch_client().max_decoding_message_size(MAX_ANSWER_BYTES);
         let late = |_| Error::WatchError("etcd does not begin it".to_owned());
-        let mut stream = timeout(PATIENCE, watches.watch(vec![0], Some(options))).await.map_err(late)??;
+        let mut stream =
+            timeout(REQUEST_DEADLINE, watches.watch(vec![0], Some(options))).await.map_err(late)??;
         if start.head > start.kept {
-            note.add_unwatched(start.since, now());
+            note.add_unwatched(start.since, now_in_millis());
         }
         let (pending, leases) = (Pending::after(start.kept), BTreeSet::new());
         let mut watch =
@@ -131,19 +132,19 @@ impl Follower<'_> {
                 biased;
                 stopped = &mut stop => break Ok(stopped),
                 () = sleep_until(due), if whole => None,
-                message = stream.message() => match changes(message) {
+                message = stream.message() => match check_watch_response(message) {
                     Ok(answer) => Some(answer),
                     Err(end) => break Err(end),
                 },
             };
-            let began = now();
+            let began = now_in_millis();
             if let Some(answer) = answer {
                 whole = !answer.0.fragment;
                 watch.add(answer).await?;
             } else {
                 watch.keep_what_is_due().await?;
             }
-            if now() - began > SLOW
+            if now_in_millis() - began > MAX_READ_GAP_MILLIS
                 && let Err(end) = watch.fell_behind(began).await
             {
                 break Err(end.into());
@@ -160,7 +161,7 @@ impl Follower<'_> {
 impl Watch<'_> {
     async fn add(&mut self, answer: WatchResponse) -> Result<(), FollowError> {
         // Rounded up, so that the state at a time has no change that was made after it.
-        let now = now() + 1;
+        let now = now_in_millis() + 1;
         for event in answer.0.events {
             let (Some(kv), deleted) = (event.kv, event.r#type == 1) else { continue };
             let revision = kv.mod_revision;
@@ -171,7 +172,7 @@ impl Watch<'_> {
             }
             if revision > self.pending.last {
                 // After an outage, etcd sends up to a thousand revisions in one answer. Those before this one are whole.
-                if self.pending.bytes > MOST_BYTES {
+                if self.pending.bytes > MAX_BYTES {
                     self.keep().await?;
                 }
                 self.pending.begin(
@@ -180,11 +181,11 @@ impl Watch<'_> {
                     if revision <= self.start.head { self.start.since } else { 0 },
                 );
             }
-            if self.leases.len() > LEASES {
+            if self.leases.len() > MAX_REMEMBERED_LEASES {
                 self.leases.clear();
             }
             if kv.lease != 0 && self.leases.insert(kv.lease) {
-                let seconds = life(self.follower.client.lease_client(), kv.lease).await?;
+                let seconds = read_granted_ttl(self.follower.client.lease_client(), kv.lease).await?;
                 self.pending.entries.push(LogEntry::Lease(kv.lease, seconds));
             }
             self.pending.bytes += kv.encoded_len();
@@ -202,7 +203,7 @@ impl Watch<'_> {
             return Ok(self.keep().await?);
         }
         // A watch is silent, too, while its member is cut off. A linearizable read tells that nothing has happened.
-        let asked = now();
+        let asked = now_in_millis();
         if self.head().await? == self.pending.kept {
             self.write_note(asked).await?;
             (self.follower.on_progress)(self.pending.kept, asked);
@@ -216,7 +217,7 @@ impl Watch<'_> {
         let mut keys = self.follower.client.kv_client();
         let read = keys.get("x", Some(GetOptions::new().with_count_only()));
         let late = |_| Error::WatchError("etcd does not answer a read".to_owned());
-        Ok(timeout(PATIENCE, read)
+        Ok(timeout(REQUEST_DEADLINE, read)
             .await
             .map_err(late)??
             .header()
@@ -231,7 +232,7 @@ impl Watch<'_> {
                 self.start.since = since;
             }
             (self.start.head, self.noted) = (head, None);
-            self.note.add_unwatched(self.start.since, now());
+            self.note.add_unwatched(self.start.since, now_in_millis());
         }
         Ok(())
     }
@@ -267,12 +268,12 @@ impl Watch<'_> {
     }
 }
 
-fn now() -> i64 {
+fn now_in_millis() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
 /// The answer of a watch that goes on.
-fn changes(message: Result<Option<WatchResponse>, Error>) -> Result<WatchResponse, FollowError> {
+fn check_watch_response(message: Result<Option<WatchResponse>, Error>) -> Result<WatchResponse, FollowError> {
     match message? {
         None => Err(Error::WatchError("etcd has closed it".to_owned()).into()),
         Some(answer) if !answer.canceled() => Ok(answer),
@@ -292,7 +293,7 @@ impl Pending {
     fn begin(&mut self, revision: i64, now: i64, since: i64) {
         self.last = revision;
         if self.due.is_none() {
-            (self.begins, self.due) = (now, Some(Instant::now() + PAUSE));
+            (self.begins, self.due) = (now, Some(Instant::now() + FLUSH_DELAY));
         }
         if now != self.timed || since != self.since {
             (self.timed, self.since) = (now, since);
@@ -302,8 +303,9 @@ impl Pending {
 }
 
 /// The time to live with which a lease was granted.
-async fn life(mut leases: LeaseClient, id: i64) -> Result<i64, Error> {
+async fn read_granted_ttl(mut leases: LeaseClient, id: i64) -> Result<i64, Error> {
     let late = |_| Error::WatchError("etcd does not report the time to live of a lease".to_owned());
-    let granted = timeout(PATIENCE, leases.time_to_live(id, None)).await.map_err(late)??.granted_ttl();
+    let granted =
+        timeout(REQUEST_DEADLINE, leases.time_to_live(id, None)).await.map_err(late)??.granted_ttl();
     Ok(if granted > 0 { granted } else { ENDED_SECONDS })
 }

@@ -16,8 +16,8 @@ use crate::contents::Contents;
 use crate::metadata::Metadata;
 
 /// etcd ends a snapshot with the SHA-256 of all before it. The database is a number of blocks of this size.
-const SUM: usize = 32;
-const BLOCK: u64 = 512;
+const CHECKSUM_BYTES: usize = 32;
+const BLOCK_BYTES: u64 = 512;
 /// Time between two reads at the end of a file that still grows.
 const GROWTH_PAUSE: Duration = Duration::from_millis(5);
 
@@ -86,9 +86,9 @@ impl Sum {
     /// Adds the next bytes.
     pub fn add(&mut self, bytes: &[u8]) {
         self.length += bytes.len() as u64;
-        let known = bytes.len().saturating_sub(SUM);
+        let known = bytes.len().saturating_sub(CHECKSUM_BYTES);
         let (first, rest) = bytes.split_at(known);
-        let old = (self.last.len() + rest.len()).saturating_sub(SUM);
+        let old = (self.last.len() + rest.len()).saturating_sub(CHECKSUM_BYTES);
         self.before.update(self.last.drain(..old).as_slice());
         self.before.update(first);
         self.last.extend(rest);
@@ -167,7 +167,7 @@ pub(crate) fn inspect_buckets(
 
 /// The size of the database in a file of this length, if the file has room for a checksum behind it.
 fn database_bytes(length: u64) -> Option<u64> {
-    length.checked_sub(SUM as u64).filter(|bytes| bytes % BLOCK == 0)
+    length.checked_sub(CHECKSUM_BYTES as u64).filter(|bytes| bytes % BLOCK_BYTES == 0)
 }
 
 /// Ends a database that was just written with its checksum, and meanwhile checks every bucket.
@@ -185,17 +185,17 @@ pub fn examine(path: &Path, sum: Sum) -> Result<Snapshot, InvalidSnapshot> {
 
 /// Reads a database that has no checksum, such as a copy of `member/snap/db`.
 pub fn inspect_member_file(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
-    read(path, std::fs::metadata(path).map_err(Damage::Read)?.len())
+    read_snapshot(path, std::fs::metadata(path).map_err(Damage::Read)?.len())
 }
 
 /// Reads a database that etcd gets unchanged. A member's file is written anew first, without its free pages.
 fn read_as_it_is(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
-    let snapshot = read(path, bytes)?;
+    let snapshot = read_snapshot(path, bytes)?;
     snapshot.database.check_free_pages()?;
     Ok(snapshot)
 }
 
-fn read(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
+fn read_snapshot(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
     let database = Database::open(File::open(path).map_err(Damage::Read)?, bytes)?;
     let (contents, metadata) = (Contents::of(&database)?, Metadata::of(&database)?);
     Ok(Snapshot { database, contents, metadata, bytes })
@@ -282,7 +282,7 @@ mod tests {
         for page in bytes.chunks_mut(4096).take(2) {
             let meta = &mut page[HEADER..];
             meta[40..48].copy_from_slice(&(pages as u64).to_le_bytes());
-            let sum = bolt::sum(&meta[..56]);
+            let sum = bolt::meta_checksum(&meta[..56]);
             meta[56..64].copy_from_slice(&sum.to_le_bytes());
         }
         std::fs::write(file.path(), &bytes).unwrap();

@@ -7,8 +7,8 @@ use crate::change_log::Piece;
 use crate::store::{Kept, Store, StoreError};
 
 /// A listing begins so many revisions early, to find the file in which a revision is, and so many times earlier if that fails.
-const MARGIN: i64 = 256;
-const WIDER: i64 = 32;
+const MARGIN_REVISIONS: i64 = 256;
+const MARGIN_GROWTH: i64 = 32;
 
 /// The files of a store.
 #[derive(Default)]
@@ -49,14 +49,14 @@ impl Outline {
 
 /// The files of a timeline with the revisions above `after` and up to `until`, and some around them. Those that begin before `listed`
 /// are known already.
-pub(crate) async fn changes(
+pub(crate) async fn list_change_files(
     store: &Store,
     begin: &str,
     listed: i64,
     (after, until): (i64, i64),
 ) -> Result<Vec<Piece>, StoreError> {
     let (mut margin, end) =
-        (MARGIN, Piece::before(begin, until.saturating_add(1)).min(Piece::after_all(begin)));
+        (MARGIN_REVISIONS, Piece::before(begin, until.saturating_add(1)).min(Piece::after_all(begin)));
     // It ends, because `from` falls to `listed`.
     'wider: loop {
         let from = after.saturating_sub(margin).max(listed);
@@ -67,7 +67,7 @@ pub(crate) async fn changes(
             let has_ended = !pages.has_more() || page.last().is_some_and(|file| file.name > end);
             let begins_late = found.first().map_or(has_ended, |first| *first.revisions.start() - 1 > after);
             if begins_late && from > listed {
-                margin = margin.saturating_mul(WIDER);
+                margin = margin.saturating_mul(MARGIN_GROWTH);
                 continue 'wider;
             }
             if has_ended {

@@ -6,7 +6,7 @@ use prost::Message;
 use quorate_etcd::users::MARKER;
 
 use crate::bolt::{Damage, Database, Pages};
-use crate::contents::{KEYS, decoded};
+use crate::contents::{KEYS, decode_record};
 
 pub const LEASES: &[u8] = b"lease";
 pub(crate) const ALARMS: &[u8] = b"alarm";
@@ -116,15 +116,15 @@ impl Metadata {
     fn add(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) -> Result<(), Damage> {
         match (bucket, key) {
             (LEASES, _) => {
-                decoded::<Lease>(value)?;
+                decode_record::<Lease>(value)?;
                 self.leases += 1;
             }
             (ALARMS, _) => {
                 self.alarms += 1;
                 self.corrupt_alarm |= Alarm::decode(key).is_ok_and(|alarm| alarm.kind == CORRUPT);
             }
-            (USERS, _) => drop(self.users.insert(key.to_vec(), decoded(value)?)),
-            (ROLES, _) => drop(self.roles.insert(key.to_vec(), decoded(value)?)),
+            (USERS, _) => drop(self.users.insert(key.to_vec(), decode_record(value)?)),
+            (ROLES, _) => drop(self.roles.insert(key.to_vec(), decode_record(value)?)),
             (AUTH, ENABLED) => self.auth_enabled = value == [1],
             (AUTH, AUTH_REVISION) => {
                 self.auth_revision = u64::from_be_bytes(value.try_into().map_err(|_| Damage::Record)?);

@@ -16,7 +16,8 @@ use crate::bolt::Damage;
 use crate::bolt_writer::{BucketWriter, Writer};
 use crate::change_log::Damaged;
 use crate::contents::{
-    COMPACTED, KEYS, KeyHash, Leased, Living, META, Revision, add, decoded, record_name, records, used_leases,
+    COMPACTED, KEYS, KeyHash, Leased, Living, META, Revision, add_to_hash, decode_record, for_each_record,
+    record_name, used_leases,
 };
 use crate::inspect::{RunningSum, Snapshot};
 use crate::metadata::{ALARMS, Auth, Entries, LEASES, Lease};
@@ -74,7 +75,7 @@ impl<'a> Rebuild<'a> {
                     Change::Lease { id, seconds } => drop(granted.insert(id, seconds)),
                     Change::Record { at, deleted, record } => {
                         let damaged = |_| RebuildError::Log(name.clone(), Damaged, at.0 - 1);
-                        let Leased { key, lease } = decoded(record).map_err(damaged)?;
+                        let Leased { key, lease } = decode_record(record).map_err(damaged)?;
                         let living = (!deleted).then_some((Living::new(at, lease)?, lease));
                         changed.insert(contents.hash_of(&key), living);
                     }
@@ -129,7 +130,7 @@ impl<'a> Rebuild<'a> {
             compacted,
         };
         let mut written = Ok(());
-        let read = records(&self.base.database, |_, at, deleted, record| {
+        let read = for_each_record(&self.base.database, |_, at, deleted, record| {
             written = keys.add(at, deleted, record);
             written.as_ref().map_err(|_| Damage::Record).copied()
         });
@@ -199,7 +200,7 @@ impl KeyWriter<'_> {
         self.next += usize::from(living.is_some());
         let name = record_name(at, deleted);
         if living.is_some() || at.0 > self.compacted {
-            self.hash = add(self.hash, &name, record);
+            self.hash = add_to_hash(self.hash, &name, record);
         }
         // Like etcd's own compaction, it keeps the deletes of the last revision, by which `etcdutl` finds that revision.
         let is_last_delete = deleted && at.0 == self.rebuild.revision;

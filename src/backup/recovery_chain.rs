@@ -21,7 +21,10 @@ pub enum Missing {
 }
 
 /// The files that lead on from a revision, in order, as far as none is missing.
-pub(crate) fn chain<'a>(after: i64, pieces: impl IntoIterator<Item = &'a Piece>) -> Vec<&'a Piece> {
+pub(crate) fn contiguous_files<'a>(
+    after: i64,
+    pieces: impl IntoIterator<Item = &'a Piece>,
+) -> Vec<&'a Piece> {
     let mut sorted: Vec<&Piece> = pieces.into_iter().filter(|piece| *piece.revisions.end() > after).collect();
     sorted.sort_unstable_by_key(|piece| *piece.revisions.start());
     let (mut known, mut found, mut best) = (after, Vec::<&Piece>::new(), None::<&Piece>);

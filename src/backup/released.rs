@@ -16,11 +16,11 @@ use quorate_report::backup::name::{Name, parse};
 
 use crate::bolt::{Damage, Database, Pages};
 use crate::change_log::Piece;
-use crate::contents::{KeyValue, decoded, records};
+use crate::contents::{KeyValue, decode_record, for_each_record};
 use crate::follow::{FollowError, Follower, Start};
 use crate::inspect::Snapshot;
 use crate::rebuild::{Edits, Moment, Rebuild, RebuildError};
-use crate::recovery_chain::{Missing, chain};
+use crate::recovery_chain::{Missing, contiguous_files};
 use crate::restore::Wanted;
 use crate::series::Series;
 use crate::store::{Store, StoreError};
@@ -57,7 +57,7 @@ pub fn windows(bases: &[Base], pieces: &[Piece]) -> Vec<Window> {
         if windows.last().is_some_and(|known| base.revision <= known.last) {
             continue;
         }
-        let last = chain(base.revision, pieces).last().copied();
+        let last = contiguous_files(base.revision, pieces).last().copied();
         windows.push(Window {
             first: base.revision,
             last: last.map_or(base.revision, |piece| *piece.revisions.end()),
@@ -99,7 +99,7 @@ pub fn recovery_chain<'a>(
 
 /// The files that lead from the revision `after` to a moment. `end` is the last revision that is kept at all.
 fn needed(moment: Moment, after: i64, pieces: &[Piece], end: i64) -> Result<Vec<&Piece>, Missing> {
-    let mut chain = chain(after, pieces);
+    let mut chain = contiguous_files(after, pieces);
     let last = match moment {
         Moment::Revision(revision) if revision == after => return Ok(Vec::new()),
         Moment::Revision(revision) if revision > end => return Err(Missing::TooLate),
@@ -177,8 +177,8 @@ impl Keys {
     /// Those in the snapshot.
     pub fn under<P: Pages>(database: &Database<P>, prefix: &[u8]) -> Result<Self, Damage> {
         let mut keys = Self { found: BTreeMap::new(), hasher: RandomState::new(), leased: BTreeSet::new() };
-        records(database, |name, _, deleted, value| {
-            let KeyValue { key, value, lease } = decoded(value)?;
+        for_each_record(database, |name, _, deleted, value| {
+            let KeyValue { key, value, lease } = decode_record(value)?;
             // `etcdutl` leaves a record without a key when it raises the revision.
             if key.is_empty() || !key.starts_with(prefix) {
                 return Ok(());
@@ -329,8 +329,9 @@ mod tests {
     #[test]
     fn files_lead_on_until_one_is_missing() {
         let pieces = pieces(&[(40, 50, 0), (10, 20, 0), (2, 9, 0), (15, 30, 0), (31, 31, 0), (3, 8, 0)]);
-        let found =
-            |after| chain(after, &pieces).iter().map(|piece| *piece.revisions.end()).collect::<Vec<_>>();
+        let found = |after| {
+            contiguous_files(after, &pieces).iter().map(|piece| *piece.revisions.end()).collect::<Vec<_>>()
+        };
         assert_eq!(found(1), [9, 20, 30, 31]);
         assert_eq!(found(12), [20, 30, 31]);
         assert_eq!(found(17), [30, 31]);

@@ -13,10 +13,10 @@ use crate::inspect::Snapshot;
 use crate::sorted_keys::{Entry, SortedKeys};
 
 /// Keys that are compared at a time.
-const BATCH: usize = 1000;
+const KEYS_PER_BATCH: usize = 1000;
 /// Most keys and bytes in one transaction: below etcd's defaults for `--max-txn-ops` and `--max-request-bytes`.
-const MOST_KEYS: usize = 100;
-const MOST_BYTES: usize = 1 << 20;
+const MAX_KEYS: usize = 100;
+const MAX_BYTES: usize = 1 << 20;
 
 /// A key to write.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Comparison {
             self.page = page.into();
         }
         let mut states = Vec::new();
-        while states.len() < BATCH {
+        while states.len() < KEYS_PER_BATCH {
             let now = self.page.front();
             if now.is_none() && self.etcd.is_some() {
                 break;
@@ -130,7 +130,7 @@ pub async fn restore(
             None => None,
         };
         let size = next.as_ref().map_or(0, |(key, value, _)| key.len() + value.len());
-        let is_full = next.is_none() || group.len() >= MOST_KEYS || bytes + size > MOST_BYTES;
+        let is_full = next.is_none() || group.len() >= MAX_KEYS || bytes + size > MAX_BYTES;
         if is_full && !group.is_empty() {
             done += group.len();
             overtaken += write_in_parts(client, &group).await?;
@@ -147,7 +147,7 @@ pub async fn restore(
 async fn write_in_parts(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<usize, Error> {
     let (mut parts, mut overtaken) = (vec![group], 0);
     while let Some(part) = parts.pop() {
-        match write(client, part).await {
+        match write_if_unchanged(client, part).await {
             Ok(true) => {}
             Ok(false) if part.len() == 1 => overtaken += 1,
             Err(error) if part.len() == 1 || classify(&error) != Some(EtcdError::RequestTooLarge) => {
@@ -164,7 +164,7 @@ async fn write_in_parts(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) 
 
 /// Writes these keys (key, value, last revision) if none has changed. If an answer is lost, the next try finds them changed, which
 /// does no harm.
-async fn write(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<bool, Error> {
+async fn write_if_unchanged(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<bool, Error> {
     let unchanged =
         group.iter().map(|(key, _, seen)| Compare::mod_revision(key.clone(), CompareOp::Equal, *seen));
     let puts = group.iter().map(|(key, value, _)| TxnOp::put(key.clone(), value.clone(), None));

@@ -18,7 +18,7 @@ use crate::series::Series;
 use crate::timeline::{Backup, SECOND, Timeline};
 
 /// So many snapshots that are not proven are kept.
-const UNPROVEN: usize = 2;
+const MAX_UNVERIFIED_SNAPSHOTS: usize = 2;
 /// A follower that runs has written its note within so many milliseconds.
 const NOTE_LAG: i64 = 600_000;
 /// Assumed between the backups of a timeline that has only one: a week.
@@ -72,7 +72,7 @@ impl Retention {
             proven.iter().take(recent).map(|backup| backup.file.as_str()).collect();
         recent.extend(new);
         let mut kept = recent.clone();
-        kept.extend(unproven.iter().take(UNPROVEN).map(|backup| backup.file.as_str()));
+        kept.extend(unproven.iter().take(MAX_UNVERIFIED_SNAPSHOTS).map(|backup| backup.file.as_str()));
         kept.extend(self.tiers(&proven));
         let mut outdated = Outdated::default();
         for timeline in timelines {
@@ -89,7 +89,9 @@ impl Retention {
                 bases = own().filter(|backup| !backup.proven && !goes(backup)).collect();
             }
             if !bases.is_empty() || timeline.id != present.id {
-                let Some((files, until)) = changes(timeline, series.schedule(), &bases) else { continue };
+                let Some((files, until)) = unneeded_changes(timeline, series.schedule(), &bases) else {
+                    continue;
+                };
                 outdated.others.extend(files);
                 outdated.changes_until.insert(timeline.id.clone(), until);
             }
@@ -127,7 +129,11 @@ fn has_ended(timeline: &Timeline, present: &Timeline) -> bool {
 
 /// The changes of a timeline that no follower's schedule needs. This schedule needs those after its `bases`, whose lowest revision is
 /// returned, too. `None` if only other schedules keep changes.
-fn changes(timeline: &Timeline, schedule: Option<&str>, bases: &[&Backup]) -> Option<(Vec<String>, i64)> {
+fn unneeded_changes(
+    timeline: &Timeline,
+    schedule: Option<&str>,
+    bases: &[&Backup],
+) -> Option<(Vec<String>, i64)> {
     let is_own = |by: &Option<String>| by.is_none() || by.as_deref() == schedule;
     let (own, others): (Vec<_>, Vec<_>) = timeline.notes.iter().partition(|(_, (by, _))| is_own(by));
     if own.is_empty() && !others.is_empty() {

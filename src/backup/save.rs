@@ -12,19 +12,19 @@ use tokio::time::{Instant, timeout_at};
 use crate::inspect::Sum;
 
 /// A member that sends nothing for this time has ended, or cannot be reached.
-const SILENCE: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The disk writes so many bytes while the next ones come, and the stream waits for it. A member on the same disk syncs its log
 /// behind all that the disk was given before.
-const PORTION: u64 = 4 << 20;
+const WRITE_CHUNK_BYTES: u64 = 4 << 20;
 /// Time between two syncs of a file that grows.
-const PAUSE: Duration = Duration::from_millis(20);
+const SYNC_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum SaveError {
     /// etcd has refused, or the connection has ended.
     #[error("the member did not send its whole database")]
     Stream(#[from] etcd_client::Error),
-    #[error("the member has sent nothing for {}s", SILENCE.as_secs())]
+    #[error("the member has sent nothing for {}s", IDLE_TIMEOUT.as_secs())]
     Silent,
     #[error("the file cannot be written")]
     Write(#[from] io::Error),
@@ -36,7 +36,7 @@ pub async fn save(
     file: &mut File,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<Sum, SaveError> {
-    let mut end = Instant::now() + SILENCE;
+    let mut end = Instant::now() + IDLE_TIMEOUT;
     let late = |_| SaveError::Silent;
     let mut stream = timeout_at(end, client.snapshot()).await.map_err(late)??;
     let (mut written, mut sum) = (0, Sum::default());
@@ -46,19 +46,19 @@ pub async fn save(
         sum.add(part.blob());
         written += part.blob().len() as u64;
         progress(written, part.remaining_bytes());
-        if written - synced >= PORTION {
-            ended(sync).await?;
+        if written - synced >= WRITE_CHUNK_BYTES {
+            wait_for_sync(sync).await?;
             let file = file.try_clone()?;
             (synced, sync) = (written, Some(spawn_blocking(move || file.sync_data())));
         }
         // An etcd that cannot read its file sends empty parts without end.
         if !part.blob().is_empty() {
-            end = Instant::now() + SILENCE;
+            end = Instant::now() + IDLE_TIMEOUT;
         } else if Instant::now() >= end {
             return Err(SaveError::Silent);
         }
     }
-    ended(sync).await?;
+    wait_for_sync(sync).await?;
     file.sync_all()?;
     Ok(sum)
 }
@@ -67,7 +67,7 @@ pub async fn save(
 pub async fn while_syncing<T>(file: File, work: impl Future<Output = T>) -> io::Result<T> {
     let (working, end) = channel::<()>();
     let syncs = spawn_blocking(move || -> io::Result<()> {
-        while end.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+        while end.recv_timeout(SYNC_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             file.sync_data()?;
         }
         Ok(())
@@ -79,7 +79,7 @@ pub async fn while_syncing<T>(file: File, work: impl Future<Output = T>) -> io::
 }
 
 /// Linux reports a failed write to one sync only, so the result of each counts.
-async fn ended(sync: Option<JoinHandle<io::Result<()>>>) -> io::Result<()> {
+async fn wait_for_sync(sync: Option<JoinHandle<io::Result<()>>>) -> io::Result<()> {
     match sync {
         Some(sync) => sync.await?,
         None => Ok(()),

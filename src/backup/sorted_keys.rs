@@ -10,7 +10,7 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, Wr
 use prost::Message;
 
 use crate::bolt::Damage;
-use crate::contents::{KeyValue, decoded, records};
+use crate::contents::{KeyValue, decode_record, for_each_record};
 use crate::inspect::Snapshot;
 
 /// A run takes about so much memory.
@@ -43,8 +43,8 @@ impl SortedKeys {
     pub(crate) fn under(snapshot: &Snapshot, prefix: &[u8]) -> Result<Self, Damage> {
         let mut keys = Self { runs: Vec::new(), heads: BinaryHeap::new(), hasher: RandomState::new() };
         let (mut run, mut bytes) = (Vec::new(), 0);
-        records(&snapshot.database, |name, at, _, record| {
-            let KeyValue { key, value, lease } = decoded(record)?;
+        for_each_record(&snapshot.database, |name, at, _, record| {
+            let KeyValue { key, value, lease } = decode_record(record)?;
             // `etcdutl` leaves a record without a key when it raises the revision.
             if !key.is_empty() && key.starts_with(prefix) && snapshot.contents.is_living(&key, at) {
                 bytes += ENTRY_BYTES + key.len();

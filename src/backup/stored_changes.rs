@@ -5,7 +5,7 @@ use std::pin::pin;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 use crate::change_log::{Damaged, LogEntry, Piece, parse};
-use crate::contents::{Leased, decoded};
+use crate::contents::{Leased, decode_record};
 use crate::replay::RebuildError;
 use crate::store::Store;
 use crate::timeline::{Stretch, Timeline};
@@ -111,7 +111,7 @@ fn changes_in(piece: &Piece, bytes: &[u8]) -> Result<Vec<StoredChange>, RebuildE
         };
         // The first file of a watch repeats the revision before it.
         if piece.revisions.contains(&revision) {
-            let Leased { key, .. } = decoded(&record).map_err(|_| damaged())?;
+            let Leased { key, .. } = decode_record(&record).map_err(|_| damaged())?;
             changes.push(StoredChange { revision, key, is_deletion, time });
         }
     }

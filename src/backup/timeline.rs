@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_report::backup::manifest::{Manifest, Parent, Window};
 
 use crate::change_log::Piece;
-use crate::recovery_chain::chain;
+use crate::recovery_chain::contiguous_files;
 use crate::watch_note::WatchNote;
 
 /// The times in names are cut to this.
@@ -14,7 +14,7 @@ pub(crate) const SECOND: i64 = 1000;
 /// The changes in one file are at most so far apart.
 pub(crate) const PIECE_SPAN: i64 = 10 * SECOND;
 /// Where the manifest does not tell, a snapshot may have changes from so long after the time in its name.
-const SETTLED: i64 = 10 * SECOND;
+const MAX_SNAPSHOT_DELAY: i64 = 10 * SECOND;
 
 /// A snapshot that Quorate has named.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Backup {
 
     /// A time at which etcd had reached its revision.
     pub(crate) fn reached(&self) -> i64 {
-        self.manifest.as_ref().and_then(|manifest| manifest.reached).unwrap_or(self.made + SETTLED)
+        self.manifest.as_ref().and_then(|manifest| manifest.reached).unwrap_or(self.made + MAX_SNAPSHOT_DELAY)
     }
 
     /// Whether a file has later revisions from an earlier time. Then etcd's data were set back in between, unless the snapshot is of
@@ -213,7 +213,8 @@ impl Timeline {
                 known.bases.push((revision, backup));
                 continue;
             }
-            let pieces = chain(revision, self.pieces.iter().filter(|piece| !backup.abandons(piece)));
+            let pieces =
+                contiguous_files(revision, self.pieces.iter().filter(|piece| !backup.abandons(piece)));
             let last = pieces.last().map_or(revision, |piece| *piece.revisions.end());
             let window = Window { first: revision, last, since: backup.reached(), at: 0 };
             let bases = vec![(revision, backup)];

@@ -9,7 +9,7 @@ use crate::series::Series;
 /// Ends the name of a note. Like a manifest it is not encrypted.
 const END: &str = ".watched.json";
 /// So many periods are remembered.
-const PERIODS: usize = 100;
+const MAX_REMEMBERED_PERIODS: usize = 100;
 
 /// The content of the file, which its follower replaces. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +41,6 @@ impl WatchNote {
         // A follower that fails at every start must not push the others out.
         self.unwatched.retain(|(earlier, _)| *earlier != from);
         self.unwatched.push((from, to));
-        self.unwatched.drain(..self.unwatched.len().saturating_sub(PERIODS));
+        self.unwatched.drain(..self.unwatched.len().saturating_sub(MAX_REMEMBERED_PERIODS));
     }
 }

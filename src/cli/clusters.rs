@@ -15,51 +15,54 @@ use crate::problem::Problem;
 pub(crate) const RESOURCE: &str = "etcdclusters.quorate.dev";
 
 /// Objects per request: enough for a single request in nearly every Kubernetes cluster.
-const PAGE: u32 = 500;
+const OBJECTS_PER_PAGE: u32 = 500;
 /// Maximum number of requests, so that a server with an endless list cannot block the command.
-const PAGES: usize = 200;
+const MAX_PAGES: usize = 200;
 /// Maximum number of other clusters that are listed if the named one does not exist.
-const SUGGESTIONS: usize = 10;
+const MAX_SUGGESTIONS: usize = 10;
 
 /// Namespace and name.
 pub(crate) type Key = (String, String);
 
-pub(crate) fn key(object: &impl ResourceExt) -> Key {
+pub(crate) fn key_of(object: &impl ResourceExt) -> Key {
     (object.namespace().unwrap_or_default(), object.name_any())
 }
 
 /// Reads EtcdClusters as untyped objects, so that `-o json` also shows the fields of a newer version.
-pub(crate) fn objects<'a>(host: &'a Host, namespace: Option<&'a str>) -> Objects<'a, DynamicObject> {
+pub(crate) fn untyped_clusters<'a>(host: &'a Host, namespace: Option<&'a str>) -> Objects<'a, DynamicObject> {
     let mut objects = host.untyped(&ApiResource::erase::<EtcdCluster>(&()), namespace);
     RESOURCE.clone_into(&mut objects.resource);
     objects
 }
 
 /// Reads one cluster of the chosen namespace.
-pub(crate) async fn read(host: &Host, name: &str) -> anyhow::Result<EtcdCluster> {
-    understand(&get(host, name).await?)
+pub(crate) async fn read_cluster(host: &Host, name: &str) -> anyhow::Result<EtcdCluster> {
+    parse_cluster(&read_untyped(host, name).await?)
 }
 
 /// The same as an untyped object.
-pub(crate) async fn get(host: &Host, name: &str) -> anyhow::Result<DynamicObject> {
-    match objects(host, Some(&host.namespace)).find(name).await? {
+pub(crate) async fn read_untyped(host: &Host, name: &str) -> anyhow::Result<DynamicObject> {
+    match untyped_clusters(host, Some(&host.namespace)).find(name).await? {
         Some(object) => Ok(object),
-        None => Err(missing(host, name).await.into()),
+        None => Err(missing_cluster_problem(host, name).await.into()),
     }
 }
 
 /// What the objects of a cluster inherit from it, as its client Service shows. Without the permission to read that, it is nothing.
-pub(crate) async fn inherited(host: &Host, cluster: &EtcdCluster) -> Inherited {
+pub(crate) async fn read_inherited(host: &Host, cluster: &EtcdCluster) -> Inherited {
     let service = host.objects::<Service>().find(&cluster.name_any()).await.unwrap_or_default();
     service.map(|service| Inherited::shared_by(&cluster.metadata, &service.metadata)).unwrap_or_default()
 }
 
 /// Reads all clusters of a namespace, or of all namespaces.
-pub(crate) async fn list(host: &Host, namespace: Option<&str>) -> Result<Vec<DynamicObject>, Problem> {
-    let clusters = objects(host, namespace);
-    let mut parameters = ListParams::default().limit(PAGE);
+pub(crate) async fn list_clusters(
+    host: &Host,
+    namespace: Option<&str>,
+) -> Result<Vec<DynamicObject>, Problem> {
+    let clusters = untyped_clusters(host, namespace);
+    let mut parameters = ListParams::default().limit(OBJECTS_PER_PAGE);
     let mut objects = Vec::new();
-    for _ in 0..PAGES {
+    for _ in 0..MAX_PAGES {
         let page = clusters.send("list", None, clusters.api.list(&parameters)).await?;
         objects.extend(page.items);
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
@@ -71,7 +74,7 @@ pub(crate) async fn list(host: &Host, namespace: Option<&str>) -> Result<Vec<Dyn
 }
 
 /// Turns an object into an `EtcdCluster`.
-pub(crate) fn understand(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
+pub(crate) fn parse_cluster(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
     let value = serde_json::to_value(object).context("could not read an answer of the Kubernetes API")?;
     serde_json::from_value(value).with_context(|| {
         format!(
@@ -83,37 +86,38 @@ pub(crate) fn understand(object: &DynamicObject) -> anyhow::Result<EtcdCluster> 
 }
 
 /// The error for a cluster that does not exist, with the names of other clusters.
-pub(crate) async fn missing(host: &Host, name: &str) -> Problem {
+pub(crate) async fn missing_cluster_problem(host: &Host, name: &str) -> Problem {
     // A user who may not list all namespaces gets the clusters of the chosen one. If Quorate is not installed, that is
     // the better error.
-    let elsewhere = match list(host, None).await {
+    let elsewhere = match list_clusters(host, None).await {
         Ok(objects) => objects,
         Err(problem @ Problem::NotInstalled) => return problem,
-        Err(_) => list(host, Some(&host.namespace)).await.unwrap_or_default(),
+        Err(_) => list_clusters(host, Some(&host.namespace)).await.unwrap_or_default(),
     };
     let here = elsewhere.iter().filter(|object| object.namespace().as_ref() == Some(&host.namespace));
     let similar =
         here.map(DynamicObject::name_any).find(|other| strsim::damerau_levenshtein(other, name) <= 2);
-    let hint = similar.map_or_else(|| suggestions(&elsewhere), |other| format!("; did you mean {other}?"));
+    let hint =
+        similar.map_or_else(|| suggest_clusters(&elsewhere), |other| format!("; did you mean {other}?"));
     Problem::Other(format!("there is no EtcdCluster {name} in namespace {}{hint}", host.namespace))
 }
 
 /// The message for an empty list.
-pub(crate) async fn none(host: &Host, all_namespaces: bool) -> String {
+pub(crate) async fn empty_list_message(host: &Host, all_namespaces: bool) -> String {
     if all_namespaces {
         return "There is no EtcdCluster in any namespace.".to_owned();
     }
-    let elsewhere = list(host, None).await.unwrap_or_default();
-    format!("There is no EtcdCluster in namespace {}{}.", host.namespace, suggestions(&elsewhere))
+    let elsewhere = list_clusters(host, None).await.unwrap_or_default();
+    format!("There is no EtcdCluster in namespace {}{}.", host.namespace, suggest_clusters(&elsewhere))
 }
 
-fn suggestions(objects: &[DynamicObject]) -> String {
+fn suggest_clusters(objects: &[DynamicObject]) -> String {
     let names: Vec<String> = objects
         .iter()
-        .take(SUGGESTIONS)
+        .take(MAX_SUGGESTIONS)
         .map(|object| format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any()))
         .collect();
-    match objects.len().saturating_sub(SUGGESTIONS) {
+    match objects.len().saturating_sub(MAX_SUGGESTIONS) {
         _ if names.is_empty() => String::new(),
         0 => format!("; other ones: {} (choose with -n NAMESPACE)", names.join(", ")),
         more => format!("; other ones: {} and {more} more (choose with -n NAMESPACE)", names.join(", ")),

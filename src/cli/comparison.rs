@@ -6,7 +6,7 @@ use kube::ResourceExt as _;
 use quorate_api::cluster::{EtcdCluster, RepairMode};
 use quorate_client::compare::compaction_hashes;
 use quorate_client::survey::{hashes, survey};
-use quorate_diagnosis::doctor::agreement::{Data, name_of, split};
+use quorate_diagnosis::doctor::agreement::{Data, describe_split, name_of};
 use quorate_etcd::hash::{CompactionHashes, Compared, Depth, Participant, Participants, Subject};
 use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{Answer, Survey};
@@ -16,9 +16,9 @@ use quorate_plan::names::COMPARE;
 use crate::reach::Members;
 
 /// Member lists also differ if a member joins or leaves between two answers. So the members are asked again.
-pub(crate) async fn settled(members: &Members, mut answers: Survey) -> Survey {
+pub(crate) async fn survey_until_stable(members: &Members, mut answers: Survey) -> Survey {
     for _ in 0..3 {
-        if split(&answers).is_some() {
+        if describe_split(&answers).is_some() {
             answers = survey(members.addresses.clone(), &members.dialer).await;
         }
     }
@@ -37,17 +37,17 @@ pub(crate) fn participants(members: &Members, survey: &Survey) -> Participants {
 }
 
 /// Compares the voters. A learner may still be copying the data.
-pub(crate) async fn compare(members: &Members, survey: &Survey, depth: Depth) -> Data {
+pub(crate) async fn compare_voters(members: &Members, survey: &Survey, depth: Depth) -> Data {
     let mut voters = participants(members, survey);
     voters.retain(|_, member| !member.learner);
-    if voters.len() < 2 || split(survey).is_some() {
+    if voters.len() < 2 || describe_split(survey).is_some() {
         return Data::NotAsked;
     }
     match quorate_client::compare::compare(&voters, &members.dialer, depth, &Progress::default()).await {
         Ok(compared) if compared.differs() => Data::Compared(compared),
-        Ok(equal) => {
-            Data::Compared(history(members, survey, &voters).await.filter(Compared::differs).unwrap_or(equal))
-        }
+        Ok(equal) => Data::Compared(
+            compare_history(members, survey, &voters).await.filter(Compared::differs).unwrap_or(equal),
+        ),
         Err(error) => Data::Failed(error.message(|id| Some(name_of(survey, id)))),
     }
 }
@@ -68,7 +68,7 @@ pub(crate) async fn stored_hashes(
 }
 
 /// Only etcd's own hash covers old values. It keeps the clients of a large member waiting, and may differ between minor versions.
-async fn history(members: &Members, survey: &Survey, voters: &Participants) -> Option<Compared> {
+async fn compare_history(members: &Members, survey: &Survey, voters: &Participants) -> Option<Compared> {
     let answers = || survey.values().flatten().filter(|answer| voters.contains_key(&answer.member_id));
     let minors: BTreeSet<_> = answers().map(|answer| Minor::of(&answer.version)).collect();
     if minors.len() > 1 || answers().any(Answer::is_large) {

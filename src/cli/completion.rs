@@ -33,9 +33,9 @@ enum Candidates {
 /// Prints the candidates for the last word, one in a line. Without any, the shell completes file names.
 pub(crate) async fn answer_kubectl(root: Command, words: &[String]) -> anyhow::Result<Exit> {
     let (last, before) = words.split_last().map_or(("", words), |(last, before)| (last, before));
-    let all = match candidates(root, before, last) {
+    let all = match completion_candidates(root, before, last) {
         Candidates::Words(words) => words,
-        Candidates::Clusters => clusters(before).await.unwrap_or_default(),
+        Candidates::Clusters => list_cluster_names(before).await.unwrap_or_default(),
     };
     let fitting: Vec<String> = all.into_iter().filter(|word| word.starts_with(last)).collect();
     // Cobra's directive: 4 keeps file names out.
@@ -43,17 +43,17 @@ pub(crate) async fn answer_kubectl(root: Command, words: &[String]) -> anyhow::R
     Ok(Exit::Done)
 }
 
-fn candidates(mut root: Command, before: &[String], last: &str) -> Candidates {
+fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Candidates {
     root.build();
     let (mut command, mut positionals, mut words) = (&root, 0, before.iter());
     while let Some(word) = words.next() {
-        let flag = command.get_arguments().find(|flag| names(flag).any(|name| name == *word));
+        let flag = command.get_arguments().find(|flag| flag_names(flag).any(|name| name == *word));
         if let Some(inner) = command.find_subcommand(word).filter(|_| positionals == 0) {
             command = inner;
         } else if PLACE.contains(&word.as_str()) || flag.is_some_and(|flag| flag.get_action().takes_values())
         {
             if words.next().is_none() {
-                return Candidates::Words(flag.map(values).unwrap_or_default());
+                return Candidates::Words(flag.map(possible_values).unwrap_or_default());
             }
         } else if !word.starts_with('-') {
             positionals += 1;
@@ -67,33 +67,33 @@ fn candidates(mut root: Command, before: &[String], last: &str) -> Candidates {
     };
     if last.starts_with('-') {
         Candidates::Words(
-            command.get_arguments().filter(|flag| !flag.is_hide_set()).flat_map(names).collect(),
+            command.get_arguments().filter(|flag| !flag.is_hide_set()).flat_map(flag_names).collect(),
         )
     } else if command.has_subcommands() {
         let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
         Candidates::Words(visible.map(Command::get_name).map(str::to_owned).collect())
     } else if command.get_name() == "explain" {
-        Candidates::Words(explain::words())
+        Candidates::Words(explain::known_words())
     } else if (is_named("NAME") || is_named("CLUSTER")) && !before.iter().any(|word| word == "mirror") {
         Candidates::Clusters
     } else {
-        Candidates::Words(positional.map(values).unwrap_or_default())
+        Candidates::Words(positional.map(possible_values).unwrap_or_default())
     }
 }
 
-fn names(flag: &clap::Arg) -> impl Iterator<Item = String> {
+fn flag_names(flag: &clap::Arg) -> impl Iterator<Item = String> {
     flag.get_long()
         .map(|long| format!("--{long}"))
         .into_iter()
         .chain(flag.get_short().map(|short| format!("-{short}")))
 }
 
-fn values(argument: &clap::Arg) -> Vec<String> {
+fn possible_values(argument: &clap::Arg) -> Vec<String> {
     argument.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect()
 }
 
 /// The EtcdClusters of the namespace that the words name.
-async fn clusters(words: &[String]) -> anyhow::Result<Vec<String>> {
+async fn list_cluster_names(words: &[String]) -> anyhow::Result<Vec<String>> {
     #[derive(Parser)]
     struct Place {
         #[command(flatten)]
@@ -105,7 +105,7 @@ async fn clusters(words: &[String]) -> anyhow::Result<Vec<String>> {
         words.iter().zip(previous).filter(|(word, previous)| is_flag(word) || PLACE.contains(previous));
     let arguments = ["quorate", "--timeout=2s"].into_iter().chain(flags.map(|(word, _)| word.as_str()));
     let host = Place::try_parse_from(arguments)?.connection.open().await?;
-    Ok(clusters::list(&host, Some(&host.namespace))
+    Ok(clusters::list_clusters(&host, Some(&host.namespace))
         .await?
         .iter()
         .map(kube::api::DynamicObject::name_any)
@@ -120,7 +120,7 @@ mod tests {
     fn of(line: &str) -> String {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let (last, before) = words.split_last().unwrap();
-        match candidates(crate::command(), before, last) {
+        match completion_candidates(crate::build_command(), before, last) {
             Candidates::Words(all) => {
                 all.into_iter().filter(|word| word.starts_with(last)).collect::<Vec<_>>().join(" ")
             }

@@ -11,12 +11,12 @@ use crate::terminal;
 pub(crate) struct Arguments {}
 
 pub(crate) fn execute(Arguments {}: &Arguments) -> anyhow::Result<Exit> {
-    terminal::print(&documents(&schema::all_crds())?)?;
+    terminal::print(&to_yaml_documents(&schema::all_crds())?)?;
     Ok(Exit::Done)
 }
 
 /// Writes each definition as a YAML document.
-fn documents(definitions: &[CustomResourceDefinition]) -> anyhow::Result<String> {
+fn to_yaml_documents(definitions: &[CustomResourceDefinition]) -> anyhow::Result<String> {
     let mut text = String::new();
     for definition in definitions {
         text.push_str("---\n");
@@ -34,7 +34,7 @@ mod tests {
     #[test]
     fn the_yaml_says_what_the_definitions_say() {
         for definition in schema::all_crds() {
-            let text = documents(std::slice::from_ref(&definition)).unwrap();
+            let text = to_yaml_documents(std::slice::from_ref(&definition)).unwrap();
             let read: Value = serde_saphyr::from_str(&text).unwrap();
             assert_eq!(read, serde_json::to_value(&definition).unwrap());
         }
@@ -43,7 +43,7 @@ mod tests {
     #[test]
     fn words_that_yaml_1_1_takes_for_booleans_are_quoted() {
         // kubectl reads YAML 1.1, where Off without quotation marks is false. In an enum it would be refused.
-        let text = documents(&schema::all_crds()).unwrap();
+        let text = to_yaml_documents(&schema::all_crds()).unwrap();
         let bare = |line: &str| {
             let value = line.trim_start_matches([' ', '-']).rsplit(": ").next().unwrap_or_default();
             matches!(value.to_lowercase().as_str(), "on" | "off" | "yes" | "no" | "y" | "n")

@@ -37,9 +37,9 @@ pub(crate) async fn execute(Arguments { sides, between, output }: Arguments) -> 
         let page: String = if output.is_json() {
             let separated =
                 |item: Value| [std::mem::replace(&mut separator, ","), "\n", &item.to_string()].concat();
-            states.iter().filter_map(item).map(separated).collect()
+            states.iter().filter_map(to_json_item).map(separated).collect()
         } else {
-            states.iter().filter_map(line).collect()
+            states.iter().filter_map(format_line).collect()
         };
         terminal::print(&page)?;
     }
@@ -49,13 +49,13 @@ pub(crate) async fn execute(Arguments { sides, between, output }: Arguments) -> 
     terminal::print(&if output.is_json() {
         format!("\n],\"counts\":{counts}}}\n")
     } else {
-        sum(&keys.counts, revision) + sides.hint(&keys.counts)
+        format_summary(&keys.counts, revision) + sides.hint(&keys.counts)
     })?;
     Ok(if deleted + changed + new + expired == 0 { Exit::Done } else { Exit::Degraded })
 }
 
 /// The sign and the name of a key's change, and the key.
-fn change(state: &KeyState) -> Option<(char, &'static str, &[u8])> {
+fn classify_change(state: &KeyState) -> Option<(char, &'static str, &[u8])> {
     match state {
         KeyState::Deleted(one) => Some(('-', "deleted", &one.key)),
         KeyState::Changed(one) => Some(('~', "changed", &one.key)),
@@ -64,17 +64,17 @@ fn change(state: &KeyState) -> Option<(char, &'static str, &[u8])> {
     }
 }
 
-fn line(state: &KeyState) -> Option<String> {
-    change(state).map(|(sign, _, key)| format!("{sign} {}\n", escaped(key)))
+fn format_line(state: &KeyState) -> Option<String> {
+    classify_change(state).map(|(sign, _, key)| format!("{sign} {}\n", escaped(key)))
 }
 
 /// JSON has no strings that are not UTF-8, so such a key is an array of its bytes.
-fn item(state: &KeyState) -> Option<Value> {
-    let (_, change, key) = change(state)?;
+fn to_json_item(state: &KeyState) -> Option<Value> {
+    let (_, change, key) = classify_change(state)?;
     Some(json!({"change": change, "key": str::from_utf8(key).map_or_else(|_| json!(key), Value::from)}))
 }
 
-fn sum(counts: &Counts, revision: i64) -> String {
+fn format_summary(counts: &Counts, revision: i64) -> String {
     let [deleted, changed, new, same] =
         [counts.deleted, counts.changed, counts.new, counts.same].map(grouped);
     let with_leases = if counts.expired > 0 {
@@ -95,9 +95,9 @@ mod tests {
 
     #[test]
     fn json_has_every_key_exactly() {
-        let key = |key: &[u8]| item(&KeyState::New(key.to_vec())).unwrap()["key"].clone();
+        let key = |key: &[u8]| to_json_item(&KeyState::New(key.to_vec())).unwrap()["key"].clone();
         assert_eq!([key(b"/a\n"), key(b"/\xff")], [json!("/a\n"), json!([47, 255])]);
-        assert_eq!(item(&KeyState::Same), None);
+        assert_eq!(to_json_item(&KeyState::Same), None);
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
         ];
         let counts = Counts { same: 1200, deleted: 2, changed: 1, new: 1, expired: 1 };
         assert_eq!(
-            states.iter().filter_map(line).collect::<String>() + &sum(&counts, 7),
+            states.iter().filter_map(format_line).collect::<String>() + &format_summary(&counts, 7),
             "~ /a/1\n- /a/2\n+ /a/3\n- /a/4\\x0a\nSince revision 7: 2 deleted (-), 1 changed (~), 1 new (+), 1,200 unchanged. 1 more had leases, and are gone.\n"
         );
     }

@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use quorate_api::condition::DATA_CONSISTENT;
 use quorate_api::reason::Reason;
-use quorate_client::compare::{Account, Differences, NotCompared, Record, differences};
-use quorate_diagnosis::doctor::agreement::{name_of, split};
+use quorate_client::compare::{Account, Differences, NotCompared, Record, find_differences};
+use quorate_diagnosis::doctor::agreement::{describe_split, name_of};
 use quorate_etcd::MemberId;
 use quorate_etcd::key::escaped;
 use quorate_etcd::survey::Survey;
@@ -16,16 +16,16 @@ use quorate_report::grouped;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::comparison::{how_to_request, participants, settled};
+use crate::comparison::{how_to_request, participants, survey_until_stable};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::restore_keys::Sides;
-use crate::style::{Cell, Ink, Style, printable, table};
+use crate::style::{Cell, Ink, Style, format_table, strip_control_characters};
 use crate::{clusters, connect, terminal};
 
 /// So many characters of a value are in the text.
-const SHOWN: usize = 200;
+const MAX_VALUE_CHARACTERS: usize = 200;
 /// The backup's name among those of the members.
 const BACKUP: &str = "backup";
 
@@ -91,8 +91,8 @@ impl BetweenMembers {
             None => None,
         };
         let members = sides.members().await?;
-        let survey = &settled(&members, members.survey.clone()).await;
-        if let Some(what) = split(survey) {
+        let survey = &survey_until_stable(&members, members.survey.clone()).await;
+        if let Some(what) = describe_split(survey) {
             return Err(Problem::Other(what).into());
         }
         members.best()?;
@@ -111,9 +111,9 @@ impl BetweenMembers {
         let name = |id: &MemberId| name_of(survey, *id);
         let cause = |error: &NotCompared| error.message(|id| Some(name(&id)));
         let Differences { revisions, diverged, keys, has_more_keys, unsettled, leases, accounts } =
-            differences(&compared, &members.dialer, sides.prefix(), limit, held).await.map_err(|error| {
-                Problem::Other(format!("the members cannot be compared: {}", cause(&error)))
-            })?;
+            find_differences(&compared, &members.dialer, sides.prefix(), limit, held).await.map_err(
+                |error| Problem::Other(format!("the members cannot be compared: {}", cause(&error))),
+            )?;
 
         let mut not_compared = left_out(survey, |id| compared.contains_key(&id));
         not_compared.extend(leases.as_ref().err().map(|error| format!("leases, because {}", cause(error))));
@@ -188,7 +188,7 @@ impl BetweenMembers {
 
 async fn next_step(name: &str, connection: &connect::Options) -> anyhow::Result<String> {
     let host = connection.open().await?;
-    let cluster = clusters::read(&host, name).await?;
+    let cluster = clusters::read_cluster(&host, name).await?;
     // A paused cluster gets no record of a dispute, but the condition. One with an invalid spec keeps the record, and loses the condition.
     let reports_it = |condition: &Condition| {
         condition.type_ == DATA_CONSISTENT && condition.reason == Reason::DataDiffer.to_string()
@@ -228,7 +228,7 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let style = terminal::style();
+        let style = terminal::default_style();
         let mut text: String = self.keys.iter().map(|key| key.text(&style)).collect();
         for Entry { kind, name, present, absent } in &self.entries {
             let [present, absent] = [present, absent].map(|names| Vec::from_iter(names.clone()).join(", "));
@@ -244,7 +244,7 @@ impl Report {
             text.push_str("There are more differences: raise --limit, or give a --prefix.\n");
         }
         for what in &self.not_compared {
-            text.push_str(&format!("Not compared: {}.\n", printable(what)));
+            text.push_str(&format!("Not compared: {}.\n", strip_control_characters(what)));
         }
         if self.exit() == Exit::Done {
             text.push_str("No difference was found. Older versions of the keys were not read.\n");
@@ -266,7 +266,7 @@ impl Key {
                 [format!("  {name}")].into_iter().chain(cells).map(|text| (text, Ink::Plain)).collect(),
             );
         }
-        format!("{}\n{}\n", style.paint(&self.key, Ink::Heading), table(&rows, style))
+        format!("{}\n{}\n", style.paint(&self.key, Ink::Heading), format_table(&rows, style))
     }
 }
 
@@ -279,7 +279,11 @@ impl Held {
             self.digest.clone(),
         ]);
         let cut = |value: &String| {
-            value.chars().take(SHOWN).chain(value.chars().nth(SHOWN).map(|_| '…')).collect::<String>()
+            value
+                .chars()
+                .take(MAX_VALUE_CHARACTERS)
+                .chain(value.chars().nth(MAX_VALUE_CHARACTERS).map(|_| '…'))
+                .collect::<String>()
         };
         cells.extend(self.value.as_ref().map(cut));
         cells

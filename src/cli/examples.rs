@@ -72,10 +72,10 @@ const EXAMPLES: &[(&str, &[&str])] = &[
 ];
 
 /// Puts the examples before the exit codes of each subcommand. `path` is empty for the program itself.
-pub(crate) fn add(command: Command, program: &str, path: &str) -> Command {
+pub(crate) fn add_examples(command: Command, program: &str, path: &str) -> Command {
     let command = command.mut_subcommands(|inner| {
         let path = format!("{path} {}", inner.get_name());
-        add(inner, program, path.trim_start())
+        add_examples(inner, program, path.trim_start())
     });
     let Some((_, examples)) = EXAMPLES.iter().find(|(name, _)| *name == path) else { return command };
     let lines: Vec<String> = examples.iter().map(|example| format!("  {program} {path} {example}")).collect();
@@ -119,7 +119,7 @@ mod tests {
                 .mut_args(|flag| flag.hide_env_values(true))
                 .mut_subcommands(without_environment)
         }
-        let mut command = without_environment(add(crate::command(), "quorate", ""));
+        let mut command = without_environment(add_examples(crate::build_command(), "quorate", ""));
         command.build();
         let mut page = "# Command line reference\n\n<!-- Generated from --help by `UPDATE_EXPECT=1 cargo test --lib reference`. -->\n\n\
             `kubectl quorate` and `quorate` are the same program ([installation](../start/install.md#the-command-line)).\n".to_owned();

@@ -45,56 +45,59 @@ pub(crate) struct Arguments {
 
 pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     let text = match &arguments.word {
-        None => list(RUNBOOK),
-        Some(word) => explain(RUNBOOK, word).ok_or_else(|| Problem::Usage(unknown(RUNBOOK, word)))?,
+        None => list_words(RUNBOOK),
+        Some(word) => {
+            explain_word(RUNBOOK, word).ok_or_else(|| Problem::Usage(unknown_word_message(RUNBOOK, word)))?
+        }
     };
-    terminal::print(&terminal::fit(&text))?;
+    terminal::print(&terminal::wrap_to_terminal(&text))?;
     Ok(Exit::Done)
 }
 
 /// For tests of what other crates print.
 pub fn is_explained(word: &str) -> bool {
-    explain(RUNBOOK, word).is_some()
+    explain_word(RUNBOOK, word).is_some()
 }
 
 /// Everything that can be explained.
-pub(crate) fn words() -> Vec<String> {
-    entries(RUNBOOK).map(|(word, _)| word.to_owned()).collect()
+pub(crate) fn known_words() -> Vec<String> {
+    runbook_entries(RUNBOOK).map(|(word, _)| word.to_owned()).collect()
 }
 
 /// Each word with its Markdown: reasons and alerts are headings, and other words are items "- **Word**: text".
-fn entries(runbook: &str) -> impl Iterator<Item = (&str, &str)> {
+fn runbook_entries(runbook: &str) -> impl Iterator<Item = (&str, &str)> {
     let sections = runbook.split("\n##").skip(1).filter_map(|part| part.strip_prefix('#')?.split_once('\n'));
     let items = runbook.lines().filter_map(|line| line.strip_prefix("- **")?.split_once("**: "));
     sections.chain(items).map(|(word, text)| (word.trim_start_matches('#').trim(), text.trim()))
 }
 
 /// A word may have several entries, such as the state STALLED and the condition Stalled.
-fn explain(runbook: &str, word: &str) -> Option<String> {
+fn explain_word(runbook: &str, word: &str) -> Option<String> {
     let other = OTHER_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
     // Another name never hides a reason of the same name.
     let words = std::iter::once(word).chain(other.map(|(_, known)| *known));
-    let found =
-        words.flat_map(|word| entries(runbook).filter(move |(known, _)| known.eq_ignore_ascii_case(word)));
-    let texts: Vec<String> = found.map(|(word, text)| format!("{word}\n\n{}\n", plain(text))).collect();
+    let found = words
+        .flat_map(|word| runbook_entries(runbook).filter(move |(known, _)| known.eq_ignore_ascii_case(word)));
+    let texts: Vec<String> =
+        found.map(|(word, text)| format!("{word}\n\n{}\n", to_plain_text(text))).collect();
     (!texts.is_empty()).then(|| texts.join("\n"))
 }
 
-fn list(runbook: &str) -> String {
-    let width = entries(runbook).map(|(word, _)| word.len()).max().unwrap_or(0);
+fn list_words(runbook: &str) -> String {
+    let width = runbook_entries(runbook).map(|(word, _)| word.len()).max().unwrap_or(0);
     let line = |(word, text): (&str, &str)| {
-        format!("{word:width$}  {}\n", plain(text.lines().next().unwrap_or_default()))
+        format!("{word:width$}  {}\n", to_plain_text(text.lines().next().unwrap_or_default()))
     };
-    entries(runbook).map(line).collect()
+    runbook_entries(runbook).map(line).collect()
 }
 
-fn unknown(runbook: &str, word: &str) -> String {
+fn unknown_word_message(runbook: &str, word: &str) -> String {
     let lower = word.to_lowercase();
     let likeness = |known: &str| {
         let known = known.to_lowercase();
         strsim::normalized_damerau_levenshtein(&known, &lower) + f64::from(known.contains(&lower))
     };
-    let mut near: Vec<(f64, &str)> = entries(runbook)
+    let mut near: Vec<(f64, &str)> = runbook_entries(runbook)
         .map(|(known, _)| (likeness(known), known))
         .filter(|(likeness, _)| *likeness > 0.6)
         .collect();
@@ -108,7 +111,7 @@ fn unknown(runbook: &str, word: &str) -> String {
 }
 
 /// Converts the runbook's Markdown. Commands are indented, and each row of a table becomes a line for each of its columns.
-fn plain(markdown: &str) -> String {
+fn to_plain_text(markdown: &str) -> String {
     let (mut lines, mut is_code, mut columns) = (Vec::new(), false, Vec::new());
     for line in markdown.lines() {
         if line.starts_with("```") {
@@ -116,7 +119,7 @@ fn plain(markdown: &str) -> String {
         } else if is_code {
             lines.push(format!("    {line}"));
         } else if let Some(row) = line.strip_prefix('|') {
-            let cells = row.trim_end_matches('|').split('|').map(|cell| inline(cell.trim()));
+            let cells = row.trim_end_matches('|').split('|').map(|cell| strip_inline_markup(cell.trim()));
             if columns.is_empty() {
                 columns = cells.collect();
             } else if !row.starts_with('-') {
@@ -130,14 +133,14 @@ fn plain(markdown: &str) -> String {
             }
         } else {
             columns.clear();
-            lines.push(inline(line));
+            lines.push(strip_inline_markup(line));
         }
     }
     lines.join("\n")
 }
 
 /// Removes emphasis and the marks of code and links. A link to another page is followed by its address.
-fn inline(line: &str) -> String {
+fn strip_inline_markup(line: &str) -> String {
     let line = line.replace("**", "").replace('`', "");
     let mut parts = line.split('[');
     let mut text = parts.next().unwrap_or_default().to_owned();
@@ -197,22 +200,28 @@ It is down.
               remedy: start it
 
                 kubectl get pods -o jsonpath={.items[0]}
-        "#]].assert_eq(&explain(SAMPLE, "quorumlost").unwrap());
-        assert_eq!(explain(SAMPLE, "Lost"), None);
+        "#]].assert_eq(&explain_word(SAMPLE, "quorumlost").unwrap());
+        assert_eq!(explain_word(SAMPLE, "Lost"), None);
     }
 
     #[test]
     fn the_nearest_words_are_suggested() {
-        assert_eq!(unknown(SAMPLE, "quorum"), "quorum is not known; similar: QuorumLost");
-        assert_eq!(unknown(SAMPLE, "QourumLots"), "QourumLots is not known; similar: QuorumLost");
-        assert_eq!(unknown(SAMPLE, "Gone"), "Gone is not known; `kubectl quorate explain` lists all words");
+        assert_eq!(unknown_word_message(SAMPLE, "quorum"), "quorum is not known; similar: QuorumLost");
+        assert_eq!(
+            unknown_word_message(SAMPLE, "QourumLots"),
+            "QourumLots is not known; similar: QuorumLost"
+        );
+        assert_eq!(
+            unknown_word_message(SAMPLE, "Gone"),
+            "Gone is not known; `kubectl quorate explain` lists all words"
+        );
     }
 
     #[test]
     fn the_last_word_of_a_mirror_leads_to_its_entry() {
         for (name, reason) in OTHER_NAMES {
-            let text = explain(RUNBOOK, name).unwrap();
-            let is_own_reason = entries(RUNBOOK).any(|(word, _)| word == *name);
+            let text = explain_word(RUNBOOK, name).unwrap();
+            let is_own_reason = runbook_entries(RUNBOOK).any(|(word, _)| word == *name);
             assert_eq!(text.lines().next(), Some(if is_own_reason { *name } else { *reason }));
             assert!(text.lines().any(|line| line == *reason), "{text}");
         }
@@ -240,8 +249,9 @@ It is down.
             .collect();
         assert!(words.contains(&"DatabaseDamaged"), "{words:?}");
         assert!(words.contains(&"ASLEEP") && words.contains(&"BackupProven"), "{words:?}");
-        for word in words.into_iter().map(str::to_owned).chain(super::words()) {
-            let text = explain(RUNBOOK, &word).unwrap_or_else(|| panic!("{word} has no entry in reasons.md"));
+        for word in words.into_iter().map(str::to_owned).chain(super::known_words()) {
+            let text =
+                explain_word(RUNBOOK, &word).unwrap_or_else(|| panic!("{word} has no entry in reasons.md"));
             assert!(
                 ["**", "`", "](", "|"].iter().all(|mark| !text.replace(" | sed", "").contains(mark)),
                 "{text}"
@@ -256,6 +266,6 @@ It is down.
             EtcdDown    It is down.
             ASLEEP      No member runs.
         "#]]
-        .assert_eq(&list(SAMPLE));
+        .assert_eq(&list_words(SAMPLE));
     }
 }

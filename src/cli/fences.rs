@@ -11,7 +11,7 @@ use crate::connect::Host;
 use crate::problem::Problem;
 
 /// The EtcdMirrors with this ID that have the cluster as a site: of all namespaces if the user may list them, else of its own.
-pub(crate) async fn mirrors(host: &Host, cluster: &str, id: &str) -> Result<String, Problem> {
+pub(crate) async fn list_mirrors_with_id(host: &Host, cluster: &str, id: &str) -> Result<String, Problem> {
     let mut mirrors = match host.objects_in::<EtcdMirror>(None).labelled("").await {
         Err(Problem::Forbidden(_)) => host.objects().labelled("").await?,
         all => all?,
@@ -20,7 +20,7 @@ pub(crate) async fn mirrors(host: &Host, cluster: &str, id: &str) -> Result<Stri
     Ok(using(&mirrors, &host.namespace, cluster))
 }
 
-/// The same as [`orphans`], of the fences that a member has now.
+/// The same as [`find_orphaned_fences`], of the fences that a member has now.
 pub(crate) async fn read_orphans(
     host: &Host,
     cluster: &str,
@@ -28,7 +28,7 @@ pub(crate) async fn read_orphans(
 ) -> anyhow::Result<Vec<String>> {
     let Ok((_, address)) = members.best() else { return Ok(Vec::new()) };
     let client = members.dialer.connect(address).await?;
-    Ok(orphans(host, cluster, &fenced_by(&client).await?).await?)
+    Ok(find_orphaned_fences(host, cluster, &fenced_by(&client).await?).await?)
 }
 
 /// The copies of leased keys whose mirror has no running agent, and in an EtcdCluster no EtcdMirror either.
@@ -42,17 +42,21 @@ pub(crate) async fn read_abandoned_copies(
         abandoned_copies(&client).await.map_err(|error| anyhow::anyhow!(error_message(&error)))?;
     if let Some((host, cluster)) = cluster {
         let ids: Vec<String> = found.iter().map(|copies| copies.id.clone()).collect();
-        let orphans = orphans(host, cluster, &ids).await?;
+        let orphans = find_orphaned_fences(host, cluster, &ids).await?;
         found.retain(|copies| orphans.contains(&copies.id));
     }
     Ok(found)
 }
 
 /// Of the IDs of mirrors that have written to an EtcdCluster, those of which no EtcdMirror is found.
-pub(crate) async fn orphans(host: &Host, cluster: &str, ids: &[String]) -> Result<Vec<String>, Problem> {
+pub(crate) async fn find_orphaned_fences(
+    host: &Host,
+    cluster: &str,
+    ids: &[String],
+) -> Result<Vec<String>, Problem> {
     let mut orphans = Vec::new();
     for id in ids {
-        if mirrors(host, cluster, id).await?.is_empty() {
+        if list_mirrors_with_id(host, cluster, id).await?.is_empty() {
             orphans.push(id.clone());
         }
     }

@@ -8,7 +8,7 @@ const TOOLS: [(&str, &str); 4] =
     [("argocd", "Argo CD"), ("kustomize-controller", "Flux"), ("helm-controller", "Flux"), ("helm", "Helm")];
 
 /// The tool that owns a field of the spec.
-pub(crate) fn owner(metadata: &ObjectMeta, field: &str) -> Option<&'static str> {
+pub(crate) fn owning_tool(metadata: &ObjectMeta, field: &str) -> Option<&'static str> {
     metadata.managed_fields.iter().flatten().find_map(|entry| {
         entry.fields_v1.as_ref()?.0.get("f:spec")?.get(format!("f:{field}"))?;
         let manager = entry.manager.as_deref()?;
@@ -17,9 +17,9 @@ pub(crate) fn owner(metadata: &ObjectMeta, field: &str) -> Option<&'static str> 
 }
 
 /// What to tell a user who writes these fields of the spec; `None` if no such tool owns one of them.
-pub(crate) fn warning(metadata: &ObjectMeta, spec: &Value) -> Option<String> {
+pub(crate) fn gitops_warning(metadata: &ObjectMeta, spec: &Value) -> Option<String> {
     let fields = spec.as_object()?;
-    let (field, tool) = fields.keys().find_map(|field| Some((field, owner(metadata, field)?)))?;
+    let (field, tool) = fields.keys().find_map(|field| Some((field, owning_tool(metadata, field)?)))?;
     let kept = without_nulls(spec);
     let yaml = serde_saphyr::to_string(&json!({"spec": kept})).ok()?;
     let removed = fields
@@ -53,7 +53,7 @@ mod tests {
         let of = |manager: &str, spec: Value| {
             let entry =
                 json!({"manager": manager, "fieldsV1": {"f:spec": {"f:active": {}, "f:givesUp": {}}}});
-            warning(&serde_json::from_value(json!({"managedFields": [entry]})).unwrap(), &spec)
+            gitops_warning(&serde_json::from_value(json!({"managedFields": [entry]})).unwrap(), &spec)
         };
         expect![[r"
             Warning: Flux owns spec.active, and will write its own value back. Commit this change:

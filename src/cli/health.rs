@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
 use quorate_api::quantity::format_bytes;
-use quorate_diagnosis::doctor::agreement::{Data, split, voters};
+use quorate_diagnosis::doctor::agreement::{Data, describe_split, voters};
 use quorate_etcd::hash::Depth;
 use quorate_etcd::quorum::{margin, quorum};
 use quorate_etcd::survey::{Answer, Survey};
 use serde_json::{Value, json};
 
-use crate::comparison::{compare, settled};
+use crate::comparison::{compare_voters, survey_until_stable};
 use crate::diagnosis::source::require_permission;
 use crate::exit::Exit;
 use crate::output::Output;
@@ -22,7 +22,7 @@ use crate::{connect, status, terminal};
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.
-    #[arg(value_name = "NAME", conflicts_with = "endpoints", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", conflicts_with = "endpoints", value_parser = crate::object_name::parse_cluster)]
     name: Option<String>,
     /// Show the EtcdClusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with_all = ["name", "namespace", "endpoints"])]
@@ -46,12 +46,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let host = arguments.connection.open().await?;
     let scope = (!arguments.all_namespaces).then_some(host.namespace.as_str());
-    let (_, clusters) = status::freshness::read(&host, scope, arguments.name.as_deref()).await?;
+    let (_, clusters) =
+        status::freshness::read_with_freshness(&host, scope, arguments.name.as_deref()).await?;
     let Fleet { listed, count } =
         Fleet::of(&clusters, terminal::is_terminal() && !arguments.output.is_json());
     let mut items = Vec::new();
     for cluster in listed {
-        let (word, phrase) = status::verdict(cluster);
+        let (word, phrase) = status::state_and_phrase(cluster);
         let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
         if arguments.output.is_json() {
             let reason = cluster.status.as_ref().and_then(|status| status.reason.as_ref());
@@ -62,27 +63,27 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     arguments.output.json(&json!({"clusters": items}))?;
     count.inspect(|count| terminal::print_error(count));
-    Ok(status::worst(&clusters))
+    Ok(status::worst_exit_code(&clusters))
 }
 
 async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
     let members = arguments.endpoints.open().await?;
-    let survey = settled(&members, members.survey.clone()).await;
+    let survey = survey_until_stable(&members, members.survey.clone()).await;
     if survey.values().flatten().all(|answer| answer.quorum.is_none()) {
         require_permission(&members, &survey).await?;
     }
     for (url, answer) in &survey {
-        arguments.output.text(&line(url, answer))?;
+        arguments.output.text(&member_line(url, answer))?;
     }
-    let data = compare(&members, &survey, Depth::Keys).await;
+    let data = compare_voters(&members, &survey, Depth::Keys).await;
     let (state, message, exit) = summarize(&survey, &data);
     arguments.output.text(&format!("{state}  {message}\n"))?;
-    let members: Vec<Value> = survey.iter().map(|(url, answer)| member(url, answer)).collect();
+    let members: Vec<Value> = survey.iter().map(|(url, answer)| member_as_json(url, answer)).collect();
     arguments.output.json(&json!({"state": state, "message": message, "members": members}))?;
     Ok(exit)
 }
 
-fn member(url: &str, answer: &Result<Answer, String>) -> Value {
+fn member_as_json(url: &str, answer: &Result<Answer, String>) -> Value {
     match answer {
         Err(error) => json!({"endpoint": url, "healthy": false, "error": error}),
         Ok(answer) => json!({
@@ -99,7 +100,7 @@ fn member(url: &str, answer: &Result<Answer, String>) -> Value {
     }
 }
 
-fn line(url: &str, answer: &Result<Answer, String>) -> String {
+fn member_line(url: &str, answer: &Result<Answer, String>) -> String {
     let Answer { member_id, version, revision, learner, leader, raft_term, db_size_bytes, .. } = match answer
     {
         Err(silence) if silence.contains("HandshakeFailure") => {
@@ -124,7 +125,7 @@ fn line(url: &str, answer: &Result<Answer, String>) -> String {
 /// Judges the cluster by the answers of all members.
 fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
     let answers = || survey.values().flatten();
-    if let Some(split) = split(survey) {
+    if let Some(split) = describe_split(survey) {
         return ("UNAVAILABLE", split, Exit::Unavailable);
     }
     let Some(known) = answers().find_map(|answer| answer.quorum.as_ref()) else {
@@ -164,9 +165,9 @@ mod tests {
     #[test]
     fn a_curve_that_we_cannot_check_is_named() {
         let silence = "received fatal alert: HandshakeFailure: transport error".to_owned();
-        let told = line("https://a:1", &Err(silence));
+        let told = member_line("https://a:1", &Err(silence));
         assert!(told.contains("DOWN") && told.contains("curve P-521"), "{told}");
-        assert!(!line("https://a:1", &Err("connection refused".to_owned())).contains("P-521"));
+        assert!(!member_line("https://a:1", &Err("connection refused".to_owned())).contains("P-521"));
     }
 
     #[test]

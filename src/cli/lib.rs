@@ -50,7 +50,7 @@ use connect::PLACE;
 use exit::{EXIT_CODES, Exit};
 pub use explain::is_explained;
 use problem::Problem;
-pub use status::screen as status_screen;
+pub use status::render_screen as status_screen;
 
 /// Quorate runs etcd clusters on Kubernetes.
 #[derive(Parser, Debug)]
@@ -150,7 +150,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
     let result = if is_called(&arguments, completion::FOR_KUBECTL) {
         let words: Vec<String> =
             arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-        block_on(completion::answer_kubectl(command(), &words))
+        block_on(completion::answer_kubectl(build_command(), &words))
     } else {
         match parse(arguments) {
             Ok(arguments) => block_on(run(arguments)),
@@ -158,7 +158,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
                 // If this message cannot be printed either, there is no other way to report the error.
                 let printed = error.print();
                 drop(printed);
-                Ok(usage(&error))
+                Ok(print_usage(&error))
             }
         }
     };
@@ -168,8 +168,8 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         // print.
         Err(error) if terminal::reader_left(&error) => Exit::Done.into(),
         Err(error) => {
-            terminal::print_error(&problem::sentences(&error));
-            problem::exit(&error).into()
+            terminal::print_error(&problem::to_sentences(&error));
+            problem::exit_code(&error).into()
         }
     }
 }
@@ -204,7 +204,7 @@ fn is_called(arguments: &[OsString], name: &str) -> bool {
     arguments.first().and_then(|program| Path::new(program).file_name()).is_some_and(|called| called == name)
 }
 
-fn command() -> clap::Command {
+fn build_command() -> clap::Command {
     Arguments::command()
 }
 
@@ -218,7 +218,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Installation", &["crds", "operator", "version", "completion"]),
 ];
 
-fn grouped(command: clap::Command) -> clap::Command {
+fn group_subcommands(command: clap::Command) -> clap::Command {
     let group = |(heading, names): (&'static str, &[&str])| {
         let members = names
             .iter()
@@ -236,7 +236,7 @@ fn grouped(command: clap::Command) -> clap::Command {
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let shown = if is_called(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
     let arguments = verb_first(arguments);
-    let matches = examples::add(grouped(command()), shown, "")
+    let matches = examples::add_examples(group_subcommands(build_command()), shown, "")
         .bin_name(shown)
         .try_get_matches_from(&arguments)
         .map_err(|error| near_miss::with_tip(error, &arguments, shown))?;
@@ -244,7 +244,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
 }
 
 /// Help and version texts are what the user requested; all other messages of clap mean wrong usage.
-fn usage(error: &clap::Error) -> Exit {
+fn print_usage(error: &clap::Error) -> Exit {
     if error.use_stderr() { Exit::Usage } else { Exit::Done }
 }
 
@@ -281,7 +281,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Mirror(arguments) => mirror::execute(*arguments).await,
         Command::Explain(arguments) => explain::execute(&arguments),
         Command::Version(arguments) => version::execute(arguments).await,
-        Command::Completion(arguments) => completion::execute(command(), &arguments),
+        Command::Completion(arguments) => completion::execute(build_command(), &arguments),
         Command::Operator(arguments) => operator::execute(arguments).await,
     }
 }
@@ -306,7 +306,7 @@ mod tests {
             help.contains("\n\nMembers:\n  re") && help.contains(EXIT_CODES.split(',').next().unwrap()),
             "{help}"
         );
-        for name in command().get_subcommands().map(clap::Command::get_name) {
+        for name in build_command().get_subcommands().map(clap::Command::get_name) {
             assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name}: {help}");
         }
     }
@@ -381,8 +381,8 @@ mod tests {
 
     #[test]
     fn wrong_usage_is_not_mistaken_for_unavailable() {
-        assert_eq!(usage(&parsed("quorate statsu").unwrap_err()), Exit::Usage);
-        assert_eq!(usage(&parsed("quorate --help").unwrap_err()), Exit::Done);
-        assert_eq!(usage(&parsed("quorate status --timeout soon").unwrap_err()), Exit::Usage);
+        assert_eq!(print_usage(&parsed("quorate statsu").unwrap_err()), Exit::Usage);
+        assert_eq!(print_usage(&parsed("quorate --help").unwrap_err()), Exit::Done);
+        assert_eq!(print_usage(&parsed("quorate status --timeout soon").unwrap_err()), Exit::Usage);
     }
 }

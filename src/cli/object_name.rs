@@ -1,15 +1,15 @@
 //! Names of objects in arguments, also with their kind before them, as `kubectl get -o name` prints them.
 
-pub(crate) fn cluster(argument: &str) -> Result<String, String> {
+pub(crate) fn parse_cluster(argument: &str) -> Result<String, String> {
     without_kind(argument, "EtcdCluster", "ec")
 }
 
-pub(crate) fn mirror(argument: &str) -> Result<String, String> {
+pub(crate) fn parse_mirror(argument: &str) -> Result<String, String> {
     without_kind(argument, "EtcdMirror", "em")
 }
 
 /// A member has the name of its Pod.
-pub(crate) fn member(argument: &str) -> Result<String, String> {
+pub(crate) fn parse_member(argument: &str) -> Result<String, String> {
     without_kind(argument, "Pod", "po")
 }
 
@@ -32,11 +32,11 @@ mod tests {
         for argument in
             ["main", "ec/main", "EtcdCluster/main", "etcdclusters/main", "etcdcluster.quorate.dev/main"]
         {
-            assert_eq!(cluster(argument).as_deref(), Ok("main"), "{argument}");
+            assert_eq!(parse_cluster(argument).as_deref(), Ok("main"), "{argument}");
         }
-        assert_eq!(member("pod/main-1").as_deref(), Ok("main-1"));
+        assert_eq!(parse_member("pod/main-1").as_deref(), Ok("main-1"));
         for argument in ["prod/main", "em/main", "ec/"] {
-            assert!(cluster(argument).unwrap_err().contains("-n"), "{argument}");
+            assert!(parse_cluster(argument).unwrap_err().contains("-n"), "{argument}");
         }
     }
 }

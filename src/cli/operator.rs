@@ -34,13 +34,13 @@ pub(crate) struct Arguments {
     #[arg(long, env = "POD_NAMESPACE", value_name = "NAMESPACE")]
     lease_namespace: Option<String>,
     /// How long after the last renewal of the lease another replica takes over.
-    #[arg(long, env = "QUORATE_LEASE_DURATION", value_name = "DURATION", default_value = "15s", value_parser = crate::connect::positive)]
+    #[arg(long, env = "QUORATE_LEASE_DURATION", value_name = "DURATION", default_value = "15s", value_parser = crate::connect::parse_positive_duration)]
     lease_duration: Duration,
     /// How long after its last renewal the active replica stops writing; shorter than the lease's duration.
-    #[arg(long, env = "QUORATE_LEASE_RENEW_DEADLINE", value_name = "DURATION", default_value = "10s", value_parser = crate::connect::positive)]
+    #[arg(long, env = "QUORATE_LEASE_RENEW_DEADLINE", value_name = "DURATION", default_value = "10s", value_parser = crate::connect::parse_positive_duration)]
     lease_renew_deadline: Duration,
     /// Interval of the attempts to take or renew the lease; at most half of the renew deadline.
-    #[arg(long, env = "QUORATE_LEASE_RETRY_PERIOD", value_name = "DURATION", default_value = "2s", value_parser = crate::connect::positive)]
+    #[arg(long, env = "QUORATE_LEASE_RETRY_PERIOD", value_name = "DURATION", default_value = "2s", value_parser = crate::connect::parse_positive_duration)]
     lease_retry_period: Duration,
     /// Labels of the lease, as a JSON object.
     #[arg(long, env = "QUORATE_LEASE_LABELS", value_name = "JSON", default_value = "{}", value_parser = parse_labels)]
@@ -75,7 +75,7 @@ pub(crate) struct Arguments {
     #[arg(long, env = "QUORATE_ROLL_OUTS_AT_ONCE", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     roll_outs_at_once: Option<u16>,
     /// How long such a cluster must be healthy before the next one begins.
-    #[arg(long, env = "QUORATE_ROLL_OUTS_SOAK", value_name = "DURATION", default_value = "5m", value_parser = crate::connect::positive)]
+    #[arg(long, env = "QUORATE_ROLL_OUTS_SOAK", value_name = "DURATION", default_value = "5m", value_parser = crate::connect::parse_positive_duration)]
     roll_outs_soak: std::time::Duration,
     /// Labels of a custom resource that all of its objects inherit, separated by commas; a * at the end matches any text.
     #[arg(long, env = "QUORATE_INHERITED_LABELS", value_name = "KEYS", value_delimiter = ',')]
@@ -154,14 +154,19 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         groups: groups.into_iter().filter_map(|(field, group)| Some((field, group?.0))).collect(),
         etcd_repository: arguments.etcd_repository,
         etcd_tag_prefix: arguments.etcd_tag_prefix,
-        pull_secrets: named(arguments.pull_secrets),
+        pull_secrets: without_empty_names(arguments.pull_secrets),
         roll_outs: arguments.roll_outs_at_once.map(|count| RollOutLimit {
             at_once: count.into(),
             soak: arguments.roll_outs_soak.try_into().unwrap_or(jiff::SignedDuration::MAX),
         }),
     };
-    let config =
-        OperatorConfig { namespaces: named(namespaces), listen, lease_namespace, identity, installation };
+    let config = OperatorConfig {
+        namespaces: without_empty_names(namespaces),
+        listen,
+        lease_namespace,
+        identity,
+        installation,
+    };
     let inheritance =
         InheritanceRules { labels: arguments.inherited_labels, annotations: arguments.inherited_annotations };
     run_with(config, FurtherConfig { lease_times, lease_labels: arguments.lease_labels, inheritance })
@@ -184,7 +189,7 @@ async fn own_image(namespace: &str, name: &str) -> anyhow::Result<String> {
 }
 
 /// Removes empty names, as from `env: {value: ""}` in a manifest.
-fn named(names: Vec<String>) -> Vec<String> {
+fn without_empty_names(names: Vec<String>) -> Vec<String> {
     names.into_iter().filter(|name| !name.is_empty()).collect()
 }
 

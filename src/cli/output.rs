@@ -34,7 +34,7 @@ impl Output {
 
     /// The same, wrapped to the terminal.
     pub(crate) fn sentences(self, text: &str) -> anyhow::Result<()> {
-        self.text(&terminal::fit(text))
+        self.text(&terminal::wrap_to_terminal(text))
     }
 
     /// Prints the result for scripts, if it was requested.

@@ -87,7 +87,7 @@ pub(crate) fn classify(error: kube::Error, request: &Request<'_>, address: &str)
     let unreachable = |cause| Problem::Unreachable { address: address.to_owned(), cause };
     #[expect(clippy::wildcard_enum_match_arm, reason = "kube's enum depends on its features")]
     match error {
-        kube::Error::Api(status) if status.code == FORBIDDEN => forbidden(request),
+        kube::Error::Api(status) if status.code == FORBIDDEN => forbidden_problem(request),
         kube::Error::Api(status) if status.code == UNAUTHORIZED => Problem::Forbidden(format!(
             "the Kubernetes API at {address} does not accept your credentials; log in again or choose another \
              --context"
@@ -106,21 +106,21 @@ pub(crate) fn classify(error: kube::Error, request: &Request<'_>, address: &str)
         kube::Error::UpgradeConnection(kube::client::UpgradeConnectionError::ProtocolSwitch(code))
             if code.as_u16() == FORBIDDEN =>
         {
-            forbidden(request)
+            forbidden_problem(request)
         }
-        kube::Error::HyperError(source) => unreachable(innermost(&source)),
+        kube::Error::HyperError(source) => unreachable(innermost_message(&source)),
         kube::Error::Auth(_) => Problem::NoCredentials,
         // A login may have to be repeated before a request.
         kube::Error::Service(source) => match source.downcast::<Problem>() {
             Ok(problem) => *problem,
             Err(source) if source.is::<AuthError>() => Problem::NoCredentials,
-            Err(source) => unreachable(innermost(source.as_ref())),
+            Err(source) => unreachable(innermost_message(source.as_ref())),
         },
         other => Problem::Request { request: request.to_string(), source: Box::new(other) },
     }
 }
 
-fn forbidden(request: &Request<'_>) -> Problem {
+fn forbidden_problem(request: &Request<'_>) -> Problem {
     let narrower = match request.namespace {
         Some(_) => "",
         None => ", or name one namespace with -n",
@@ -130,7 +130,7 @@ fn forbidden(request: &Request<'_>) -> Problem {
     ))
 }
 
-pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+pub(crate) fn innermost_message(error: &(dyn std::error::Error + 'static)) -> String {
     let mut deepest = error;
     while let Some(source) = deepest.source() {
         deepest = source;
@@ -139,7 +139,7 @@ pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// The exit code for an error.
-pub(crate) fn exit(error: &anyhow::Error) -> Exit {
+pub(crate) fn exit_code(error: &anyhow::Error) -> Exit {
     if matches!(error.downcast_ref(), Some(JobError::Late(_))) {
         return Exit::Timeout;
     }
@@ -160,7 +160,7 @@ pub(crate) fn exit(error: &anyhow::Error) -> Exit {
 }
 
 /// One sentence for each error in the chain. An error whose text is already part of the previous one is left out.
-pub(crate) fn sentences(error: &anyhow::Error) -> String {
+pub(crate) fn to_sentences(error: &anyhow::Error) -> String {
     let mut lines: Vec<String> = Vec::new();
     let mut above = String::new();
     for cause in error.chain() {
@@ -189,8 +189,8 @@ mod tests {
 
     fn check(error: kube::Error, code: Exit, expected: &Expect) {
         let error = anyhow::Error::from(classify(error, &LIST, "https://10.0.0.1:6443"));
-        assert_eq!(exit(&error), code);
-        expected.assert_eq(&sentences(&error));
+        assert_eq!(exit_code(&error), code);
+        expected.assert_eq(&to_sentences(&error));
     }
 
     fn answer(code: u16, reason: &str, message: &str) -> kube::Error {
@@ -261,6 +261,6 @@ mod tests {
         expect![[r#"
             Error: no picture.
               because: could not write: the disk is full."#]]
-        .assert_eq(&sentences(&error));
+        .assert_eq(&to_sentences(&error));
     }
 }

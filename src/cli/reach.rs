@@ -29,11 +29,11 @@ use rustls::sign::CertifiedKey;
 
 use crate::clusters;
 use crate::connect::{self, Host};
-use crate::ctl::{Forward, identity_of, secret};
+use crate::ctl::{Forward, client_secret_name, identity_of};
 use crate::problem::Problem;
 
 /// Longer credentials are a mistake.
-const LONGEST: u64 = 1 << 20;
+const MAX_CREDENTIAL_BYTES: u64 = 1 << 20;
 
 /// Members of any etcd.
 #[derive(clap::Args, Debug)]
@@ -95,7 +95,7 @@ impl MetricsUrls {
             return Ok(Members { metrics, ..target.open(name).await? });
         };
         let host = target.connection.open().await?;
-        let mut members = forward(&host, name).await?;
+        let mut members = forward_to_members(&host, name).await?;
         // A member's client port may have only gRPC.
         for member in members.reached.addresses.keys() {
             // Its Pod may have gone meanwhile.
@@ -133,7 +133,7 @@ impl Target {
     /// Connects to the members of the EtcdCluster `name`, as etcd's user root, or to the endpoints.
     pub(crate) async fn open(&self, name: Option<&str>) -> anyhow::Result<Members> {
         match (name, self.endpoints.urls.is_empty()) {
-            (Some(name), true) => forward(&self.connection.open().await?, name).await,
+            (Some(name), true) => forward_to_members(&self.connection.open().await?, name).await,
             (None, false) => self.endpoints.open().await,
             (Some(_), false) | (None, true) => {
                 let what = "name an EtcdCluster, or give the URLs of another etcd with --endpoints";
@@ -144,9 +144,9 @@ impl Target {
 }
 
 /// Connects to the members of an EtcdCluster, as etcd's user root.
-pub(crate) async fn forward(host: &Host, name: &str) -> anyhow::Result<Members> {
-    let cluster = clusters::read(host, name).await?;
-    let identity = match secret(&cluster, name, true)? {
+pub(crate) async fn forward_to_members(host: &Host, name: &str) -> anyhow::Result<Members> {
+    let cluster = clusters::read_cluster(host, name).await?;
+    let identity = match client_secret_name(&cluster, name, true)? {
         Some(secret) => Some(identity_of(host, name, &secret).await?),
         None => None,
     };
@@ -171,7 +171,7 @@ pub(crate) async fn forward(host: &Host, name: &str) -> anyhow::Result<Members> 
     let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
     match refused {
         Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {
-            Err(hibernated(name).into())
+            Err(hibernated_problem(name).into())
         }
         Some(error) if addresses.is_empty() => Err(error),
         Some(_) | None => Ok(Members {
@@ -193,7 +193,7 @@ impl Endpoints {
         let (addresses, identity) = self.read()?;
         let mut dialer = Dialer::new(identity.as_ref());
         if let (Some(user), Some(file)) = (&self.user, &self.password_file) {
-            dialer.login = Some(login(user, &credential_file(file, text)?));
+            dialer.login = Some(read_login(user, &credential_file(file, text)?));
             // It is tried first, so that a wrong password does not look like members that are down.
             for address in addresses.values() {
                 let source = match dialer.connect(address).await {
@@ -223,7 +223,7 @@ impl Endpoints {
 
     /// Reads the URLs and the certificates.
     pub(crate) fn read(&self) -> anyhow::Result<(BTreeMap<String, Address>, Option<ClientIdentity>)> {
-        let addresses = addresses(&self.urls)?;
+        let addresses = parse_addresses(&self.urls)?;
         let identity = self.identity()?;
         if self.urls.iter().any(|url| url.starts_with("https://")) != identity.is_some() {
             let what = "https:// endpoints need --cacert, and http:// endpoints must not have it";
@@ -234,7 +234,7 @@ impl Endpoints {
 
     fn identity(&self) -> anyhow::Result<Option<ClientIdentity>> {
         let Some(authority) = &self.cacert else { return Ok(None) };
-        let authority = trusted(authority)?.into_bytes();
+        let authority = read_cas(authority)?.into_bytes();
         let (Some(certificate), Some(key_file)) = (&self.cert, &self.key) else {
             return Ok(Some(ClientIdentity { authority, certificate: Vec::new(), key: Vec::new() }));
         };
@@ -256,12 +256,12 @@ impl Endpoints {
     }
 }
 
-pub(crate) fn hibernated(cluster: &str) -> Problem {
+pub(crate) fn hibernated_problem(cluster: &str) -> Problem {
     Problem::Other(format!("{cluster} is hibernated: set spec.state to Running"))
 }
 
 /// Reads a file with CAs. With none that can be used, every member would look down.
-fn trusted(file: &Path) -> anyhow::Result<String> {
+fn read_cas(file: &Path) -> anyhow::Result<String> {
     let pem = credential_file(file, certificates)?;
     let all = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
     if rustls::RootCertStore::empty().add_parsable_certificates(all).0 == 0 {
@@ -286,20 +286,20 @@ pub(crate) fn credential_file(
     parse: fn(&[u8]) -> Result<String, InvalidCredentialFile>,
 ) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
-    let read = File::open(file).and_then(|file| file.take(LONGEST + 1).read_to_end(&mut bytes));
-    if read.with_context(|| format!("could not read {}", file.display()))? as u64 > LONGEST {
+    let read = File::open(file).and_then(|file| file.take(MAX_CREDENTIAL_BYTES + 1).read_to_end(&mut bytes));
+    if read.with_context(|| format!("could not read {}", file.display()))? as u64 > MAX_CREDENTIAL_BYTES {
         return Err(Problem::Usage(format!("{} is too long for credentials", file.display())).into());
     }
     Ok(parse(&bytes).map_err(|why| Problem::Usage(format!("{} cannot be used: {why}", file.display())))?)
 }
 
 /// A file or a Secret may have a newline after the password.
-pub(crate) fn login(user: &str, password: &str) -> Login {
+pub(crate) fn read_login(user: &str, password: &str) -> Login {
     Login { user: user.to_owned(), password: password.trim_end_matches(['\r', '\n']).to_owned() }
 }
 
 /// Addresses of client URLs.
-fn addresses(endpoints: &[String]) -> Result<BTreeMap<String, Address>, Problem> {
+fn parse_addresses(endpoints: &[String]) -> Result<BTreeMap<String, Address>, Problem> {
     let address = |url: &String| {
         let wrong =
             || Problem::Usage(format!("{url} is not a client URL; use one such as https://10.0.0.1:2379"));
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn an_endpoint_is_a_url_with_a_port() {
-        let of = |url: &str| addresses(&[url.to_owned()]).ok().and_then(|mut all| all.remove(url));
+        let of = |url: &str| parse_addresses(&[url.to_owned()]).ok().and_then(|mut all| all.remove(url));
         assert_eq!(of("https://10.0.0.1:2379").unwrap().name, "10.0.0.1");
         assert_eq!(of("http://[::1]:2379").unwrap().dial, "[::1]:2379");
         assert!(["10.0.0.1:2379", "https://10.0.0.1", "etcd"].iter().all(|wrong| of(wrong).is_none()));

@@ -40,10 +40,10 @@ const FIRST_STATUS: Duration = Duration::from_secs(5);
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::parse_cluster)]
     cluster: String,
     /// Name of the member to replace, such as main-2.
-    #[arg(value_name = "MEMBER", required_unless_present = "on_node", conflicts_with = "on_node", value_parser = crate::object_name::member)]
+    #[arg(value_name = "MEMBER", required_unless_present = "on_node", conflicts_with = "on_node", value_parser = crate::object_name::parse_member)]
     member: Option<String>,
     /// Replace the member on this node.
     #[arg(long, value_name = "NODE")]
@@ -70,7 +70,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Show the steps until the replacement has ended, or until this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::parse_duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,
@@ -91,13 +91,15 @@ enum Strategy {
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     let mut object = arguments.object();
-    let (status, quota) = match clusters::read(&host, &arguments.cluster).await {
+    let (status, quota) = match clusters::read_cluster(&host, &arguments.cluster).await {
         Ok(cluster) => {
-            clusters::inherited(&host, &cluster).await.add_without_record(&mut object.metadata);
+            clusters::read_inherited(&host, &cluster).await.add_without_record(&mut object.metadata);
             (cluster.status.unwrap_or_default(), cluster.spec.quota_backend)
         }
         // Earlier releases needed this permission only for a dry run.
-        Err(error) if problem::exit(&error) == Exit::Forbidden && !arguments.dry_run => Default::default(),
+        Err(error) if problem::exit_code(&error) == Exit::Forbidden && !arguments.dry_run => {
+            Default::default()
+        }
         Err(error) => return Err(error),
     };
     if !status.members.is_empty() {
@@ -122,7 +124,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     terminal::print(&format!("etcdmemberreplacement.quorate.dev/{name} created\n"))?;
     let watch = format!("kubectl get emr {name} {} --watch", arguments.connection.for_kubectl(&host));
     if let Some(longest) = arguments.wait {
-        return follow(&host, replacements.api, &name, longest, &watch).await;
+        return follow_replacement(&host, replacements.api, &name, longest, &watch).await;
     }
     if let Some(rejected) =
         first_status(&replacements, &name).await.filter(|status| status.phase == Some(Phase::Rejected))
@@ -209,7 +211,7 @@ impl Arguments {
         let Some(zone) = &self.to_zone else { return };
         if host.global::<Node>().labelled(&format!("{ZONE}={zone}")).await.is_ok_and(|nodes| nodes.is_empty())
         {
-            terminal::print_error(&terminal::fit(&format!(
+            terminal::print_error(&terminal::wrap_to_terminal(&format!(
                 "Warning: no node is in the zone {zone}, so the new member waits for one. Deleting the EtcdMemberReplacement cancels it."
             )));
         }
@@ -218,10 +220,10 @@ impl Arguments {
     /// Checks that node and storage class exist, if the user may read them.
     async fn find_place(&self, host: &Host) -> anyhow::Result<()> {
         if let Some(node) = &self.to_node {
-            exists(host.global::<Node>(), node).await?;
+            check_exists(host.global::<Node>(), node).await?;
         }
         if let Some(class) = &self.storage_class {
-            exists(host.global::<StorageClass>(), class).await?;
+            check_exists(host.global::<StorageClass>(), class).await?;
         }
         Ok(())
     }
@@ -250,7 +252,7 @@ impl Arguments {
     }
 }
 
-async fn exists<K: Clone + Debug + DeserializeOwned>(
+async fn check_exists<K: Clone + Debug + DeserializeOwned>(
     objects: Objects<'_, K>,
     name: &str,
 ) -> anyhow::Result<()> {
@@ -265,7 +267,7 @@ async fn exists<K: Clone + Debug + DeserializeOwned>(
 }
 
 /// Prints every change until the replacement has ended.
-async fn follow(
+async fn follow_replacement(
     host: &Host,
     api: Api<EtcdMemberReplacement>,
     name: &str,
@@ -278,9 +280,9 @@ async fn follow(
         while let Some(object) = changes.try_next().await? {
             let Some(object) = object else { return Ok(None) };
             let status = object.status.unwrap_or_default();
-            let line = line(&status);
+            let line = status_line(&status);
             if line != last {
-                terminal::print(&terminal::fit(&line))?;
+                terminal::print(&terminal::wrap_to_terminal(&line))?;
                 last = line;
             }
             if let Some(phase) = status.phase.filter(|phase| phase.is_over()) {
@@ -307,7 +309,7 @@ async fn follow(
     }
 }
 
-fn line(status: &EtcdMemberReplacementStatus) -> String {
+fn status_line(status: &EtcdMemberReplacementStatus) -> String {
     let phase = status.phase.unwrap_or_default();
     let step = status.step.as_deref().unwrap_or("-");
     let message = status.message.as_deref().unwrap_or("The operator has not looked at it yet.");

@@ -17,23 +17,23 @@ use crate::problem::Problem;
 use crate::{clusters, connect, status, terminal};
 
 /// Time between two reads of the status.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const NO_DISPUTE: &str =
     "there is nothing to resolve: the operator has recorded no difference between the members' data";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::parse_cluster)]
     cluster: String,
     /// The member whose data are right, such as main-1. `diff --members` shows what each one has.
-    #[arg(long, value_name = "MEMBER", value_parser = crate::object_name::member)]
+    #[arg(long, value_name = "MEMBER", value_parser = crate::object_name::parse_member)]
     keep: String,
     /// Only show which members would be rebuilt.
     #[arg(long)]
     dry_run: bool,
     /// Show the steps until the members are rebuilt and healthy, or until this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::parse_duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,
@@ -47,14 +47,14 @@ struct Choice {
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { cluster: name, keep, dry_run, wait, connection } = &arguments;
     let host = connection.open().await?;
-    let cluster = clusters::read(&host, name).await?;
+    let cluster = clusters::read_cluster(&host, name).await?;
     if cluster.status.as_ref().is_none_or(|status| status.dispute.is_none()) {
         // It does not request the comparison itself, which could rebuild the very member that the user wants to keep.
         let request = how_to_request(&cluster, &connection.for_kubectl(&host));
         return Err(Problem::Other(format!("{NO_DISPUTE}. {request}")).into());
     }
     let Choice { annotation, consequences } =
-        choose(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
+        choose_data(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
     let (objects, parameters) =
         (host.objects::<EtcdCluster>(), PatchParams { dry_run: *dry_run, ..PatchParams::default() });
     let patch = Patch::Merge(
@@ -66,7 +66,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match wait {
         _ if *dry_run => terminal::print("Nothing was changed yet.\n")?,
         None => terminal::print(&format!("Watch its progress with: {watch}\n"))?,
-        Some(longest) if follow(&host, name, *longest).await? => {}
+        Some(longest) if follow_resolution(&host, name, *longest).await? => {}
         Some(longest) => {
             terminal::print_error(&format!("not done in {} s; it continues: {watch}", longest.as_secs_f64()));
             return Ok(Exit::Timeout);
@@ -80,7 +80,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn choose(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String> {
+fn choose_data(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String> {
     let names = |members: &[&MemberStatus]| {
         members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
     };
@@ -142,12 +142,12 @@ fn choose(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String> {
 }
 
 /// Prints every change of the cluster's state. Returns whether all members were back in time.
-async fn follow(host: &Host, name: &str, longest: Duration) -> anyhow::Result<bool> {
+async fn follow_resolution(host: &Host, name: &str, longest: Duration) -> anyhow::Result<bool> {
     let (begun, mut last) = (Instant::now(), String::new());
     while begun.elapsed() < longest {
-        tokio::time::sleep(PAUSE).await;
-        let cluster = clusters::read(host, name).await?;
-        let (word, phrase) = status::verdict(&cluster);
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let cluster = clusters::read_cluster(host, name).await?;
+        let (word, phrase) = status::state_and_phrase(&cluster);
         let line = format!("{word}  {phrase}\n");
         if line != last {
             terminal::print(&line)?;
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_choice_names_who_is_rebuilt_and_an_overruled_majority() {
-        let choice = choose(&tie(), "main-0").unwrap();
+        let choice = choose_data(&tie(), "main-0").unwrap();
         assert_eq!(choice.annotation, "a0@then");
         expect_test::expect![[r#"
             Kept: the data of main-0.
@@ -190,8 +190,8 @@ mod tests {
         .assert_eq(&choice.consequences);
         let mut outvoted = tie();
         outvoted.members[2].unverified = false;
-        assert!(choose(&outvoted, "main-0").unwrap().consequences.contains("overrules a majority"));
-        let other = choose(&tie(), "main-2").unwrap().consequences;
+        assert!(choose_data(&outvoted, "main-0").unwrap().consequences.contains("overrules a majority"));
+        let other = choose_data(&tie(), "main-2").unwrap().consequences;
         assert!(other.contains("Rebuilt: main-0.") && !other.contains("Warning"), "{other}");
     }
 
@@ -200,7 +200,7 @@ mod tests {
         let refuses = |edit: fn(&mut EtcdClusterStatus), expected: &str| {
             let mut status = tie();
             edit(&mut status);
-            let refusal = choose(&status, "main-0").err().unwrap();
+            let refusal = choose_data(&status, "main-0").err().unwrap();
             assert!(refusal.contains(expected), "{refusal}");
         };
         refuses(|status| status.dispute = None, "nothing to resolve");
@@ -213,6 +213,6 @@ mod tests {
     fn members_that_were_not_compared_are_not_taken_for_equal() {
         let mut status = tie();
         status.dispute.as_mut().unwrap().members.truncate(1);
-        assert!(choose(&status, "main-1").unwrap().consequences.contains("Rebuilt: main-0, main-2."));
+        assert!(choose_data(&status, "main-1").unwrap().consequences.contains("Rebuilt: main-0, main-2."));
     }
 }

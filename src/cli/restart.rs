@@ -18,20 +18,20 @@ use crate::problem::Problem;
 use crate::{clusters, connect, terminal};
 
 /// Time between two looks at the members.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// What the operator has waited for this long is printed. Shorter waits are part of every restart.
 const NOTABLE_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "CLUSTER", value_parser = crate::object_name::parse_cluster)]
     cluster: String,
     /// Members to restart, such as main-1; default: all.
-    #[arg(value_name = "MEMBER", value_parser = crate::object_name::member)]
+    #[arg(value_name = "MEMBER", value_parser = crate::object_name::parse_member)]
     members: Vec<String>,
     /// Return when all of them have restarted and every member is healthy, or when this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "1h", value_parser = connect::parse_duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     connection: connect::Options,
@@ -40,8 +40,8 @@ pub(crate) struct Arguments {
 /// Marks the members' Pods. With `--wait` it returns when the members have restarted.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
-    let cluster = clusters::read(&host, &arguments.cluster).await?;
-    let running = pods(&host, &cluster.name_any()).await?;
+    let cluster = clusters::read_cluster(&host, &arguments.cluster).await?;
+    let running = read_pod_uids(&host, &cluster.name_any()).await?;
     if running.is_empty() {
         return Err(Problem::Other(format!("{} has no running member", arguments.cluster)).into());
     }
@@ -87,7 +87,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         terminal::print(&format!("Watch it with: kubectl get ec {named} --watch\n"))?;
         return Ok(Exit::Done);
     };
-    let exit = follow(&host, &arguments.cluster, meant, longest).await?;
+    let exit = follow_restarts(&host, &arguments.cluster, meant, longest).await?;
     if matches!(exit, Exit::Timeout) {
         let seconds = longest.as_secs_f64();
         terminal::print_error(&format!(
@@ -98,14 +98,14 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// UIDs of the members' Pods, by name.
-pub(crate) async fn pods(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<String, String>> {
+pub(crate) async fn read_pod_uids(host: &Host, cluster: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let found =
         host.objects::<Pod>().labelled(&format!("{}={cluster},{}", names::CLUSTER, names::MEMBER)).await?;
     found.into_iter().map(|pod| Ok((pod.name_any(), pod.uid().context("a Pod has no UID")?))).collect()
 }
 
 /// Prints each member that has restarted, and what may hold up the others, until all have and are healthy.
-async fn follow(
+async fn follow_restarts(
     host: &Host,
     cluster: &str,
     mut waiting: BTreeMap<String, String>,
@@ -114,14 +114,14 @@ async fn follow(
     let (begun, mut reported) = (Instant::now(), None);
     let mut work = Work::default();
     while begun.elapsed() < longest {
-        tokio::time::sleep(LOOK).await;
-        let now = pods(host, cluster).await?;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let now = read_pod_uids(host, cluster).await?;
         let done = |name: &String, uid: &mut String| now.get(name).is_some_and(|now| now != uid);
         let restarted: Vec<String> = waiting.extract_if(.., done).map(|(name, _)| name).collect();
         for name in restarted {
             terminal::print(&format!("{name} has a new Pod\n"))?;
         }
-        let object = clusters::read(host, cluster).await?;
+        let object = clusters::read_cluster(host, cluster).await?;
         let EtcdClusterStatus { members, conditions, .. } = object.status.unwrap_or_default();
         let has_left = |name: &String, _: &mut String| {
             !members.is_empty() && members.iter().all(|member| member.name != *name)

@@ -38,7 +38,7 @@ impl Ink {
 }
 
 /// Minimum width for wrapped sentences. In a narrower column the terminal wraps the lines.
-const NARROWEST: usize = 30;
+const MIN_WRAP_WIDTH: usize = 30;
 /// The same for the last column of a table.
 const NARROWEST_COLUMN: usize = 40;
 
@@ -56,11 +56,11 @@ impl Style {
     }
 
     pub(crate) fn bar(&self, percent: u64, ink: Ink) -> String {
-        const CELLS: u64 = 24;
+        const BAR_WIDTH: u64 = 24;
         // Half a cell is rounded up, and a bar above 0 % has at least one full cell.
-        let filled = ((percent.min(100) * CELLS + 50) / 100).max(u64::from(percent > 0));
+        let filled = ((percent.min(100) * BAR_WIDTH + 50) / 100).max(u64::from(percent > 0));
         let filled = usize::try_from(filled).unwrap_or(0);
-        let empty = usize::try_from(CELLS).unwrap_or(0).saturating_sub(filled);
+        let empty = usize::try_from(BAR_WIDTH).unwrap_or(0).saturating_sub(filled);
         let full = self.paint(&self.symbol("█", "#").repeat(filled), ink);
         format!("{full}{}", self.paint(&self.symbol("░", "-").repeat(empty), Ink::Faint))
     }
@@ -68,7 +68,7 @@ impl Style {
     /// Wraps a sentence that begins in the column `indent`, and indents the following lines.
     pub(crate) fn wrap(&self, text: &str, indent: usize) -> String {
         let Some(room) =
-            self.width.and_then(|width| width.checked_sub(indent)).filter(|room| *room >= NARROWEST)
+            self.width.and_then(|width| width.checked_sub(indent)).filter(|room| *room >= MIN_WRAP_WIDTH)
         else {
             return text.to_owned();
         };
@@ -76,7 +76,7 @@ impl Style {
         for word in text.split(' ') {
             match lines.last_mut() {
                 Some(line) if line.is_empty() => line.push_str(word),
-                Some(line) if columns(line) + 1 + columns(word) <= room => {
+                Some(line) if display_width(line) + 1 + display_width(word) <= room => {
                     line.push(' ');
                     line.push_str(word);
                 }
@@ -91,7 +91,7 @@ impl Style {
     pub(crate) fn wrap_lines(&self, text: &str) -> String {
         let wrapped = |line: &str| {
             let words = line.trim_start();
-            if self.width.is_none_or(|width| columns(line) <= width)
+            if self.width.is_none_or(|width| display_width(line) <= width)
                 || line.starts_with("    ") && !line.starts_with("     ")
                 || line.starts_with("  kubectl ")
             {
@@ -100,12 +100,12 @@ impl Style {
             let after_label = words.split_once("  ").map(|(_, rest)| rest.trim_start());
             let rest = words.strip_prefix("- ").or(after_label).unwrap_or(words);
             let label = line.strip_suffix(rest).unwrap_or_default();
-            if self.width.is_some_and(|width| width < columns(label) + NARROWEST_COLUMN)
+            if self.width.is_some_and(|width| width < display_width(label) + NARROWEST_COLUMN)
                 && !label.trim().is_empty()
             {
                 return format!("{}\n  {}", label.trim_end(), self.wrap(rest, 2));
             }
-            format!("{label}{}", self.wrap(rest, columns(label)))
+            format!("{label}{}", self.wrap(rest, display_width(label)))
         };
         text.split('\n').map(wrapped).collect::<Vec<_>>().join("\n")
     }
@@ -125,7 +125,7 @@ impl Style {
 }
 
 /// The columns that a text takes on a terminal. Colours take none.
-pub(crate) fn columns(text: &str) -> usize {
+pub(crate) fn display_width(text: &str) -> usize {
     let mut parts = text.split('\x1b');
     let first = parts.next().unwrap_or_default();
     let others = parts.map(|part| part.split_once('m').map_or(part, |(_, shown)| shown));
@@ -134,14 +134,14 @@ pub(crate) fn columns(text: &str) -> usize {
 
 /// A stored time without the fraction of its second.
 pub(crate) fn whole_seconds(time: &str) -> String {
-    time.parse::<Timestamp>().map_or_else(|_| printable(time), |time| format!("{time:.0}"))
+    time.parse::<Timestamp>().map_or_else(|_| strip_control_characters(time), |time| format!("{time:.0}"))
 }
 
 pub(crate) type Cell = (String, Ink);
 
 /// Formats a table with aligned columns, two spaces apart, without spaces at the end of a line. The last column may
 /// have sentences: they are wrapped, and go below their row if the column is too narrow for that.
-pub(crate) fn table(rows: &[Vec<Cell>], style: &Style) -> String {
+pub(crate) fn format_table(rows: &[Vec<Cell>], style: &Style) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|(text, _)| text.chars().count()).max().unwrap_or(0)
@@ -159,7 +159,8 @@ pub(crate) fn table(rows: &[Vec<Cell>], style: &Style) -> String {
             }
             let last = column + 1 == count;
             let room = style.width.map(|width| width.saturating_sub(indent));
-            if last && column > 0 && room.is_some_and(|room| room < columns(text).min(NARROWEST_COLUMN)) {
+            if last && column > 0 && room.is_some_and(|room| room < display_width(text).min(NARROWEST_COLUMN))
+            {
                 line = format!("{line}\n  {}", style.paint(&style.wrap(text, 2), *ink));
                 continue;
             }
@@ -175,7 +176,7 @@ pub(crate) fn table(rows: &[Vec<Cell>], style: &Style) -> String {
 }
 
 /// Removes control characters, so that text from outside cannot control the terminal.
-pub(crate) fn printable(text: &str) -> String {
+pub(crate) fn strip_control_characters(text: &str) -> String {
     let one_line = |character: char| if character.is_control() { ' ' } else { character };
     text.trim().chars().map(one_line).collect()
 }
@@ -201,7 +202,7 @@ mod tests {
 
     #[test]
     fn what_comes_from_outside_cannot_steer_the_terminal() {
-        assert_eq!(printable("panic:\n\x1b[2Jgone\t"), "panic:  [2Jgone");
+        assert_eq!(strip_control_characters("panic:\n\x1b[2Jgone\t"), "panic:  [2Jgone");
     }
 
     #[test]
@@ -213,7 +214,7 @@ mod tests {
             style.wrap_lines("Clients   get no answer until the data are restored\n"),
             "Clients   get no answer until the data are\n          restored\n"
         );
-        assert_eq!(columns(&format!("a {} c", style.paint("bb", Ink::Bad))), 6);
+        assert_eq!(display_width(&format!("a {} c", style.paint("bb", Ink::Bad))), 6);
     }
 
     #[test]

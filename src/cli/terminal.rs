@@ -72,17 +72,17 @@ impl Appearance {
 }
 
 /// For a command without the flags of [`Appearance`]. Its lines are not wrapped.
-pub(crate) fn style() -> Style {
+pub(crate) fn default_style() -> Style {
     Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() }
 }
 
 /// The same with the terminal's width.
 pub(crate) fn fitting_style() -> Style {
-    Style { width: width(), ..style() }
+    Style { width: width(), ..default_style() }
 }
 
 /// Wraps the lines of a text to the terminal, if there is one.
-pub(crate) fn fit(text: &str) -> String {
+pub(crate) fn wrap_to_terminal(text: &str) -> String {
     fitting_style().wrap_lines(text)
 }
 
@@ -139,14 +139,14 @@ pub(crate) fn can_ask() -> bool {
 }
 
 /// Asks on standard error. Anything but yes, also the end of the input, means no.
-pub(crate) fn confirms(question: &str) -> bool {
-    update(&format!("{question} [y/N] "));
+pub(crate) fn ask_for_confirmation(question: &str) -> bool {
+    update_line(&format!("{question} [y/N] "));
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
 /// A word of a command that the user copies into a shell.
-pub(crate) fn quoted(word: &str) -> String {
+pub(crate) fn shell_quote(word: &str) -> String {
     if word.chars().all(|one| one.is_ascii_alphanumeric() || "-_./:@".contains(one)) {
         return word.to_owned();
     }
@@ -160,7 +160,7 @@ pub(crate) struct Progress {
 }
 
 /// Time between two changes of the line.
-const PAUSE: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Progress {
     /// `what` follows the percentage.
@@ -170,22 +170,22 @@ impl Progress {
 
     /// Shows that `done` of `all` is done.
     pub(crate) fn report(&self, done: u64, all: u64) {
-        let is_new = self.shown.get().is_none_or(|at| at.elapsed() >= PAUSE);
+        let is_new = self.shown.get().is_none_or(|at| at.elapsed() >= REDRAW_INTERVAL);
         if io::stderr().is_terminal() && is_new {
             let percent = done.saturating_mul(100).checked_div(all).unwrap_or(100);
-            update(&format!("\r{percent:3} % {}", self.what));
+            update_line(&format!("\r{percent:3} % {}", self.what));
             self.shown.set(Some(Instant::now()));
         }
     }
 }
 
 /// A [`Progress`] for another crate.
-pub(crate) fn progress(what: &'static str) -> Box<dyn Fn(u64, u64)> {
+pub(crate) fn progress_callback(what: &'static str) -> Box<dyn Fn(u64, u64)> {
     let progress = Progress::new(what);
     Box::new(move |done, all| progress.report(done, all))
 }
 
-fn update(line: &str) {
+fn update_line(line: &str) {
     let mut output = io::stderr().lock();
     let written = write!(output, "{line}").and_then(|()| output.flush());
     drop(written);
@@ -195,7 +195,7 @@ impl Drop for Progress {
     fn drop(&mut self) {
         if self.shown.get().is_some() {
             // The line goes.
-            update(&format!("\r{}\r", " ".repeat(self.what.len() + 8)));
+            update_line(&format!("\r{}\r", " ".repeat(self.what.len() + 8)));
         }
     }
 }

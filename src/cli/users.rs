@@ -13,16 +13,16 @@ use crate::connect::{self, Host};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::style::{Ink, Style, printable, table};
+use crate::style::{Ink, Style, format_table, strip_control_characters};
 use crate::{clusters, ctl, terminal};
 
 /// Pods or users that are named in a sentence.
-const MOST_NAMED: usize = 10;
+const MAX_NAMED: usize = 10;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     name: String,
     #[command(flatten)]
     connection: connect::Options,
@@ -32,8 +32,8 @@ pub(crate) struct Arguments {
 
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
-    let cluster = clusters::read(&host, &arguments.name).await?;
-    let users = users(&host, &cluster).await?;
+    let cluster = clusters::read_cluster(&host, &arguments.name).await?;
+    let users = list_users(&host, &cluster).await?;
     let locked_out = if cluster.spec.auth.enabled {
         Vec::new()
     } else {
@@ -46,8 +46,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             &json!({"auth": cluster.spec.auth.enabled, "users": users, "lockedOutByAuth": locked_out}),
         )?;
     } else {
-        let style = Style { ascii: true, width: terminal::width(), ..terminal::style() };
-        terminal::print(&render(&cluster, &users, &locked_out, &style))?;
+        let style = Style { ascii: true, width: terminal::width(), ..terminal::default_style() };
+        terminal::print(&render_users(&cluster, &users, &locked_out, &style))?;
     }
     Ok(if users.iter().all(is_ready) { Exit::Done } else { Exit::Degraded })
 }
@@ -57,7 +57,7 @@ fn is_ready(user: &EtcdUser) -> bool {
 }
 
 /// From all namespaces, or else from those with consent that this user may read.
-async fn users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<EtcdUser>> {
+async fn list_users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<EtcdUser>> {
     let mut users = match host.objects_in::<EtcdUser>(None).labelled("").await {
         Err(Problem::Forbidden(_)) => {
             let mut users = Vec::new();
@@ -83,7 +83,9 @@ async fn users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<EtcdUse
 
 /// The Pods in the cluster's namespace that mount the Secret which all applications share; none if they cannot be listed.
 async fn shared_by(host: &Host, cluster: &EtcdCluster) -> Vec<String> {
-    let Ok(Some(secret)) = ctl::secret(cluster, &cluster.name_any(), false) else { return Vec::new() };
+    let Ok(Some(secret)) = ctl::client_secret_name(cluster, &cluster.name_any(), false) else {
+        return Vec::new();
+    };
     let mounts = |pod: &Pod| {
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         volumes.filter_map(|volume| volume.secret.as_ref()?.secret_name.as_ref()).any(|name| *name == secret)
@@ -102,14 +104,14 @@ fn locked_out(cluster: &EtcdCluster, users: &[EtcdUser], pods: &[String]) -> Vec
         Give each an EtcdUser with password: true."
         .to_owned();
     if !pods.is_empty() {
-        let more = if pods.len() > MOST_NAMED {
-            format!(" and {} more", pods.len() - MOST_NAMED)
+        let more = if pods.len() > MAX_NAMED {
+            format!(" and {} more", pods.len() - MAX_NAMED)
         } else {
             String::new()
         };
         shared += &format!(
             " These Pods mount the shared one: {}{more}.",
-            pods.get(..MOST_NAMED).unwrap_or(pods).join(", ")
+            pods.get(..MAX_NAMED).unwrap_or(pods).join(", ")
         );
     }
     let mut all = vec![shared];
@@ -140,16 +142,16 @@ fn locked_out(cluster: &EtcdCluster, users: &[EtcdUser], pods: &[String]) -> Vec
     all
 }
 
-fn permission(permission: &Permission) -> String {
+fn format_permission(permission: &Permission) -> String {
     let access = if permission.access == Access::Read { "r" } else { "rw" };
-    printable(&format!(
+    strip_control_characters(&format!(
         "{access} {}{}",
         permission.start(),
         if permission.prefix.is_some() { "*" } else { "" }
     ))
 }
 
-fn render(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], style: &Style) -> String {
+fn render_users(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], style: &Style) -> String {
     let mut rows = vec![
         ["USER", "LOGIN", "STATUS", "SIZE", "REQUESTS"]
             .map(|title| (title.to_owned(), Ink::Heading))
@@ -162,35 +164,38 @@ fn render(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String], styl
             (user.user_name(), Ink::Plain),
             (if user.spec.password { "password" } else { "certificate" }.to_owned(), Ink::Plain),
             (
-                printable(status.reason.as_deref().unwrap_or("Pending")),
+                strip_control_characters(status.reason.as_deref().unwrap_or("Pending")),
                 if is_ready(user) { Ink::Good } else { Ink::Bad },
             ),
             (
                 status.size_bytes.map_or("-".to_owned(), |bytes| format_bytes(bytes.unsigned_abs())),
                 Ink::Plain,
             ),
-            (user.spec.permissions.iter().map(permission).collect::<Vec<_>>().join(", "), Ink::Plain),
+            (user.spec.permissions.iter().map(format_permission).collect::<Vec<_>>().join(", "), Ink::Plain),
         ]);
         if let Some(condition) = status.conditions.first().filter(|_| !is_ready(user)) {
             notes += &format!(
                 "\n{}\n",
-                style.wrap(&printable(&format!("{}: {}", user.user_name(), condition.message)), 0)
+                style.wrap(
+                    &strip_control_characters(&format!("{}: {}", user.user_name(), condition.message)),
+                    0
+                )
             );
         }
     }
     let renamed = users.iter().filter(|user| user.etcd_name() != user.user_name());
-    let renamed: Vec<String> = renamed.take(MOST_NAMED).map(EtcdUser::etcd_name).collect();
+    let renamed: Vec<String> = renamed.take(MAX_NAMED).map(EtcdUser::etcd_name).collect();
     if !renamed.is_empty() {
         let note = format!(
             "After a revocation, these users have a number in etcd: {}. A watch that was opened before lasts until its member restarts.",
             renamed.join(", ")
         );
-        notes += &format!("\n{}\n", style.wrap(&printable(&note), 0));
+        notes += &format!("\n{}\n", style.wrap(&strip_control_characters(&note), 0));
     }
     let mut text = if users.is_empty() {
         format!("{} has no EtcdUsers.\n", cluster.name_any())
     } else {
-        table(&rows, style) + &notes
+        format_table(&rows, style) + &notes
     };
     if cluster.spec.auth.jwt.is_some() && users.iter().any(|user| user.spec.password) {
         text += &format!("\n{}\n", style.wrap(SIGNED_TOKENS, 0));

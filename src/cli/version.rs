@@ -8,7 +8,7 @@ use crate::connect::Options;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::style::printable;
+use crate::style::strip_control_characters;
 use crate::terminal;
 
 const OPERATORS: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
 pub(crate) async fn execute(Arguments { client, output, connection }: Arguments) -> anyhow::Result<Exit> {
     let own = concat!("v", env!("CARGO_PKG_VERSION"));
     output.text(&format!("Client    {own}\n"))?;
-    let found = if client { Vec::new() } else { operators(&connection).await? };
+    let found = if client { Vec::new() } else { list_operators(&connection).await? };
     let mut items = Vec::new();
     for operator in &found {
         let pod = operator.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
@@ -39,7 +39,7 @@ pub(crate) async fn execute(Arguments { client, output, connection }: Arguments)
         let ready = operator.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or_default();
         output.text(&format!(
             "Operator  {version} in {namespace}, image {}, {ready} ready\n",
-            printable(image)
+            strip_control_characters(image)
         ))?;
         items.push(
             json!({"version": version, "namespace": namespace, "image": image, "readyReplicas": ready}),
@@ -54,7 +54,7 @@ pub(crate) async fn execute(Arguments { client, output, connection }: Arguments)
 }
 
 /// Those of all namespaces. A user who may not list these gets those of the usual one.
-async fn operators(connection: &Options) -> anyhow::Result<Vec<Deployment>> {
+async fn list_operators(connection: &Options) -> anyhow::Result<Vec<Deployment>> {
     let host = connection.open().await?;
     match host.objects_in(None).labelled(OPERATORS).await {
         Err(Problem::Forbidden(_)) => Ok(host.objects_in(Some(USUAL_NAMESPACE)).labelled(OPERATORS).await?),

@@ -36,7 +36,7 @@ pub enum AuthError {
 pub async fn is_enabled(address: &Address, dialer: &Dialer) -> Result<bool, AuthError> {
     let asked = async {
         let client = dialer.connect(address).await?;
-        is_on(&client).await.map_err(refused("report whether auth is on"))
+        is_on(&client).await.map_err(refusal_of("report whether auth is on"))
     };
     tokio::time::timeout(DEADLINE, asked).await.map_err(|_| AuthError::Deadline)?
 }
@@ -58,7 +58,7 @@ pub async fn has_role(address: &Address, dialer: &Dialer, user: &str) -> Result<
         match client.auth_client().user_get(user).await {
             Ok(known) => Ok(!known.roles().is_empty()),
             Err(error) if classify(&error) == Some(EtcdError::UserNotFound) => Ok(false),
-            Err(error) => Err(refused("show a user")(error)),
+            Err(error) => Err(refusal_of("show a user")(error)),
         }
     };
     tokio::time::timeout(DEADLINE, asked).await.map_err(|_| AuthError::Deadline)?
@@ -71,7 +71,7 @@ pub async fn turn_on(address: &Address, dialer: &Dialer, user: &str) -> Result<(
         ensure_user(&mut client, ROOT, ROOT).await?;
         ensure_role(&mut client, user).await?;
         ensure_user(&mut client, user, user).await?;
-        client.auth_enable().await.map(|_| ()).map_err(refused("turn auth on"))
+        client.auth_enable().await.map(|_| ()).map_err(refusal_of("turn auth on"))
     };
     tokio::time::timeout(DEADLINE, done).await.map_err(|_| AuthError::Deadline)?
 }
@@ -80,40 +80,40 @@ pub async fn turn_on(address: &Address, dialer: &Dialer, user: &str) -> Result<(
 pub async fn turn_off(address: &Address, dialer: &Dialer) -> Result<(), AuthError> {
     let done = async {
         let mut client = dialer.connect(address).await?;
-        client.auth_disable().await.map(|_| ()).map_err(refused("turn auth off"))
+        client.auth_disable().await.map(|_| ()).map_err(refusal_of("turn auth off"))
     };
     tokio::time::timeout(DEADLINE, done).await.map_err(|_| AuthError::Deadline)?
 }
 
 /// Creates a role for every key, unless a role of that name already has permissions.
 async fn ensure_role(client: &mut Client, role: &str) -> Result<(), AuthError> {
-    let roles = client.role_list().await.map_err(refused("list roles"))?;
+    let roles = client.role_list().await.map_err(refusal_of("list roles"))?;
     if !roles.roles().iter().any(|known| known == role) {
-        client.role_add(role).await.map_err(refused("make a role"))?;
+        client.role_add(role).await.map_err(refusal_of("make a role"))?;
     }
-    let known = client.role_get(role).await.map_err(refused("show a role"))?;
+    let known = client.role_get(role).await.map_err(refusal_of("show a role"))?;
     if known.permissions().is_empty() {
         let everything = Permission::read_write(vec![0]).with_all_keys();
-        client.role_grant_permission(role, everything).await.map_err(refused("grant a permission"))?;
+        client.role_grant_permission(role, everything).await.map_err(refusal_of("grant a permission"))?;
     }
     Ok(())
 }
 
 /// Creates a user without a password, who can log in with a certificate only. `root` always gets its role.
 async fn ensure_user(client: &mut Client, user: &str, role: &str) -> Result<(), AuthError> {
-    let users = client.user_list().await.map_err(refused("list users"))?;
+    let users = client.user_list().await.map_err(refusal_of("list users"))?;
     if !users.users().iter().any(|known| known == user) {
         let options = UserAddOptions::new().with_no_pwd();
-        client.user_add(user, "", Some(options)).await.map_err(refused("make a user"))?;
+        client.user_add(user, "", Some(options)).await.map_err(refusal_of("make a user"))?;
     }
-    let known = client.user_get(user).await.map_err(refused("show a user"))?;
+    let known = client.user_get(user).await.map_err(refusal_of("show a user"))?;
     let roles = known.roles();
     if roles.is_empty() || (role == ROOT && !roles.iter().any(|known| known == ROOT)) {
-        client.user_grant_role(user, role).await.map_err(refused("grant a role"))?;
+        client.user_grant_role(user, role).await.map_err(refusal_of("grant a role"))?;
     }
     Ok(())
 }
 
-fn refused(what: &'static str) -> impl Fn(etcd_client::Error) -> AuthError {
+fn refusal_of(what: &'static str) -> impl Fn(etcd_client::Error) -> AuthError {
     move |source| AuthError::Refused { what, source }
 }

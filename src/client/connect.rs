@@ -20,7 +20,7 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
 
 /// A login costs the member a bcrypt hash and the cluster a log entry, so a shared connection is used for this time.
-const SESSION: Duration = Duration::from_secs(30);
+const SESSION_LIFETIME: Duration = Duration::from_secs(30);
 /// How long the check of an open connection's token may delay a request.
 const CHECK_DEADLINE: Duration = Duration::from_millis(500);
 
@@ -121,7 +121,7 @@ impl Sessions {
         let (client, sessions) = (open.await?, self.clone());
         self.lock().insert(key.clone(), client.clone());
         tokio::spawn(async move {
-            tokio::time::sleep(SESSION).await;
+            tokio::time::sleep(SESSION_LIFETIME).await;
             sessions.lock().remove(&key);
         });
         Ok(client)

@@ -9,7 +9,7 @@ pub fn classify(error: &etcd_client::Error) -> Option<EtcdError> {
 
 /// etcd's message, or the transport's. The `Display` of a gRPC status would add its code and nested causes.
 pub fn error_message(error: &etcd_client::Error) -> String {
-    readable(whole_message(error))
+    readable_message(whole_message(error))
 }
 
 fn whole_message(error: &etcd_client::Error) -> String {
@@ -21,7 +21,7 @@ fn whole_message(error: &etcd_client::Error) -> String {
 
 /// An error and its causes in one line.
 pub fn chain(error: &dyn std::error::Error) -> String {
-    readable(with_causes(error.to_string(), error))
+    readable_message(with_causes(error.to_string(), error))
 }
 
 fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
@@ -37,7 +37,7 @@ fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
 }
 
 /// A connection that has failed before has tonic's error in its `Debug` form, which ends with the system's message.
-fn readable(text: String) -> String {
+fn readable_message(text: String) -> String {
     let readable = text.split_once("tonic::transport::Error(").and_then(|(before, debug)| {
         Some(format!("{before}{}", debug.rsplit_once("message: \"")?.1.split_once('"')?.0))
     });

@@ -15,10 +15,10 @@ use crate::error::{chain, error_message};
 use crate::http::read_from;
 
 const DEADLINE: Duration = Duration::from_secs(8);
-const LOOKUP: Duration = Duration::from_secs(2);
+const LOOKUP_DEADLINE: Duration = Duration::from_secs(2);
 
-pub(crate) async fn resolve(name: String) -> Vec<IpAddr> {
-    let found = tokio::time::timeout(LOOKUP, tokio::net::lookup_host((name, CLIENT_PORT))).await;
+pub(crate) async fn resolve_name(name: String) -> Vec<IpAddr> {
+    let found = tokio::time::timeout(LOOKUP_DEADLINE, tokio::net::lookup_host((name, CLIENT_PORT))).await;
     found.into_iter().flatten().flatten().map(|address| address.ip()).collect()
 }
 
@@ -29,7 +29,7 @@ pub async fn command_line(address: &Address, identity: Option<&ClientIdentity>) 
     serde_json::from_value(page.get("cmdline")?.clone()).ok()
 }
 
-pub(crate) async fn metrics(
+pub(crate) async fn read_metrics(
     address: &Address,
     identity: Option<&ClientIdentity>,
 ) -> Result<GuestMetrics, Silence> {
@@ -59,7 +59,7 @@ fn parse(page: &str) -> GuestMetrics {
     GuestMetrics { quota_bytes: metrics.whole(QUOTA), dialled: dialled.collect() }
 }
 
-pub(crate) async fn inspect(
+pub(crate) async fn inspect_guest(
     address: &Address,
     dialer: &Dialer,
     (key, uid): (String, String),

@@ -59,7 +59,7 @@ pub enum HandshakeError {
 
 /// Returns the certificate that the member serves, as DER.
 pub async fn try_handshake(address: &Address, identity: &ClientIdentity) -> Result<Vec<u8>, HandshakeError> {
-    let result = tokio::time::timeout(DEADLINE, shake(address, identity)).await;
+    let result = tokio::time::timeout(DEADLINE, shake_tls12(address, identity)).await;
     result.map_err(|_| HandshakeError::Deadline)?.map_err(|error| match tls_error(&error) {
         Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA)) => HandshakeError::UnknownCa,
         Some(rustls::Error::InvalidCertificate(
@@ -73,7 +73,7 @@ pub async fn try_handshake(address: &Address, identity: &ClientIdentity) -> Resu
 /// Why the handshake fails, if the member answers and TLS is the cause.
 pub(crate) async fn find_failure(address: &Address, identity: &ClientIdentity) -> Option<TlsFailure> {
     let attempts = async {
-        let error = shake(address, identity).await.err()?;
+        let error = shake_tls12(address, identity).await.err()?;
         // `tls-min-version` or `cipher-suites` may exclude TLS 1.2, which other connections do not need.
         let needs_tls13 = matches!(
             tls_error(&error)?,
@@ -101,8 +101,8 @@ pub(crate) async fn find_failure(address: &Address, identity: &ClientIdentity) -
 }
 
 async fn shake_tls13(address: &Address, identity: &ClientIdentity) -> std::io::Result<()> {
-    let config = config(identity, &[&rustls::version::TLS13]).map_err(std::io::Error::other)?;
-    let mut stream = secure(address, config).await?;
+    let config = client_config(identity, &[&rustls::version::TLS13]).map_err(std::io::Error::other)?;
+    let mut stream = connect_tls(address, config).await?;
     match tokio::time::timeout(ALERT_DEADLINE, stream.read_u8()).await {
         Ok(Err(error)) => Err(error),
         Ok(Ok(_)) | Err(_) => Ok(()),
@@ -125,7 +125,7 @@ impl TimeProvider for Later {
 
 /// When the certificate that is served at `address` expires, in seconds of the Unix epoch, if that is within `time`. The validity is
 /// checked before the issuer, so this needs neither the CA nor a client certificate, and the handshake never completes.
-pub async fn expiry(address: &Address, time: Duration) -> Result<Option<u64>, String> {
+pub async fn probe_expiry(address: &Address, time: Duration) -> Result<Option<u64>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_details(provider, Arc::new(Later(time)))
         .with_safe_default_protocol_versions();
@@ -133,7 +133,7 @@ pub async fn expiry(address: &Address, time: Duration) -> Result<Option<u64>, St
         .map_err(|error| error.to_string())?
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth();
-    let Err(error) = tokio::time::timeout(DEADLINE, secure(address, config))
+    let Err(error) = tokio::time::timeout(DEADLINE, connect_tls(address, config))
         .await
         .map_err(|_| format!("no answer within {}s", DEADLINE.as_secs()))?
     else {
@@ -148,24 +148,27 @@ pub async fn expiry(address: &Address, time: Duration) -> Result<Option<u64>, St
     }
 }
 
-async fn shake(address: &Address, identity: &ClientIdentity) -> std::io::Result<Vec<u8>> {
-    let config = config(identity, &[&rustls::version::TLS12]).map_err(std::io::Error::other)?;
-    let stream = secure(address, config).await?;
+async fn shake_tls12(address: &Address, identity: &ClientIdentity) -> std::io::Result<Vec<u8>> {
+    let config = client_config(identity, &[&rustls::version::TLS12]).map_err(std::io::Error::other)?;
+    let stream = connect_tls(address, config).await?;
     let served = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     Ok(served.map(|leaf| leaf.to_vec()).unwrap_or_default())
 }
 
-pub(crate) async fn secure(address: &Address, config: ClientConfig) -> std::io::Result<TlsStream<TcpStream>> {
+pub(crate) async fn connect_tls(
+    address: &Address,
+    config: ClientConfig,
+) -> std::io::Result<TlsStream<TcpStream>> {
     let name = ServerName::try_from(address.name.clone()).map_err(std::io::Error::other)?;
-    TlsConnector::from(Arc::new(config)).connect(name, open(address).await?).await
+    TlsConnector::from(Arc::new(config)).connect(name, connect_tcp(address).await?).await
 }
 
-pub(crate) async fn open(address: &Address) -> std::io::Result<TcpStream> {
+pub(crate) async fn connect_tcp(address: &Address) -> std::io::Result<TcpStream> {
     let tcp = TcpStream::connect(&address.dial).await?;
     tcp.set_nodelay(true).map(|()| tcp)
 }
 
-pub(crate) fn config(
+pub(crate) fn client_config(
     identity: &ClientIdentity,
     versions: &[&'static SupportedProtocolVersion],
 ) -> Result<ClientConfig, Box<dyn std::error::Error + Send + Sync>> {

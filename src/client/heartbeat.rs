@@ -14,7 +14,7 @@ use rustls::client::Resumption;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
-use crate::handshake::{config, open, secure};
+use crate::handshake::{client_config, connect_tcp, connect_tls};
 
 /// A read takes milliseconds, and an election up to two seconds.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const EMPTY_MESSAGE: [u8; 5] = [0; 5];
 /// A `RangeRequest` with `key: "\0"` and `count_only: true`.
 const RANGE: [u8; 10] = [0, 0, 0, 0, 5, 0x0a, 1, 0, 0x48, 1];
 /// A status has a hundred bytes, and a line for each alarm.
-const LONGEST: usize = 16 * 1024;
+const MAX_ANSWER_BYTES: usize = 16 * 1024;
 
 /// The part of a member's status that does not change while it is well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +143,7 @@ impl Heartbeat {
         body.send_data(Bytes::from_static(message), true).ok()?;
         let (mut body, mut message) = (response.await.ok()?.into_body(), Vec::new());
         while let Some(part) = body.data().await {
-            let part = part.ok().filter(|part| message.len() + part.len() <= LONGEST)?;
+            let part = part.ok().filter(|part| message.len() + part.len() <= MAX_ANSWER_BYTES)?;
             body.flow_control().release_capacity(part.len()).ok()?;
             message.extend_from_slice(&part);
         }
@@ -153,11 +153,11 @@ impl Heartbeat {
 
     async fn connect(&self) -> Option<Connection> {
         let Some(identity) = &self.identity else {
-            return Connection::over(open(&self.address).await.ok()?).await;
+            return Connection::over(connect_tcp(&self.address).await.ok()?).await;
         };
-        let mut config = config(identity, rustls::DEFAULT_VERSIONS).ok()?;
+        let mut config = client_config(identity, rustls::DEFAULT_VERSIONS).ok()?;
         (config.alpn_protocols, config.resumption) = (vec![b"h2".to_vec()], Resumption::disabled());
-        Connection::over(secure(&self.address, config).await.ok()?).await
+        Connection::over(connect_tls(&self.address, config).await.ok()?).await
     }
 }
 

@@ -13,18 +13,18 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::handshake::{config, secure};
+use crate::handshake::{client_config, connect_tls};
 
 /// Metrics and states are answered from memory, so a longer wait means a network that drops packets.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// etcd's metrics have about 100 KiB. A longer page is cut off, since the beginning of `/v2/keys` shows that there are some.
-const LONGEST_ANSWER: usize = 1 << 20;
+const MAX_ANSWER: usize = 1 << 20;
 
 type Answer = io::Result<(StatusCode, Vec<u8>)>;
 
 /// The body of a 200 answer of `host` (`address:port`), or an error text.
 pub async fn read(host: &str, path: &str) -> Result<Vec<u8>, String> {
-    page(host, async { ask(TcpStream::connect(host).await?, host, path).await }).await
+    read_page(host, async { send_request(TcpStream::connect(host).await?, host, path).await }).await
 }
 
 /// The same at a member's client port.
@@ -34,11 +34,14 @@ pub async fn read_from(
     path: &str,
 ) -> Result<Vec<u8>, String> {
     let Some(identity) = identity else { return read(&address.dial, path).await };
-    let config = config(identity, rustls::DEFAULT_VERSIONS).map_err(|error| error.to_string())?;
-    page(&address.dial, async { ask(secure(address, config).await?, &address.dial, path).await }).await
+    let config = client_config(identity, rustls::DEFAULT_VERSIONS).map_err(|error| error.to_string())?;
+    read_page(&address.dial, async {
+        send_request(connect_tls(address, config).await?, &address.dial, path).await
+    })
+    .await
 }
 
-async fn page(host: &str, answer: impl Future<Output = Answer>) -> Result<Vec<u8>, String> {
+async fn read_page(host: &str, answer: impl Future<Output = Answer>) -> Result<Vec<u8>, String> {
     match tokio::time::timeout(DEADLINE, answer).await {
         Err(_) => Err(format!("no answer from {host} within {} s", DEADLINE.as_secs())),
         Ok(Err(error)) => Err(format!("{host}: {}", crate::error::chain(&error))),
@@ -49,23 +52,29 @@ async fn page(host: &str, answer: impl Future<Output = Answer>) -> Result<Vec<u8
 
 /// Whether a health check fails: `host` takes the request, and answers 503 or not in time. A port that a NetworkPolicy or a
 /// mesh keeps closed tells nothing.
-pub(crate) async fn fails(host: &str, path: &str) -> bool {
+pub(crate) async fn health_check_fails(host: &str, path: &str) -> bool {
     let Ok(Ok(stream)) = tokio::time::timeout(DEADLINE, TcpStream::connect(host)).await else { return false };
-    let Ok(answer) = tokio::time::timeout(DEADLINE, ask(stream, host, path)).await else { return true };
+    let Ok(answer) = tokio::time::timeout(DEADLINE, send_request(stream, host, path)).await else {
+        return true;
+    };
     matches!(answer, Ok((StatusCode::SERVICE_UNAVAILABLE, _)))
 }
 
 /// How long `host` takes to accept a connection, and then to answer that it has no such page; at most the deadline. `None` if it
 /// accepts none.
-pub(crate) async fn latency(host: &str) -> Option<(Duration, Duration)> {
+pub(crate) async fn measure_latency(host: &str) -> Option<(Duration, Duration)> {
     let begun = Instant::now();
     let stream = tokio::time::timeout(DEADLINE, TcpStream::connect(host)).await.ok()?.ok()?;
     let connect = begun.elapsed();
-    let answer = tokio::time::timeout(DEADLINE, ask(stream, host, "/")).await;
+    let answer = tokio::time::timeout(DEADLINE, send_request(stream, host, "/")).await;
     (!matches!(answer, Ok(Err(_)))).then(|| (connect, begun.elapsed().saturating_sub(connect)))
 }
 
-async fn ask(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, host: &str, path: &str) -> Answer {
+async fn send_request(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    host: &str,
+    path: &str,
+) -> Answer {
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     // The connection ends with this set, also at a deadline.
@@ -76,12 +85,12 @@ async fn ask(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, host:
     let mut answer =
         sender.send_request(request.map_err(io::Error::other)?).await.map_err(io::Error::other)?;
     let mut body = Vec::new();
-    while body.len() < LONGEST_ANSWER
+    while body.len() < MAX_ANSWER
         && let Some(frame) = answer.frame().await
     {
         body.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
     }
-    body.truncate(LONGEST_ANSWER);
+    body.truncate(MAX_ANSWER);
     Ok((answer.status(), body))
 }
 
@@ -99,7 +108,7 @@ mod tests {
                 assert!(theirs.read(&mut [0; 1024]).await.unwrap() > 0);
                 theirs.write_all(answer.as_bytes()).await.unwrap();
             };
-            tokio::join!(page("a", ask(ours, "a", "/")), serve).0
+            tokio::join!(read_page("a", send_request(ours, "a", "/")), serve).0
         };
         assert_eq!(of("HTTP/1.0 200 OK\r\n\r\n{}").await, Ok(b"{}".to_vec()));
         let cut = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}";
@@ -110,7 +119,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_answers_is_read_up_to_the_limit() {
-        let long = "x".repeat(LONGEST_ANSWER);
+        let long = "x".repeat(MAX_ANSWER);
         let routes = axum::Router::new().route("/page", axum::routing::get(long.repeat(2)));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = listener.local_addr().unwrap().to_string();
@@ -132,11 +141,11 @@ mod tests {
         let host = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move { axum::serve(listener, routes).await });
         for (path, wanted) in [("/well", false), ("/unknown", false), ("/ill", true), ("/hangs", true)] {
-            assert_eq!(fails(&host, path).await, wanted, "{path}");
+            assert_eq!(health_check_fails(&host, path).await, wanted, "{path}");
         }
         server.abort();
         let closed = tokio::net::TcpSocket::new_v4().unwrap();
         closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        assert!(!fails(&closed.local_addr().unwrap().to_string(), "/well").await);
+        assert!(!health_check_fails(&closed.local_addr().unwrap().to_string(), "/well").await);
     }
 }

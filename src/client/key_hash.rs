@@ -18,7 +18,7 @@ use crate::key_ranges::KeyRanges;
 use crate::pace::Pace;
 
 /// Adds a key to a hash. The order of the keys does not matter, because a snapshot has them in another one.
-pub fn add(sum: u32, key: &[u8], value: &[u8], [created, modified, version, lease]: [i64; 4]) -> u32 {
+pub fn add_to_hash(sum: u32, key: &[u8], value: &[u8], [created, modified, version, lease]: [i64; 4]) -> u32 {
     let numbers = [created, modified, version, lease, i64::try_from(key.len()).unwrap_or_default()];
     let head = numbers.iter().fold(0, |hash, number| crc32c::crc32c_append(hash, &number.to_be_bytes()));
     sum.wrapping_add(crc32c::crc32c_append(crc32c::crc32c_append(head, key), value))
@@ -43,7 +43,7 @@ pub async fn hash_keys(
             None => limits.page_keys(used_bytes),
         };
         let pages = KeyPages::of_member(KeyRanges::of(&[]), revision, page_keys);
-        let hash = read(&mut client, pages).await.map_err(|error| error_message(&error))?;
+        let hash = hash_pages(&mut client, pages).await.map_err(|error| error_message(&error))?;
         // The client reconnects by itself.
         status_of(&mut client, member).await?;
         Ok(KeyHash::of_keys(hash))
@@ -65,13 +65,13 @@ pub(crate) async fn status_of(
     Ok(status)
 }
 
-async fn read(client: &mut Client, mut pages: KeyPages) -> Result<u32, etcd_client::Error> {
+async fn hash_pages(client: &mut Client, mut pages: KeyPages) -> Result<u32, etcd_client::Error> {
     let (mut sum, mut pace) = (0, Pace::new());
     while pages.next_key().is_some() {
         let begun = Instant::now();
         let keys = pages.next(client).await?.unwrap_or_default();
         for key in keys {
-            sum = add(
+            sum = add_to_hash(
                 sum,
                 key.key(),
                 key.value(),

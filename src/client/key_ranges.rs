@@ -12,7 +12,7 @@ const FEW_PAGES: u64 = 4;
 /// A narrowed range has so many bits fewer than the keys of the last page share, which makes it about 16 pages wide.
 const MARGIN_BITS: usize = 4;
 /// Keeps requests small, however long the keys are.
-const MOST_BITS: usize = 8 << 10;
+const MAX_BITS: usize = 8 << 10;
 /// etcd's end for a range without one.
 const UNBOUNDED: [u8; 1] = [0];
 
@@ -56,25 +56,25 @@ impl KeyRanges {
 
     /// The key and the end of the next request.
     pub(crate) fn current(&self) -> Option<(Vec<u8>, Vec<u8>)> {
-        self.from.as_ref().map(|from| (from.clone(), end(from, self.bits)))
+        self.from.as_ref().map(|from| (from.clone(), range_end(from, self.bits)))
     }
 
     /// Goes on behind a page. Later pages will have up to `page_keys`.
     pub(crate) fn continue_after(&mut self, page: FullPage, page_keys: u64) {
         (self.from, self.step) = (Some([page.last, &[0]].concat()), 1);
         self.pages += 1;
-        if page.counted > FEW_KEYS.max(MANY_PAGES * page_keys) && self.bits < MOST_BITS {
+        if page.counted > FEW_KEYS.max(MANY_PAGES * page_keys) && self.bits < MAX_BITS {
             self.enclosing.push(self.bits);
             let shared = shared_bits(page.first, page.last);
-            (self.bits, self.pages) = (shared.saturating_sub(MARGIN_BITS).clamp(self.bits + 1, MOST_BITS), 0);
+            (self.bits, self.pages) = (shared.saturating_sub(MARGIN_BITS).clamp(self.bits + 1, MAX_BITS), 0);
         }
     }
 
     /// Goes on behind the current range, which has no more keys.
     pub(crate) fn leave(&mut self) {
         let Some(from) = self.from.take() else { return };
-        let next = end(&from, self.bits);
-        while self.enclosing.pop_if(|bits| end(&from, *bits) == next).is_some() {}
+        let next = range_end(&from, self.bits);
+        while self.enclosing.pop_if(|bits| range_end(&from, *bits) == next).is_some() {}
         let Some(enclosing) = self.enclosing.last() else { return };
         if self.pages < FEW_PAGES {
             // Only half-way, because the enclosing range has too many keys.
@@ -86,7 +86,7 @@ impl KeyRanges {
 }
 
 /// The end of the range of all keys that share so many bits with this one.
-fn end(key: &[u8], bits: usize) -> Vec<u8> {
+fn range_end(key: &[u8], bits: usize) -> Vec<u8> {
     let mut end: Vec<u8> = key.iter().copied().chain(std::iter::repeat(0)).take(bits.div_ceil(8)).collect();
     if let Some(last) = end.last_mut().filter(|_| !bits.is_multiple_of(8)) {
         *last |= u8::MAX >> (bits % 8);
@@ -112,9 +112,10 @@ mod tests {
 
     #[test]
     fn the_range_of_a_prefix_ends_before_the_next_one() {
-        let ends = [b"/a/".as_slice(), b"a\xff", b"\xff", b""].map(|prefix| end(prefix, prefix.len() * 8));
+        let ends =
+            [b"/a/".as_slice(), b"a\xff", b"\xff", b""].map(|prefix| range_end(prefix, prefix.len() * 8));
         assert_eq!(ends, [&b"/a0"[..], b"b", &[0], &[0]]);
-        assert_eq!([4, 12].map(|bits| end(b"\x61", bits)), [&b"\x70"[..], b"\x61\x10"]);
+        assert_eq!([4, 12].map(|bits| range_end(b"\x61", bits)), [&b"\x70"[..], b"\x61\x10"]);
     }
 
     #[derive(Debug, Default)]
@@ -156,7 +157,7 @@ mod tests {
                     .map(move |number| (0..length).map(|at| bytes[(number >> (2 * at)) & 3]).collect())
             })
             .collect();
-        all.extend((0..20).map(|last| [vec![1; MOST_BITS / 4], vec![last]].concat()));
+        all.extend((0..20).map(|last| [vec![1; MAX_BITS / 4], vec![last]].concat()));
         all.sort();
         for prefix in all.iter().take(200).chain([&vec![], &vec![255]]) {
             for (page, scale) in [(1, 1), (1, 1000), (2, 100), (2, 1000), (7, 30), (7, 1000)] {

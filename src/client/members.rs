@@ -23,9 +23,10 @@ use crate::error::{chain, error_message};
 use crate::guest;
 use crate::handshake::find_failure;
 use crate::key_hash::hash_keys;
-use crate::pace::{LONG_DEADLINE, turn};
+use crate::pace::{LONG_DEADLINE, wait_for_turn};
 use crate::survey::{
-    HASH_DEADLINE, comparable_hash, heard, is_cut_off, is_ready, listed, metrics, peers, survey,
+    HASH_DEADLINE, ask_for_peers, comparable_hash, is_cut_off, is_ready, listen_for_members, metrics, survey,
+    to_listed_members,
 };
 
 /// Deadline of one change. etcd itself gives up after 5 s plus two election timeouts (`ReqTimeout`), so a change
@@ -33,7 +34,7 @@ use crate::survey::{
 const DEADLINE: Duration = Duration::from_secs(8);
 
 /// How many such requests run at the same time. etcd writes them to its log together.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT_NUDGES: usize = 64;
 
 /// gRPC to the members' client ports.
 #[derive(Clone, Default)]
@@ -72,8 +73,8 @@ impl Members for Dialled {
         member: Address,
         identity: Option<ClientIdentity>,
     ) -> Asked<'_, Result<Roll, ChangeError>> {
-        Box::pin(within(async move {
-            let mut client = client(&member, &self.dialer(identity)).await?;
+        Box::pin(with_deadline(async move {
+            let mut client = connect_to_member(&member, &self.dialer(identity)).await?;
             ask_roll(&mut client).await.map_err(|error| change_error(&error))
         }))
     }
@@ -85,10 +86,10 @@ impl Members for Dialled {
     fn local_list(&self, member: Address, identity: Option<ClientIdentity>) -> Asked<'_, Vec<ListedMember>> {
         Box::pin(async move {
             let ask = async {
-                let mut client = client(&member, &self.dialer(identity)).await?;
+                let mut client = connect_to_member(&member, &self.dialer(identity)).await?;
                 client.member_list().await.map_err(|error| change_error(&error))
             };
-            within(ask).await.map(|list| listed(&list)).unwrap_or_default()
+            with_deadline(ask).await.map(|list| to_listed_members(&list)).unwrap_or_default()
         })
     }
 
@@ -110,7 +111,7 @@ impl Members for Dialled {
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, Silence>> {
         Box::pin(async move {
-            let _turn = turn(1, true).await;
+            let _turn = wait_for_turn(1, true).await;
             hash_keys(&member, &self.dialer(identity), revision, None, None, LONG_DEADLINE).await
         })
     }
@@ -188,11 +189,11 @@ impl Members for Dialled {
     }
 
     fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>> {
-        Box::pin(async move { heard(&leader, within).await })
+        Box::pin(async move { listen_for_members(&leader, within).await })
     }
 
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers> {
-        Box::pin(peers(members))
+        Box::pin(ask_for_peers(members))
     }
 
     fn is_ready(&self, member: Address) -> Asked<'_, bool> {
@@ -204,7 +205,7 @@ impl Members for Dialled {
     }
 
     fn resolve(&self, name: String) -> Asked<'_, Vec<IpAddr>> {
-        Box::pin(guest::resolve(name))
+        Box::pin(guest::resolve_name(name))
     }
 
     fn guest_metrics(
@@ -212,7 +213,7 @@ impl Members for Dialled {
         member: Address,
         identity: Option<ClientIdentity>,
     ) -> Asked<'_, Result<GuestMetrics, Silence>> {
-        Box::pin(async move { guest::metrics(&member, identity.as_ref()).await })
+        Box::pin(async move { guest::read_metrics(&member, identity.as_ref()).await })
     }
 
     fn inspect(
@@ -221,7 +222,7 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
         object: (String, String),
     ) -> Asked<'_, Result<Inspection, Silence>> {
-        Box::pin(async move { guest::inspect(&member, &self.dialer(identity), object).await })
+        Box::pin(async move { guest::inspect_guest(&member, &self.dialer(identity), object).await })
     }
 
     fn change(
@@ -230,8 +231,8 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
         call: Call,
     ) -> Asked<'_, Result<(), ChangeError>> {
-        Box::pin(within(async move {
-            let mut client = client(&member, &self.dialer(identity)).await?;
+        Box::pin(with_deadline(async move {
+            let mut client = connect_to_member(&member, &self.dialer(identity)).await?;
             ask_for(&mut client, call).await.map_err(|error| change_error(&error))
         }))
     }
@@ -244,14 +245,14 @@ fn name_of(member: &Participant) -> Option<String> {
     host.split('.').next().filter(|_| is_name).map(str::to_owned)
 }
 
-async fn within<T>(request: impl Future<Output = Result<T, ChangeError>>) -> Result<T, ChangeError> {
+async fn with_deadline<T>(request: impl Future<Output = Result<T, ChangeError>>) -> Result<T, ChangeError> {
     match tokio::time::timeout(DEADLINE, request).await {
         Ok(answer) => answer,
         Err(_) => Err(ChangeError::Unknown(format!("none within {}s", DEADLINE.as_secs()))),
     }
 }
 
-async fn client(member: &Address, dialer: &Dialer) -> Result<Client, ChangeError> {
+async fn connect_to_member(member: &Address, dialer: &Dialer) -> Result<Client, ChangeError> {
     dialer.connect(member).await.map_err(|error| ChangeError::Wait(chain(&error)))
 }
 
@@ -263,7 +264,7 @@ async fn ask_roll(client: &mut Client) -> Result<Roll, Error> {
     Ok(Roll {
         cluster_id: ClusterId(list.header().map_or(0, etcd_client::ResponseHeader::cluster_id)),
         leader: Some(status.leader()).filter(|leader| *leader != 0).map(MemberId),
-        members: listed(&list),
+        members: to_listed_members(&list),
     })
 }
 
@@ -277,15 +278,15 @@ async fn ask_for(client: &mut Client, call: Call) -> Result<(), Error> {
         Call::Promote(id) => client.member_promote(id.0).await.map(drop),
         Call::Remove(id) => client.cluster_client().member_remove(id.0).await.map(drop),
         Call::MoveLeader(id) => client.move_leader(id.0).await.map(drop),
-        Call::Disarm(id, Alarm::NoSpace) => disarm(client, id, AlarmType::Nospace).await,
-        Call::Disarm(id, Alarm::Corrupt) => disarm(client, id, AlarmType::Corrupt).await,
+        Call::Disarm(id, Alarm::NoSpace) => disarm_alarm(client, id, AlarmType::Nospace).await,
+        Call::Disarm(id, Alarm::Corrupt) => disarm_alarm(client, id, AlarmType::Corrupt).await,
         Call::Nudge(count) => {
             // etcd puts a request for alarms through its raft log.
             let ask = |_| {
                 let mut client = client.clone();
                 async move { client.alarm(AlarmAction::Get, AlarmType::None, None).await.map(drop) }
             };
-            let asked = futures::stream::iter(0..count).map(ask).buffer_unordered(AT_ONCE);
+            let asked = futures::stream::iter(0..count).map(ask).buffer_unordered(MAX_CONCURRENT_NUDGES);
             asked.try_collect().await
         }
         Call::Downgrade(to) => {
@@ -297,7 +298,7 @@ async fn ask_for(client: &mut Client, call: Call) -> Result<(), Error> {
     }
 }
 
-async fn disarm(client: &mut Client, member: MemberId, alarm: AlarmType) -> Result<(), Error> {
+async fn disarm_alarm(client: &mut Client, member: MemberId, alarm: AlarmType) -> Result<(), Error> {
     let mut options = etcd_client::AlarmOptions::new();
     options.with_member(member.0);
     client.alarm(AlarmAction::Deactivate, alarm, Some(options)).await.map(drop)

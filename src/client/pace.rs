@@ -7,16 +7,19 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 /// Deadline of a defragmentation, and of reading all keys: enough for 8 GiB at 5 MB/s.
 pub(crate) const LONG_DEADLINE: Duration = Duration::from_mins(30);
 /// The reader pauses whenever its waits for a member add up to this time.
-const BURST: Duration = Duration::from_millis(20);
+const BURST_DURATION: Duration = Duration::from_millis(20);
 /// So many large members are read at the same time, of all clusters, and as many small ones. Each needs up to 8 MiB.
-const READERS: u32 = 9;
+const MAX_CONCURRENT_READERS: u32 = 9;
 
 /// Waits until so many members may be read. A large one takes minutes, so small ones have a queue of their own.
-pub(crate) async fn turn(members: usize, is_large: bool) -> Option<SemaphorePermit<'static>> {
-    static LARGE: Semaphore = Semaphore::const_new(READERS as usize);
-    static SMALL: Semaphore = Semaphore::const_new(READERS as usize);
+pub(crate) async fn wait_for_turn(members: usize, is_large: bool) -> Option<SemaphorePermit<'static>> {
+    static LARGE: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READERS as usize);
+    static SMALL: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READERS as usize);
     let queue = if is_large { &LARGE } else { &SMALL };
-    queue.acquire_many(u32::try_from(members).unwrap_or(READERS).min(READERS)).await.ok()
+    queue
+        .acquire_many(u32::try_from(members).unwrap_or(MAX_CONCURRENT_READERS).min(MAX_CONCURRENT_READERS))
+        .await
+        .ok()
 }
 
 /// Keeps a member busy for at most half of the time. So a reader takes at most half of one processor from it.
@@ -34,7 +37,7 @@ impl Pace {
     /// `busy` is the longest time that one member took for the last page.
     pub(crate) async fn rest(&mut self, busy: Duration) {
         self.busy += busy;
-        if self.busy >= BURST {
+        if self.busy >= BURST_DURATION {
             tokio::time::sleep_until((self.since + self.busy * 2).into()).await;
             *self = Self::new();
         }

@@ -17,7 +17,7 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use crate::connect::Dialer;
 use crate::error::{chain, error_message};
-use crate::http::{fails, read};
+use crate::http::{health_check_fails, read};
 use crate::key_hash::{hash_keys, status_of};
 
 /// How long one member may take for all requests: far above a healthy answer (milliseconds), and below the five seconds
@@ -40,7 +40,7 @@ pub async fn survey(members: BTreeMap<String, Address>, dialer: &Dialer) -> Surv
 }
 
 pub(crate) async fn survey_one(address: &Address, dialer: &Dialer) -> Result<Answer, Silence> {
-    tokio::time::timeout(DEADLINE, ask(address, dialer)).await.unwrap_or_else(|_| Err(no_answer()))
+    tokio::time::timeout(DEADLINE, ask_member(address, dialer)).await.unwrap_or_else(|_| Err(no_answer()))
 }
 
 /// The error of a member that has let the deadline pass.
@@ -48,7 +48,7 @@ pub fn no_answer() -> Silence {
     format!("no answer within {}s", DEADLINE.as_secs())
 }
 
-async fn ask(address: &Address, dialer: &Dialer) -> Result<Answer, Silence> {
+async fn ask_member(address: &Address, dialer: &Dialer) -> Result<Answer, Silence> {
     let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
     let status = client.status().await.map_err(|error| error_message(&error))?;
     let header = status.header().ok_or("a status without a header")?;
@@ -164,7 +164,7 @@ async fn ask_hash(
 }
 
 /// Asks every member for its peer connections. etcd tells them in its metrics only.
-pub(crate) async fn peers(members: BTreeMap<String, Address>) -> Peers {
+pub(crate) async fn ask_for_peers(members: BTreeMap<String, Address>) -> Peers {
     let questions = members.into_iter().map(|(name, address)| async move {
         (name, metrics(&address).await.and_then(|metrics| active_peers(&metrics)))
     });
@@ -172,7 +172,10 @@ pub(crate) async fn peers(members: BTreeMap<String, Address>) -> Peers {
 }
 
 /// The members from which one receives a message within this time. Its connection with a dead node stays for minutes.
-pub(crate) async fn heard(address: &Address, within: Duration) -> Result<BTreeSet<MemberId>, Silence> {
+pub(crate) async fn listen_for_members(
+    address: &Address,
+    within: Duration,
+) -> Result<BTreeSet<MemberId>, Silence> {
     let received = async || {
         let metrics = metrics(address).await?;
         // The sync of the new file can hold up its log, like a stalled disk.
@@ -199,7 +202,7 @@ pub(crate) async fn is_ready(address: &Address) -> bool {
 
 /// A learner refuses linearizable reads of clients, but makes one for this check.
 pub(crate) async fn is_cut_off(address: &Address) -> bool {
-    fails(&metrics_address(address), "/readyz/linearizable_read").await
+    health_check_fails(&metrics_address(address), "/readyz/linearizable_read").await
 }
 
 pub(crate) fn metrics_address(address: &Address) -> String {
@@ -221,7 +224,7 @@ fn active_peers(metrics: &Metrics) -> Result<BTreeSet<MemberId>, Silence> {
 async fn ask_quorum(client: &mut Client) -> Result<QuorumAnswer, etcd_client::Error> {
     client.get("\0", Some(GetOptions::new().with_count_only())).await?;
     let list = client.member_list().await?;
-    let members = listed(&list);
+    let members = to_listed_members(&list);
     // etcd puts every request for alarms through its raft log, so each survey would grow the log of a quiet cluster.
     // The status lists alarms too, and after the read above it is just as current.
     if !client.status().await?.errors().iter().any(|error| error.contains("alarm:")) {
@@ -240,7 +243,7 @@ async fn ask_quorum(client: &mut Client) -> Result<QuorumAnswer, etcd_client::Er
     Ok(QuorumAnswer { members, alarms })
 }
 
-pub(crate) fn listed(list: &etcd_client::MemberListResponse) -> Vec<ListedMember> {
+pub(crate) fn to_listed_members(list: &etcd_client::MemberListResponse) -> Vec<ListedMember> {
     let row = |member: &etcd_client::Member| ListedMember {
         id: MemberId(member.id()),
         name: member.name().to_owned(),

@@ -25,15 +25,15 @@ use crate::connect::{Dialer, connect};
 use crate::error::{EtcdError, chain, classify, error_message};
 use crate::http::read_from;
 use crate::key_ranges::KeyRanges;
-use crate::pace::{LONG_DEADLINE, turn};
+use crate::pace::{LONG_DEADLINE, wait_for_turn};
 use crate::survey::survey_one;
 
 /// Longer than etcd's own timeout.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// A password costs the member a bcrypt hash. With one at a time it keeps a processor for its clients.
-const HASHES: usize = 1;
+const MAX_CONCURRENT_HASHES: usize = 1;
 /// Changes of users and roles are sent for this long, and then pause.
-const CHANGING: Duration = Duration::from_secs(2);
+const CHANGE_BURST_DURATION: Duration = Duration::from_secs(2);
 /// etcd starts a login again if any user has changed during its bcrypt hash. Without pauses no client could log in until the last change.
 const LOGIN_PAUSE: Duration = Duration::from_secs(1);
 
@@ -49,7 +49,7 @@ pub struct Admin {
     changing_since: Mutex<Option<Instant>>,
 }
 
-async fn ask<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Silence> {
+async fn with_deadline<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Silence> {
     let answer = tokio::time::timeout(DEADLINE, request).await;
     answer
         .map_err(|_| format!("no answer within {}s", DEADLINE.as_secs()))?
@@ -63,7 +63,7 @@ impl Admin {
             client,
             address: address.clone(),
             identity: identity.clone(),
-            hashes: Semaphore::new(HASHES),
+            hashes: Semaphore::new(MAX_CONCURRENT_HASHES),
             pauses_for_logins: true,
             changing_since: Mutex::default(),
         })
@@ -71,7 +71,8 @@ impl Admin {
 
     /// The keys with a prefix and their values, by a linearizable read. It fails in another cluster than `expected`.
     pub async fn keys(&self, expected: ClusterId, prefix: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Silence> {
-        let found = ask(self.client.kv_client().get(prefix, Some(GetOptions::new().with_prefix()))).await?;
+        let found =
+            with_deadline(self.client.kv_client().get(prefix, Some(GetOptions::new().with_prefix()))).await?;
         if found.header().map(|header| ClusterId(header.cluster_id())) != Some(expected) {
             return Err(format!("{} is not a member of cluster {expected}", self.address.name));
         }
@@ -82,7 +83,7 @@ impl Admin {
     pub async fn replace(&self, key: &[u8], stored: &[u8], value: &[u8]) -> Result<(), Silence> {
         let unchanged = Compare::value(key, CompareOp::Equal, stored);
         let put = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)]);
-        let is_done = ask(self.client.kv_client().txn(put)).await?.succeeded();
+        let is_done = with_deadline(self.client.kv_client().txn(put)).await?.succeeded();
         is_done.then_some(()).ok_or_else(|| format!("{} has changed meanwhile", escaped(key)))
     }
 
@@ -98,7 +99,7 @@ impl Admin {
 
     /// The member's revision, and the bytes in use in its database.
     pub async fn position(&self) -> Result<(i64, u64), Silence> {
-        let status = ask(self.client.maintenance_client().status()).await?;
+        let status = with_deadline(self.client.maintenance_client().status()).await?;
         Ok((
             status.header().map_or(0, etcd_client::ResponseHeader::revision),
             status.raft_used_db_size().unsigned_abs(),
@@ -115,7 +116,7 @@ impl Admin {
         let dialer = Dialer::new(Some(&self.identity));
         let answer = survey_one(&self.address, &dialer).await?;
         let member = [(answer.member_id, (Participant::new(self.address.clone(), &answer, limits), dialer))];
-        let _turn = turn(1, answer.is_large()).await;
+        let _turn = wait_for_turn(1, answer.is_large()).await;
         let failed = |error: NotCompared| error.message(|_| Some(self.address.name.clone()));
         let all = async {
             let member = Connected::with_dialers(member.into()).await.map_err(failed)?;
@@ -134,21 +135,23 @@ impl Admin {
     }
 
     pub async fn is_auth_on(&self) -> Result<bool, Silence> {
-        ask(is_on(&self.client)).await
+        with_deadline(is_on(&self.client)).await
     }
 
     /// All names, and the details of the users and roles with these names.
     pub async fn read(&self, names: &BTreeSet<String>) -> Result<AuthStore, Silence> {
         let auth = || self.client.auth_client();
-        let users: BTreeSet<String> = ask(auth().user_list()).await?.users().iter().cloned().collect();
-        let roles: BTreeSet<String> = ask(auth().role_list()).await?.roles().iter().cloned().collect();
+        let users: BTreeSet<String> =
+            with_deadline(auth().user_list()).await?.users().iter().cloned().collect();
+        let roles: BTreeSet<String> =
+            with_deadline(auth().role_list()).await?.roles().iter().cloned().collect();
         let roles_of = names.intersection(&users).cloned().map(|user| async move {
-            let found = ask(auth().user_get(user.as_str())).await?;
+            let found = with_deadline(auth().user_get(user.as_str())).await?;
             Ok::<_, Silence>((user, found.roles().to_vec()))
         });
         let roles_of = try_join_all(roles_of.collect::<Vec<_>>()).await?.into_iter().collect();
         let grants_of = names.intersection(&roles).cloned().map(|role| async move {
-            let found = ask(auth().role_get(role.as_str())).await?;
+            let found = with_deadline(auth().role_get(role.as_str())).await?;
             Ok::<_, Silence>((role, found.permissions().iter().map(grant_of).collect()))
         });
         let grants_of = try_join_all(grants_of.collect::<Vec<_>>()).await?.into_iter().collect();
@@ -163,7 +166,7 @@ impl Admin {
             Credential::Password(password) => password,
         };
         let _turn = if password.is_empty() { None } else { Some(self.hashes.acquire().await) };
-        ask(async {
+        with_deadline(async {
             match self.client.auth_client().authenticate(user.to_owned(), password.to_owned()).await {
                 Ok(_) => Ok(*credential != Credential::Certificate),
                 Err(error) if classify(&error) == Some(EtcdError::InvalidLogin) => Ok(false),
@@ -185,22 +188,28 @@ impl Admin {
         let mut auth = self.client.auth_client();
         match change.clone() {
             AuthChange::AddUser(user, Credential::Certificate) => {
-                ask(auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd()))).await.map(drop)
+                with_deadline(auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd())))
+                    .await
+                    .map(drop)
             }
             AuthChange::AddUser(user, Credential::Password(password)) => {
-                ask(auth.user_add(user, password, Some(UserAddOptions::new()))).await.map(drop)
+                with_deadline(auth.user_add(user, password, Some(UserAddOptions::new()))).await.map(drop)
             }
-            AuthChange::DeleteUser(user) => ask(auth.user_delete(user)).await.map(drop),
-            AuthChange::AddRole(role) => ask(auth.role_add(role)).await.map(drop),
-            AuthChange::DeleteRole(role) => ask(auth.role_delete(role)).await.map(drop),
-            AuthChange::GrantRole { user, role } => ask(auth.user_grant_role(user, role)).await.map(drop),
-            AuthChange::RevokeRole { user, role } => ask(auth.user_revoke_role(user, role)).await.map(drop),
+            AuthChange::DeleteUser(user) => with_deadline(auth.user_delete(user)).await.map(drop),
+            AuthChange::AddRole(role) => with_deadline(auth.role_add(role)).await.map(drop),
+            AuthChange::DeleteRole(role) => with_deadline(auth.role_delete(role)).await.map(drop),
+            AuthChange::GrantRole { user, role } => {
+                with_deadline(auth.user_grant_role(user, role)).await.map(drop)
+            }
+            AuthChange::RevokeRole { user, role } => {
+                with_deadline(auth.user_revoke_role(user, role)).await.map(drop)
+            }
             AuthChange::Grant(role, grant) => {
-                ask(auth.role_grant_permission(role, permission_of(&grant))).await.map(drop)
+                with_deadline(auth.role_grant_permission(role, permission_of(&grant))).await.map(drop)
             }
             AuthChange::Revoke(role, Range { key, end }) => {
                 let options = RoleRevokePermissionOptions::new().with_range_end(end);
-                ask(auth.role_revoke_permission(role, key, Some(options))).await.map(drop)
+                with_deadline(auth.role_revoke_permission(role, key, Some(options))).await.map(drop)
             }
         }
     }
@@ -208,7 +217,7 @@ impl Admin {
     /// All changes wait for the lock, so one pause holds them all.
     async fn leave_time_for_logins(&self) {
         let mut since = self.changing_since.lock().await;
-        if since.take_if(|since| since.elapsed() >= CHANGING).is_some() {
+        if since.take_if(|since| since.elapsed() >= CHANGE_BURST_DURATION).is_some() {
             tokio::time::sleep(LOGIN_PAUSE).await;
         }
         since.get_or_insert_with(Instant::now);

@@ -9,14 +9,14 @@ use quorate_etcd::membership::{Call, Members};
 use quorate_etcd::metrics::{FSYNC, Metrics};
 use quorate_etcd::vitals::{Sample, Vitals};
 
-use crate::http::latency;
+use crate::http::measure_latency;
 use crate::members::Dialled;
 use crate::survey::{metrics, metrics_address};
 
 /// How long a sample takes. A CPU quota is granted for periods of up to a second.
-const WINDOW: Duration = Duration::from_secs(2);
+const SAMPLE_DURATION: Duration = Duration::from_secs(2);
 /// Pause between two probes of a member. It is no multiple of the usual period of a CPU quota.
-const PAUSE: Duration = Duration::from_millis(170);
+const PROBE_INTERVAL: Duration = Duration::from_millis(170);
 
 /// Gauges that are above 0 during work that takes a member's disk or CPU.
 const IN_FLIGHT: [&str; 4] = [
@@ -28,29 +28,30 @@ const IN_FLIGHT: [&str; 4] = [
 
 /// Measures all members at the same time.
 pub async fn sample(members: &BTreeMap<String, Address>, identity: Option<&ClientIdentity>) -> Sample {
-    let measured =
-        join_all(members.iter().map(async |(name, address)| Some((name.clone(), vitals(address).await?))));
+    let measured = join_all(
+        members.iter().map(async |(name, address)| Some((name.clone(), sample_vitals(address).await?))),
+    );
     // An idle member does not sync, so each commits an entry that changes nothing. One that fails to has no samples.
     let etcd = Dialled::default();
     let entries = async {
-        tokio::time::sleep(WINDOW / 4).await;
+        tokio::time::sleep(SAMPLE_DURATION / 4).await;
         join_all(
             members.values().map(|address| etcd.change(address.clone(), identity.cloned(), Call::Nudge(1))),
         )
         .await
     };
-    let (measured, _) = tokio::join!(measured, tokio::time::timeout(WINDOW, entries));
+    let (measured, _) = tokio::join!(measured, tokio::time::timeout(SAMPLE_DURATION, entries));
     measured.into_iter().flatten().collect()
 }
 
 /// `None` if the port is closed.
-async fn vitals(address: &Address) -> Option<Vitals> {
+async fn sample_vitals(address: &Address) -> Option<Vitals> {
     let (before, begun) = (metrics(address).await.ok(), Instant::now());
     let (mut connect, mut answer, mut count) = (Duration::ZERO, Duration::ZERO, 0);
-    while begun.elapsed() < WINDOW {
-        let times = latency(&metrics_address(address)).await?;
+    while begun.elapsed() < SAMPLE_DURATION {
+        let times = measure_latency(&metrics_address(address)).await?;
         (connect, answer, count) = (connect + times.0, answer + times.1, count + 1);
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
     let after = metrics(address).await.ok();
     let change = before.as_ref().zip(after.as_ref()).map(|(before, after)| after.since(before));

@@ -5,7 +5,7 @@ use quorate_backup::bolt::Damage;
 use crate::records::DatabaseFile;
 
 /// A row spans no longer pause, in revisions.
-const LONGEST_PAUSE: i64 = 1000;
+const MAX_PAUSE: i64 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
@@ -37,7 +37,7 @@ impl PrefixHistory {
             return;
         }
         let continues =
-            |row: &&mut Row| row.is_deletion == is_deletion && row.first_revision - revision <= LONGEST_PAUSE;
+            |row: &&mut Row| row.is_deletion == is_deletion && row.first_revision - revision <= MAX_PAUSE;
         if let Some(row) = self.rows.last_mut().filter(continues) {
             (row.first_revision, row.changes) = (revision, row.changes + 1);
             key.clone_into(&mut row.key);

@@ -11,8 +11,8 @@ use quorate_backup::contents::{COMPACTED, KEYS, META, revision};
 use quorate_backup::metadata::LEASES;
 
 /// Bytes of one read while the walk moves backwards through the file, and the longest step that counts as such a move.
-const WINDOW: u64 = 256 << 10;
-const STEP: u64 = 32 << 10;
+const WINDOW_BYTES: u64 = 256 << 10;
+const STEP_BYTES: u64 = 32 << 10;
 
 /// One version of a key (`mvccpb.KeyValue`), or its deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,10 +72,10 @@ impl Pages for Backwards {
     fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let window = &mut *self.window.borrow_mut();
         if window.get(offset, length).is_none() {
-            let precedes = |place: u64| (offset + 1..=offset + STEP).contains(&place);
+            let precedes = |place: u64| (offset + 1..=offset + STEP_BYTES).contains(&place);
             if precedes(window.start) || precedes(std::mem::replace(&mut window.missed, offset)) {
                 let end = offset + length as u64;
-                window.start = end.saturating_sub(WINDOW);
+                window.start = end.saturating_sub(WINDOW_BYTES);
                 window.bytes.resize(usize::try_from(end - window.start).unwrap_or_default(), 0);
                 self.file.read_exact_at(&mut window.bytes, window.start)?;
             }

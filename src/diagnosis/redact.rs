@@ -44,7 +44,7 @@ pub fn object(object: &mut Value) {
                         "sidecars" | "containers" | "initContainers" | "ephemeralContainers",
                         Value::Array(all),
                     ) => {
-                        all.iter_mut().for_each(container);
+                        all.iter_mut().for_each(redact_container);
                     }
                     (_, field) => self::object(field),
                 }
@@ -61,7 +61,7 @@ pub fn object(object: &mut Value) {
     }
 }
 
-fn container(container: &mut Value) {
+fn redact_container(container: &mut Value) {
     if container.get("name").is_some_and(|name| name == "etcd") {
         object(container);
     } else if let Some(fields) = container.as_object_mut() {

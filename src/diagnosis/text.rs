@@ -9,12 +9,12 @@ use similar::{ChangeTag, TextDiff};
 /// After this time a diff is made coarser, not shorter.
 const DIFF_DEADLINE: Duration = Duration::from_millis(500);
 /// Unchanged lines around a change.
-const CONTEXT: usize = 2;
+const CONTEXT_LINES: usize = 2;
 /// In a binary value, so many printable bytes in a row count as text.
-const SHORTEST_TEXT: usize = 3;
+const MIN_TEXT: usize = 3;
 
 /// A value as lines: JSON is indented, and of a binary value, such as Kubernetes' protobuf, only the text is taken.
-fn lines(value: &[u8]) -> Vec<String> {
+fn value_as_lines(value: &[u8]) -> Vec<String> {
     let of_text = |text: &str| text.split_terminator('\n').map(|line| escaped(line.as_bytes())).collect();
     if let Ok(json @ (Value::Object(_) | Value::Array(_))) = serde_json::from_slice(value) {
         return of_text(&format!("{json:#}"));
@@ -24,14 +24,14 @@ fn lines(value: &[u8]) -> Vec<String> {
     }
     value
         .split(|byte| !(b' '..=b'~').contains(byte))
-        .filter(|run| run.len() >= SHORTEST_TEXT)
+        .filter(|run| run.len() >= MIN_TEXT)
         .map(escaped)
         .collect()
 }
 
 /// Lines that begin with `-`, `+` or a space, and `...` where unchanged ones are left out.
 pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
-    let (old_lines, new_lines) = (lines(old), lines(new));
+    let (old_lines, new_lines) = (value_as_lines(old), value_as_lines(new));
     if old_lines == new_lines {
         return vec![
             if old == new { "  (the same value)" } else { "  (only binary data or formatting differ)" }
@@ -42,7 +42,7 @@ pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
         [&old_lines, &new_lines].map(|lines| lines.iter().map(String::as_str).collect::<Vec<_>>());
     let (diff, mut shown) =
         (TextDiff::configure().timeout(DIFF_DEADLINE).diff_slices(&old, &new), Vec::new());
-    for group in diff.grouped_ops(CONTEXT) {
+    for group in diff.grouped_ops(CONTEXT_LINES) {
         shown.extend((!shown.is_empty()).then(|| "  ...".to_owned()));
         for change in group.iter().flat_map(|operation| diff.iter_changes(operation)) {
             let sign = match change.tag() {

@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use foldhash::fast::RandomState;
 
 /// With the longest names, so many prefixes take 25 MiB.
-const MOST_PREFIXES: usize = 50_000;
+const MAX_PREFIXES: usize = 50_000;
 /// A longer part of a key is no prefix.
-pub const LONGEST_PART: usize = 256;
+pub const MAX_PART: usize = 256;
 /// Where kube-apiserver has its keys by default.
 const REGISTRY: &[u8] = b"/registry/";
 
@@ -39,7 +39,7 @@ impl Grouping {
     pub(crate) fn parts<'a>(&self, key: &'a [u8]) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
         let (mut rest, separator) = (key.strip_prefix(self.prefix.as_slice())?, self.separator);
         let end = move |text: &[u8], from: usize| {
-            let text = text.get(from..text.len().min(LONGEST_PART))?;
+            let text = text.get(from..text.len().min(MAX_PART))?;
             Some(from + 1 + text.iter().position(|byte| *byte == separator)?)
         };
         let parts = std::iter::from_fn(move || {
@@ -108,7 +108,7 @@ pub struct Selection<T> {
 impl<T: Amount> Tree<T> {
     pub(crate) fn add<'a>(&mut self, mut parts: impl Iterator<Item = &'a [u8]>, amount: T) {
         self.prefixes += self.root.add(&mut parts, amount);
-        if self.prefixes > MOST_PREFIXES {
+        if self.prefixes > MAX_PREFIXES {
             let mut weights = Vec::with_capacity(self.prefixes);
             self.root.weights(&mut weights);
             let middle = weights.len() / 2;
@@ -210,7 +210,7 @@ impl Amount for u64 {
 
 /// A key as the one part of a tree of keys. Longer ones count together if they begin alike.
 pub(crate) fn whole(key: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::once(key.get(..LONGEST_PART).unwrap_or(key))
+    std::iter::once(key.get(..MAX_PART).unwrap_or(key))
 }
 
 #[cfg(test)]
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn a_key_may_have_no_parts() {
-        for key in ["plain", "/", "/a", &format!("{}/a", "x".repeat(LONGEST_PART))] {
+        for key in ["plain", "/", "/a", &format!("{}/a", "x".repeat(MAX_PART))] {
             assert_eq!(parts("", key), "", "{key}");
         }
         assert!(grouping("/a/").parts(b"/b/c").is_none());
@@ -250,7 +250,7 @@ mod tests {
         let (mut tree, grouping) = (Tree::<u64>::default(), grouping(""));
         let mut add = |key: &str, amount| {
             tree.add(grouping.parts(key.as_bytes()).unwrap(), amount);
-            assert!(tree.prefixes <= MOST_PREFIXES);
+            assert!(tree.prefixes <= MAX_PREFIXES);
         };
         for number in 0..1_000_000 {
             add(&format!("/small/{number}/k"), 1);

@@ -13,9 +13,9 @@ use crate::records::{DatabaseFile, Record};
 use crate::tree::{Amount, Grouping, Tree, whole};
 
 /// So many remembered keys take 36 MiB. With more, the file is read several times, each for a share of the keys.
-const MOST_REMEMBERED: usize = 3_500_000;
+const MAX_REMEMBERED: usize = 3_500_000;
 /// Number of the largest keys that are kept.
-const LARGEST: usize = 5;
+const MAX_LARGEST_KEYS: usize = 5;
 
 /// Bytes are those of keys and values, without etcd's overhead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub struct Usage {
 
 impl Usage {
     pub fn of(file: &DatabaseFile, grouping: &Grouping) -> Result<Self, Damage> {
-        Self::within(file, grouping, MOST_REMEMBERED)
+        Self::within(file, grouping, MAX_REMEMBERED)
     }
 
     fn within(file: &DatabaseFile, grouping: &Grouping, remembered: usize) -> Result<Self, Damage> {
@@ -136,10 +136,10 @@ impl Usage {
         self.prefixes.add(parts, size);
         if !is_live {
             self.history.add(whole(record.key), bytes);
-        } else if self.largest.get(LARGEST - 1).is_none_or(|(least, _)| bytes > *least) {
+        } else if self.largest.get(MAX_LARGEST_KEYS - 1).is_none_or(|(least, _)| bytes > *least) {
             let place = self.largest.partition_point(|(other, _)| *other >= bytes);
             self.largest.insert(place, (bytes, record.key.to_vec()));
-            self.largest.truncate(LARGEST);
+            self.largest.truncate(MAX_LARGEST_KEYS);
         }
     }
 
@@ -203,7 +203,7 @@ mod tests {
         for seed in 0..5 {
             let (file, expected) = database(seed);
             let file = DatabaseFile::open(file).unwrap();
-            for remembered in [MOST_REMEMBERED, 30] {
+            for remembered in [MAX_REMEMBERED, 30] {
                 let usage = Usage::within(&file, &GROUPING, remembered).unwrap();
                 assert_eq!((usage.all, usage.prefixes.sum(), usage.revision), (expected, expected, 2999));
             }

@@ -33,7 +33,7 @@ pub fn text(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
 
 /// Certificates in PEM.
 pub fn certificates(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
-    let text = pem(bytes)?;
+    let text = normalize_pem(bytes)?;
     if text.contains("-----BEGIN CERTIFICATE-----") {
         Ok(text)
     } else {
@@ -43,14 +43,14 @@ pub fn certificates(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
 
 /// A private key in PEM.
 pub fn key(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
-    let text = pem(bytes)?;
+    let text = normalize_pem(bytes)?;
     if text.contains("ENCRYPTED") {
         return Err(InvalidCredentialFile::Encrypted);
     }
     if text.contains("PRIVATE KEY-----") { Ok(text) } else { Err(InvalidCredentialFile::NoKey) }
 }
 
-fn pem(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
+fn normalize_pem(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
     // DER begins with a sequence whose length takes one or two bytes.
     if matches!(bytes, [0x30, 0x81 | 0x82, ..]) {
         return Err(InvalidCredentialFile::Binary);

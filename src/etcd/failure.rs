@@ -115,7 +115,7 @@ pub enum Remedy {
 const SIGTERM: i32 = 15;
 const SIGINT: i32 = 2;
 /// Shells, and the guard, exit with this number plus n after signal n.
-const SIGNALLED: i32 = 128;
+const SIGNAL_EXIT_BASE: i32 = 128;
 const SIGNALS: RangeInclusive<i32> = 1..=64;
 
 /// etcd's last words after its removal, learnt from its own log or from a peer (etcdserver/server.go).
@@ -221,8 +221,9 @@ impl Failure {
         if let Some(cause) = cause {
             return Some(Self::of_cause(cause, sentence.unwrap_or_default()));
         }
-        let signal = signal
-            .or(code.map(|code| code.saturating_sub(SIGNALLED)).filter(|signal| SIGNALS.contains(signal)));
+        let signal = signal.or(code
+            .map(|code| code.saturating_sub(SIGNAL_EXIT_BASE))
+            .filter(|signal| SIGNALS.contains(signal)));
         let asked_to_end = matches!((signal, code), (Some(SIGTERM | SIGINT), _) | (None, Some(0)));
         if asked_to_end {
             return lines.iter().any(|line| line.contains(REMOVED)).then_some(Self::MemberRemoved);
@@ -242,8 +243,8 @@ impl Failure {
     /// there a new volume is needed.
     fn of_cause(cause: &str, sentence: &str) -> Self {
         match cause {
-            "WalDamaged" => find(&DISK, sentence).unwrap_or(Self::WalDamaged),
-            "VolumeUnwritable" => find(&DISK, sentence).unwrap_or(Self::VolumeUnwritable),
+            "WalDamaged" => find_failure(&DISK, sentence).unwrap_or(Self::WalDamaged),
+            "VolumeUnwritable" => find_failure(&DISK, sentence).unwrap_or(Self::VolumeUnwritable),
             "DataLost" => Self::DataLost,
             "RolledBack" => Self::RolledBack,
             "ForeignVolume" => Self::ForeignVolume,
@@ -337,10 +338,10 @@ impl Failure {
 
 /// The error of an [`UNREPAIRED`] line describes the torn record, and may sound like a damaged WAL.
 fn of_line(line: &str) -> Option<Failure> {
-    find(&DISK, line).or_else(|| find(&WORDS, line).filter(|_| !line.contains(UNREPAIRED)))
+    find_failure(&DISK, line).or_else(|| find_failure(&WORDS, line).filter(|_| !line.contains(UNREPAIRED)))
 }
 
-fn find(table: &[(&str, Failure)], text: &str) -> Option<Failure> {
+fn find_failure(table: &[(&str, Failure)], text: &str) -> Option<Failure> {
     table.iter().find(|(words, _)| text.contains(words)).map(|(_, failure)| failure.clone())
 }
 
@@ -348,11 +349,11 @@ fn find(table: &[(&str, Failure)], text: &str) -> Option<Failure> {
 pub fn telling(lines: &[String]) -> Option<String> {
     let line =
         lines.iter().rev().find(|line| of_line(line).is_some()).cloned().or_else(|| last_word(lines))?;
-    Some(plain(&line).unwrap_or(line))
+    Some(plain_log_message(&line).unwrap_or(line))
 }
 
 /// Message and error of a JSON log line, which the guard may have truncated.
-fn plain(line: &str) -> Option<String> {
+fn plain_log_message(line: &str) -> Option<String> {
     let field = |name: &str| {
         let (_, rest) = line.split_once(&format!(r#""{name}":""#))?;
         let ends = |(at, _): &(usize, &str)| !rest.get(..*at).unwrap_or_default().ends_with('\\');

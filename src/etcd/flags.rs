@@ -32,11 +32,11 @@ const SNAPSHOT_COUNT: &str = "snapshot-count";
 /// etcd defragments its database at start if that frees so many MiB.
 const DEFRAGMENTATION: &str = "bootstrap-defrag-threshold-megabytes";
 /// etcd's default since 3.6, and plenty: a usual entry has 1 KB, not 1 MB.
-const MOST_ENTRIES: u64 = 10_000;
+const MAX_ENTRIES: u64 = 10_000;
 /// Lower values slow down a busy member: it writes nothing else for the 10 ms of a snapshot.
-const FEWEST_ENTRIES: u64 = 100;
+const MIN_ENTRIES: u64 = 100;
 /// The same with a memory limit that is too low for any log.
-const FEWEST_IN_MEMORY: u64 = 20;
+const MIN_IN_MEMORY: u64 = 20;
 /// From 3.6 on, etcd shortens the log in its memory after this many entries (`memorySnapshotCount` in server/etcdserver/server.go).
 const TRIMMED_ENTRIES: u64 = 100;
 pub const CATCH_UP: &str = "snapshot-catchup-entries";
@@ -47,9 +47,9 @@ pub(crate) const LARGEST_ENTRY: u64 = 3 << 19;
 /// What an entry is assumed to take however small requests are, with the structures around it.
 const SMALLEST_ENTRY: u64 = 4 << 10;
 /// A member replays this many entries in seconds. With more, a copy of the database is usually faster.
-const MOST_KEPT: u64 = 100_000;
+const MAX_KEPT: u64 = 100_000;
 /// The WAL segments with the last snapshot, the current one and the preallocated one: 64 MB each.
-const SEGMENTS: u64 = 3 * 64_000_000;
+const WAL_SEGMENT_BYTES: u64 = 3 * 64_000_000;
 
 /// Whether a member without data founds a cluster or joins one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,7 +145,7 @@ impl Flags<'_> {
             arguments.push(AUTO_TLS.to_owned());
         }
         arguments.extend(self.limits());
-        arguments.extend(safety(self.version.minor, self.checked, self.compares_compactions));
+        arguments.extend(safety_flags(self.version.minor, self.checked, self.compares_compactions));
         arguments.extend(self.extra.iter().map(|(name, value)| format!("--{name}={value}")));
         arguments
     }
@@ -225,15 +225,16 @@ pub fn log_limits(
         extra.get("max-request-bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(LARGEST_ENTRY);
     let entries = |room: u64| room / 2 / SMALLEST_ENTRY.max(largest);
     let on_volume = volume_and_quota.map(|(volume, quota)| {
-        entries(volume.saturating_sub(quota).saturating_sub(SEGMENTS)).clamp(FEWEST_ENTRIES, MOST_ENTRIES)
+        entries(volume.saturating_sub(quota).saturating_sub(WAL_SEGMENT_BYTES))
+            .clamp(MIN_ENTRIES, MAX_ENTRIES)
     });
-    let in_memory = memory_bytes.map(|bytes| entries(bytes).max(FEWEST_IN_MEMORY));
+    let in_memory = memory_bytes.map(|bytes| entries(bytes).max(MIN_IN_MEMORY));
     let trims = |all: u64| minor > Minor::V3_5 && all >= 2 * TRIMMED_ENTRIES;
-    let fits = in_memory.map(|all| if trims(all) { all } else { all / 2 }.min(MOST_ENTRIES));
+    let fits = in_memory.map(|all| if trims(all) { all } else { all / 2 }.min(MAX_ENTRIES));
     let count = on_volume.into_iter().chain(fits).min();
     let kept =
         in_memory.zip(count).map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
-    let kept = kept.and_then(|kept| unless_set(minor, extra, CATCH_UP, &kept.min(MOST_KEPT).to_string()));
+    let kept = kept.and_then(|kept| unless_set(minor, extra, CATCH_UP, &kept.min(MAX_KEPT).to_string()));
     let count = count
         .filter(|_| !extra.contains_key(SNAPSHOT_COUNT))
         .map(|count| format!("--{SNAPSHOT_COUNT}={count}"));
@@ -280,7 +281,7 @@ pub fn quota(arguments: &[String]) -> Option<u64> {
 
 /// After how many entries a member makes a snapshot at the latest.
 pub fn most_entries_of_a_snapshot(extra: &BTreeMap<String, String>) -> u64 {
-    extra.get(SNAPSHOT_COUNT).and_then(|count| count.parse().ok()).unwrap_or(MOST_ENTRIES)
+    extra.get(SNAPSHOT_COUNT).and_then(|count| count.parse().ok()).unwrap_or(MAX_ENTRIES)
 }
 
 /// The interval of the leader's heartbeats, up to a second.
@@ -333,7 +334,7 @@ fn transport_security() -> Vec<String> {
 
 /// Strict reconfiguration checks and the corruption checks; two learners where the minor allows it. A member that is
 /// defragmented tells the clients that use gRPC's health checks.
-fn safety(minor: Minor, checked: bool, compares_compactions: bool) -> Vec<String> {
+fn safety_flags(minor: Minor, checked: bool, compares_compactions: bool) -> Vec<String> {
     let (flag, gate) = if compares_compactions {
         ("compact-hash-check-enabled", "CompactHashCheck")
     } else {
@@ -378,10 +379,10 @@ mod tests {
             (100 * GIB, 8 * GIB, 10_000),
         ] {
             assert_eq!(count(volume, quota, &[]), Some(wanted));
-            assert!(2 * quota + wanted * LARGEST_ENTRY + SEGMENTS <= volume, "{volume} {quota}");
+            assert!(2 * quota + wanted * LARGEST_ENTRY + WAL_SEGMENT_BYTES <= volume, "{volume} {quota}");
         }
         // There is no room for a log, and no value would help.
-        assert_eq!(count(GIB, 972 << 20, &[]), Some(FEWEST_ENTRIES));
+        assert_eq!(count(GIB, 972 << 20, &[]), Some(MIN_ENTRIES));
     }
 
     #[test]
@@ -400,7 +401,7 @@ mod tests {
             flags(Minor::V3_7, 16 * GIB, &[]),
             "--snapshot-count=1986 --snapshot-catchup-entries=5361"
         );
-        for (largest, kept) in [("65536", 40_860), ("100", MOST_KEPT)] {
+        for (largest, kept) in [("65536", 40_860), ("100", MAX_KEPT)] {
             assert_eq!(
                 flags(Minor::V3_6, 5 * GIB, &[("max-request-bytes", largest)]),
                 format!("--snapshot-count=10000 --snapshot-catchup-entries={kept}")

@@ -143,7 +143,7 @@ impl Compared {
 }
 
 /// The sets of members that have the same hash, ordered by their IDs.
-pub fn groups(hashes: &Hashes) -> BTreeSet<BTreeSet<MemberId>> {
+pub fn group_by_hash(hashes: &Hashes) -> BTreeSet<BTreeSet<MemberId>> {
     let mut groups: BTreeMap<u32, BTreeSet<MemberId>> = BTreeMap::new();
     for (id, hash) in hashes {
         groups.entry(hash.hash).or_default().insert(*id);
@@ -156,7 +156,7 @@ pub fn compare(hashes: &Hashes) -> Comparison {
     if histories.len() > 1 {
         return Comparison::Incomparable;
     }
-    let groups = groups(hashes);
+    let groups = group_by_hash(hashes);
     if groups.len() <= 1 {
         return Comparison::Equal;
     }

@@ -12,11 +12,11 @@ use crate::flags::LARGEST_ENTRY;
 /// Larger pages are hardly faster.
 pub const MOST_KEYS: u64 = 512;
 /// One answer may take a quarter of the memory limit. The log may take half.
-const SHARE: u64 = 4;
+const MEMORY_DIVISOR: u64 = 4;
 /// A member without a limit is read as if it had this one.
 const WITHOUT_LIMIT: u64 = 2 << 30;
 /// An unknown limit is assumed to be the size of the data, within these bounds.
-const ASSUMED: (u64, u64) = (256 << 20, 768 << 20);
+const ASSUMED_LIMIT_RANGE: (u64, u64) = (256 << 20, 768 << 20);
 
 /// The settings that limit the pages of a cluster. The default stands for an etcd whose settings are unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,7 +48,8 @@ impl ReadLimits {
 
     /// For unknown settings where no user waits, as in the check of a backup. It also spares members with very little memory.
     pub fn cautious(used_bytes: u64) -> Self {
-        Self::default().with_member(Some(used_bytes.clamp(ASSUMED.0 / 2, ASSUMED.1)), None)
+        Self::default()
+            .with_member(Some(used_bytes.clamp(ASSUMED_LIMIT_RANGE.0 / 2, ASSUMED_LIMIT_RANGE.1)), None)
     }
 
     /// The most keys in one page, for a database in which so many bytes are in use.
@@ -76,7 +77,9 @@ impl ReadLimits {
     }
 
     fn answer_bytes(self, used_bytes: u64) -> u64 {
-        self.memory_bytes.unwrap_or(used_bytes.clamp(ASSUMED.0, ASSUMED.1)) / SHARE / 2
+        self.memory_bytes.unwrap_or(used_bytes.clamp(ASSUMED_LIMIT_RANGE.0, ASSUMED_LIMIT_RANGE.1))
+            / MEMORY_DIVISOR
+            / 2
     }
 }
 

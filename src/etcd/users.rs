@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub const MARKER: &str = "quorate.dev/owns/";
 
 /// The names of the users and roles that these roles mark.
-pub fn marked<'a>(roles: impl IntoIterator<Item = &'a String>) -> impl Iterator<Item = &'a str> {
+pub fn marked_names<'a>(roles: impl IntoIterator<Item = &'a String>) -> impl Iterator<Item = &'a str> {
     roles.into_iter().filter_map(|role| role.strip_prefix(MARKER)).filter(|name| name.contains('/'))
 }
 

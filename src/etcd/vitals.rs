@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::metrics::Requests;
 
 /// A member is slow if it takes this many times as long as each of the others.
-const FACTOR: u32 = 5;
+const SLOWNESS_FACTOR: u32 = 5;
 /// Shorter times never count. etcd's manual asks for syncs of 10 ms.
 pub const NOTICEABLE: Duration = Duration::from_millis(50);
 /// A member that gets more than a quarter of a core is slow because of its load, which would follow the leadership and the clients.
@@ -117,10 +117,11 @@ impl Examination {
     /// Takes the verdict of the last [`SAMPLES`] samples. Fewer prove nothing, unless they are [`GRAVE`].
     pub fn judge(&mut self, samples: &[Sample], limits: &MemberLimits) {
         let last = |count: usize| samples.get(samples.len().checked_sub(count)?..);
-        let is_grave = |sample: &Sample| slow(sample, limits).is_some_and(|slow| slow.own >= GRAVE);
+        let is_grave =
+            |sample: &Sample| find_slow_member(sample, limits).is_some_and(|slow| slow.own >= GRAVE);
         let last =
             last(SAMPLES - 1).filter(|last| last.iter().all(is_grave)).or(last(SAMPLES)).unwrap_or_default();
-        let found: Vec<Option<Slow>> = last.iter().map(|sample| slow(sample, limits)).collect();
+        let found: Vec<Option<Slow>> = last.iter().map(|sample| find_slow_member(sample, limits)).collect();
         let is = |name: &str, slow: &Option<Slow>| slow.as_ref().is_some_and(|slow| slow.member == name);
         self.slow =
             found.last().cloned().flatten().filter(|last| found.iter().all(|one| is(&last.member, one)));
@@ -172,12 +173,12 @@ fn has_clients(samples: &[Sample], member: &str) -> Option<bool> {
 }
 
 /// The slow member of one sample. A slow network also delays answers, and a lack of CPU also delays syncs, hence the order.
-pub fn slow(sample: &Sample, limits: &MemberLimits) -> Option<Slow> {
+pub fn find_slow_member(sample: &Sample, limits: &MemberLimits) -> Option<Slow> {
     let outlier = |least: Duration, time: fn(&Vitals) -> Option<Duration>| {
         let (member, vitals) = sample.iter().max_by_key(|(_, vitals)| time(vitals))?;
         let others = sample.iter().filter(|(name, _)| *name != member).map(|(_, other)| time(other));
         let (own, others) = (time(vitals)?, others.collect::<Option<Vec<_>>>()?.into_iter().max()?);
-        (own >= least.max(others * FACTOR)).then_some((member, vitals, own, others))
+        (own >= least.max(others * SLOWNESS_FACTOR)).then_some((member, vitals, own, others))
     };
     let of = |bottleneck, (member, vitals, own, others): (&String, &Vitals, _, _)| {
         (!vitals.is_occupied).then(|| Slow { member: member.clone(), bottleneck, own, others })
@@ -238,13 +239,16 @@ mod tests {
             ([250, 252, 3, 20], WELL, far, None),
             ([80, 82, 3, 20], WELL, LIMITS, None),
         ] {
-            let found = slow(&sample(vitals(own), other), &of_spec(limits))
+            let found = find_slow_member(&sample(vitals(own), other), &of_spec(limits))
                 .map(|slow| (slow.member, slow.bottleneck));
             assert_eq!(found, wanted.map(|wanted| ("a".to_owned(), wanted)), "{own:?} {other:?}");
         }
         let occupied = Vitals { is_occupied: true, ..vitals([1, 2, 200, 20]) };
-        assert_eq!(slow(&sample(occupied, WELL), &of_spec(LIMITS)), None);
-        assert_eq!(slow(&[("a".to_owned(), vitals([1, 2, 200, 20]))].into(), &of_spec(LIMITS)), None);
+        assert_eq!(find_slow_member(&sample(occupied, WELL), &of_spec(LIMITS)), None);
+        assert_eq!(
+            find_slow_member(&[("a".to_owned(), vitals([1, 2, 200, 20]))].into(), &of_spec(LIMITS)),
+            None
+        );
     }
 
     #[test]
@@ -277,7 +281,7 @@ mod tests {
         let cause = |in_spec, pod: &str, millicores| {
             let pods = [(pod.to_owned(), PodLimits { millicores, memory_bytes: None })].into();
             let limits = MemberLimits { spec: Limits { millicores: in_spec, ..LIMITS }, pods };
-            slow(&sample(vitals([1, 80, 3, 95]), WELL), &limits).map(|slow| slow.bottleneck)
+            find_slow_member(&sample(vitals([1, 80, 3, 95]), WELL), &limits).map(|slow| slow.bottleneck)
         };
         assert_eq!(cause(None, "a", Some(100)), Some(Bottleneck::CpuLimit));
         assert_eq!(cause(None, "b", Some(100)), Some(Bottleneck::Cpu));

@@ -17,13 +17,13 @@ use crate::probe::is_ready;
 use crate::supervise::Event;
 
 /// etcd may take so long to read its database.
-const START: Duration = Duration::from_hours(1);
-const PAUSE: Duration = Duration::from_millis(200);
+const START_TIMEOUT: Duration = Duration::from_hours(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// So often a request is tried.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// Runs the check beside etcd, if the Pod asks for it. The thread ends with the process.
-pub fn begin(config: &Config, sender: &Sender<Event>) {
+pub fn start_check(config: &Config, sender: &Sender<Event>) {
     let Some(check) = config.check.clone() else { return };
     let etcdctl = config.programs.path("etcdctl");
     let sender = sender.clone();
@@ -36,12 +36,12 @@ pub fn begin(config: &Config, sender: &Sender<Event>) {
 
 impl Check {
     fn run(&self, etcdctl: &Path) -> Result<(), String> {
-        let end = Instant::now() + START;
-        while !is_ready((Ipv4Addr::LOCALHOST, self.metrics_port).into(), PAUSE * 10) {
+        let end = Instant::now() + START_TIMEOUT;
+        while !is_ready((Ipv4Addr::LOCALHOST, self.metrics_port).into(), POLL_INTERVAL * 10) {
             if Instant::now() > end {
                 return Err("etcd is not ready with the backup after an hour".to_owned());
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
         if !etcdctl.exists() {
             log::warn("the image has no etcdctl, so it is not tried whether etcd takes a write");
@@ -70,7 +70,7 @@ impl Check {
     /// Runs etcdctl, and returns the rest of the line that begins with `success`. Its exit code goes to the supervisor, which reaps all.
     fn ask(&self, etcdctl: &Path, arguments: &[&str], success: &str) -> Result<String, String> {
         let mut output = String::new();
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             output = self.output(etcdctl, arguments).unwrap_or_else(|error| error.to_string());
             if let Some(rest) = output.lines().find_map(|line| line.strip_prefix(success)) {
                 return Ok(rest.trim().to_owned());

@@ -9,7 +9,7 @@ use crate::guard::{self, Ending};
 use crate::{inspect, install, log, output};
 
 /// `EX_USAGE` of sysexits: the arguments are invalid.
-const USAGE: u8 = 64;
+const EXIT_USAGE: u8 = 64;
 
 /// Runs the guard with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
@@ -35,12 +35,14 @@ fn run() -> ExitCode {
                 ExitCode::FAILURE
             }
         },
-        [dashes, command @ ..] if dashes == "--" => end(guard::run(&|name| env::var_os(name), command)),
+        [dashes, command @ ..] if dashes == "--" => {
+            exit_like_etcd(guard::run(&|name| env::var_os(name), command))
+        }
         _ => {
             log::error(
                 "usage: quorate-guard -- etcd ARGUMENT…, or: quorate-guard install DIRECTORY, or: quorate-guard inspect VOLUME",
             );
-            ExitCode::from(USAGE)
+            ExitCode::from(EXIT_USAGE)
         }
     }
 }
@@ -52,7 +54,7 @@ fn print_evidence(volume: &Path) -> io::Result<()> {
 
 /// Ends like etcd. The guard raises the same signal on itself, so that its parent process sees the same status. Process
 /// 1 of a container cannot end by its own signal, and exits with the shell's number instead.
-fn end(ending: Ending) -> ExitCode {
+fn exit_like_etcd(ending: Ending) -> ExitCode {
     match ending {
         Ending::Exit(code) => ExitCode::from(code),
         Ending::Signal(signal) => {

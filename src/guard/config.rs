@@ -122,13 +122,13 @@ pub struct BadConfiguration {
 
 /// Path of the termination message. It is read first, because every later error is reported there.
 pub fn termination_log(lookup: Lookup<'_>) -> PathBuf {
-    path(lookup, "QUORATE_TERMINATION_LOG", DEFAULT_TERMINATION_LOG)
+    read_path(lookup, "QUORATE_TERMINATION_LOG", DEFAULT_TERMINATION_LOG)
 }
 
 impl Config {
     /// Reads and checks the configuration.
     pub fn read(lookup: Lookup<'_>, command: &[OsString]) -> Result<Self, BadConfiguration> {
-        let volume = path(lookup, "QUORATE_VOLUME", "/var/lib/etcd");
+        let volume = read_path(lookup, "QUORATE_VOLUME", "/var/lib/etcd");
         check_command(lookup, command, &volume.join(DATA))?;
         let mut command = command.to_vec();
         let etcd = command.first().map(PathBuf::from).unwrap_or_default();
@@ -137,27 +137,28 @@ impl Config {
             *first = programs.path(name).into();
         }
         Ok(Self {
-            cluster_uid: required(lookup, "QUORATE_CLUSTER_UID")?,
-            adopt_uid: optional(lookup, "QUORATE_ADOPT_UID")?,
-            member: required(lookup, "QUORATE_MEMBER")?,
-            incarnation: required(lookup, "QUORATE_INCARNATION")?,
-            cluster_id: optional(lookup, "QUORATE_CLUSTER_ID")?,
-            member_id: optional(lookup, "QUORATE_MEMBER_ID")?,
-            expect_stamp: required(lookup, "QUORATE_EXPECT_STAMP")?,
-            minor: optional(lookup, "QUORATE_EXPECT_VERSION")?,
+            cluster_uid: read_required(lookup, "QUORATE_CLUSTER_UID")?,
+            adopt_uid: read_optional(lookup, "QUORATE_ADOPT_UID")?,
+            member: read_required(lookup, "QUORATE_MEMBER")?,
+            incarnation: read_required(lookup, "QUORATE_INCARNATION")?,
+            cluster_id: read_optional(lookup, "QUORATE_CLUSTER_ID")?,
+            member_id: read_optional(lookup, "QUORATE_MEMBER_ID")?,
+            expect_stamp: read_required(lookup, "QUORATE_EXPECT_STAMP")?,
+            minor: read_optional(lookup, "QUORATE_EXPECT_VERSION")?,
             high_water: high_water(lookup)?,
-            leader_db_bytes: optional(lookup, "QUORATE_LEADER_DB_BYTES")?,
-            keep_old_data: optional(lookup, "QUORATE_KEEP_OLD_DATA_SECONDS")?.map(Duration::from_secs),
-            hold_file: optional(lookup, "QUORATE_HOLD_FILE")?,
-            order_file: optional(lookup, "QUORATE_ORDER_FILE")?,
-            restore: source(lookup)?,
-            check: check(lookup)?,
+            leader_db_bytes: read_optional(lookup, "QUORATE_LEADER_DB_BYTES")?,
+            keep_old_data: read_optional(lookup, "QUORATE_KEEP_OLD_DATA_SECONDS")?.map(Duration::from_secs),
+            hold_file: read_optional(lookup, "QUORATE_HOLD_FILE")?,
+            order_file: read_optional(lookup, "QUORATE_ORDER_FILE")?,
+            restore: read_source(lookup)?,
+            check: read_check(lookup)?,
             name: own_name(lookup)?,
-            grace: optional(lookup, "QUORATE_GRACE_SECONDS")?.map_or(DEFAULT_GRACE, Duration::from_secs),
-            drain: optional(lookup, "QUORATE_DRAIN_SECONDS")?.map_or(Duration::ZERO, Duration::from_secs),
-            checked_bytes: optional(lookup, "QUORATE_CHECKED_BYTES")?,
-            memory_limit: optional(lookup, "QUORATE_MEMORY_LIMIT")?,
-            state: path(lookup, "QUORATE_STATE", "/quorate"),
+            grace: read_optional(lookup, "QUORATE_GRACE_SECONDS")?.map_or(DEFAULT_GRACE, Duration::from_secs),
+            drain: read_optional(lookup, "QUORATE_DRAIN_SECONDS")?
+                .map_or(Duration::ZERO, Duration::from_secs),
+            checked_bytes: read_optional(lookup, "QUORATE_CHECKED_BYTES")?,
+            memory_limit: read_optional(lookup, "QUORATE_MEMORY_LIMIT")?,
+            state: read_path(lookup, "QUORATE_STATE", "/quorate"),
             volume,
             command,
             programs,
@@ -215,7 +216,7 @@ impl Config {
 /// Checks that etcd uses the checked data directory; otherwise the guard's proofs would mean nothing.
 fn check_command(lookup: Lookup<'_>, command: &[OsString], data: &Path) -> Result<(), BadConfiguration> {
     if command.is_empty() {
-        return Err(bad("the command line", "has no etcd to start after `--`"));
+        return Err(bad_variable("the command line", "has no etcd to start after `--`"));
     }
     let flags: Vec<_> = command.iter().filter_map(|argument| argument.to_str()).collect();
     let named = |flag: &str| {
@@ -225,8 +226,8 @@ fn check_command(lookup: Lookup<'_>, command: &[OsString], data: &Path) -> Resul
         flags.iter().find(matches).copied()
     };
     for (flag, variable) in [("wal-dir", "ETCD_WAL_DIR"), ("config-file", "ETCD_CONFIG_FILE")] {
-        if named(flag).is_some() || text(lookup, variable)?.is_some() {
-            return Err(bad(
+        if named(flag).is_some() || read_text(lookup, variable)?.is_some() {
+            return Err(bad_variable(
                 &format!("--{flag}"),
                 "must not be given: data would lie where the guard cannot check them",
             ));
@@ -242,70 +243,74 @@ fn check_command(lookup: Lookup<'_>, command: &[OsString], data: &Path) -> Resul
     if given.map(Path::new) == Some(data) {
         Ok(())
     } else {
-        Err(bad("--data-dir", &format!("must be {}", data.display())))
+        Err(bad_variable("--data-dir", &format!("must be {}", data.display())))
     }
 }
 
-fn source(lookup: Lookup<'_>) -> Result<Option<Source>, BadConfiguration> {
-    let Some(volume) = optional(lookup, "QUORATE_SURVIVOR")? else {
-        return Ok(optional(lookup, "QUORATE_RESTORE")?.map(Source::Snapshot));
+fn read_source(lookup: Lookup<'_>) -> Result<Option<Source>, BadConfiguration> {
+    let Some(volume) = read_optional(lookup, "QUORATE_SURVIVOR")? else {
+        return Ok(read_optional(lookup, "QUORATE_RESTORE")?.map(Source::Snapshot));
     };
-    Ok(Some(Source::Survivor(Survivor { volume, cluster_id: required(lookup, "QUORATE_GIVES_UP")? })))
+    Ok(Some(Source::Survivor(Survivor { volume, cluster_id: read_required(lookup, "QUORATE_GIVES_UP")? })))
 }
 
-fn check(lookup: Lookup<'_>) -> Result<Option<Check>, BadConfiguration> {
-    let Some(port) = optional(lookup, "QUORATE_CHECK_PORT")? else { return Ok(None) };
+fn read_check(lookup: Lookup<'_>) -> Result<Option<Check>, BadConfiguration> {
+    let Some(port) = read_optional(lookup, "QUORATE_CHECK_PORT")? else { return Ok(None) };
     Ok(Some(Check {
         port,
-        endpoint: required(lookup, "QUORATE_CHECK_ENDPOINT")?,
-        metrics_port: required(lookup, "QUORATE_CHECK_METRICS_PORT")?,
-        tls: optional(lookup, "QUORATE_CHECK_TLS")?,
+        endpoint: read_required(lookup, "QUORATE_CHECK_ENDPOINT")?,
+        metrics_port: read_required(lookup, "QUORATE_CHECK_METRICS_PORT")?,
+        tls: read_optional(lookup, "QUORATE_CHECK_TLS")?,
     }))
 }
 
 fn own_name(lookup: Lookup<'_>) -> Result<Option<OwnName>, BadConfiguration> {
-    match (optional(lookup, "QUORATE_ADDRESS")?, optional(lookup, "QUORATE_POD_IP")?) {
+    match (read_optional(lookup, "QUORATE_ADDRESS")?, read_optional(lookup, "QUORATE_POD_IP")?) {
         (Some(address), Some(pod_ip)) => Ok(Some(OwnName { address, pod_ip })),
         (None, None) => Ok(None),
-        (Some(_), None) => Err(bad("QUORATE_POD_IP", "is missing, but QUORATE_ADDRESS is given")),
-        (None, Some(_)) => Err(bad("QUORATE_ADDRESS", "is missing, but QUORATE_POD_IP is given")),
+        (Some(_), None) => Err(bad_variable("QUORATE_POD_IP", "is missing, but QUORATE_ADDRESS is given")),
+        (None, Some(_)) => Err(bad_variable("QUORATE_ADDRESS", "is missing, but QUORATE_POD_IP is given")),
     }
 }
 
 fn high_water(lookup: Lookup<'_>) -> Result<Option<Position>, BadConfiguration> {
     const NAME: &str = "QUORATE_HIGH_WATER";
-    let Some(given) = text(lookup, NAME)? else { return Ok(None) };
+    let Some(given) = read_text(lookup, NAME)? else { return Ok(None) };
     let number = |digits: &str| digits.parse::<u64>().ok();
     given
         .split_once(':')
         .and_then(|(term, index)| Some(Position { term: number(term)?, index: number(index)? }))
         .map(Some)
-        .ok_or_else(|| bad(NAME, &format!("is `{given}`, not `<term>:<index>`")))
+        .ok_or_else(|| bad_variable(NAME, &format!("is `{given}`, not `<term>:<index>`")))
 }
 
-fn required<T: FromStr<Err: Display>>(lookup: Lookup<'_>, name: &str) -> Result<T, BadConfiguration> {
-    optional(lookup, name)?.ok_or_else(|| bad(name, "is missing"))
+fn read_required<T: FromStr<Err: Display>>(lookup: Lookup<'_>, name: &str) -> Result<T, BadConfiguration> {
+    read_optional(lookup, name)?.ok_or_else(|| bad_variable(name, "is missing"))
 }
 
-fn optional<T: FromStr<Err: Display>>(lookup: Lookup<'_>, name: &str) -> Result<Option<T>, BadConfiguration> {
-    let parse = |given: String| given.parse().map_err(|error| bad(name, &format!("is `{given}`: {error}")));
-    text(lookup, name)?.map(parse).transpose()
+fn read_optional<T: FromStr<Err: Display>>(
+    lookup: Lookup<'_>,
+    name: &str,
+) -> Result<Option<T>, BadConfiguration> {
+    let parse =
+        |given: String| given.parse().map_err(|error| bad_variable(name, &format!("is `{given}`: {error}")));
+    read_text(lookup, name)?.map(parse).transpose()
 }
 
 /// An empty variable counts as missing, because manifests cannot always omit one.
-fn text(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, BadConfiguration> {
+fn read_text(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, BadConfiguration> {
     match lookup(name).map(OsString::into_string) {
         None => Ok(None),
         Some(Ok(given)) => Ok(Some(given).filter(|given| !given.is_empty())),
-        Some(Err(_)) => Err(bad(name, "is not UTF-8")),
+        Some(Err(_)) => Err(bad_variable(name, "is not UTF-8")),
     }
 }
 
-fn path(lookup: Lookup<'_>, name: &str, default: &str) -> PathBuf {
+fn read_path(lookup: Lookup<'_>, name: &str, default: &str) -> PathBuf {
     lookup(name).filter(|given| given != OsStr::new("")).map_or_else(|| PathBuf::from(default), PathBuf::from)
 }
 
-fn bad(name: &str, problem: &str) -> BadConfiguration {
+fn bad_variable(name: &str, problem: &str) -> BadConfiguration {
     BadConfiguration { name: name.to_owned(), problem: problem.to_owned() }
 }
 

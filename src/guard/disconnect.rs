@@ -23,12 +23,12 @@ use crate::probe::is_ready;
 use crate::stop::Stopper;
 
 /// Interval at which the file is read, and etcd is asked.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// An etcd that still listens this long after SIGTERM does not run, and is killed. But a process that waits for its
 /// disk would then keep its sockets open.
-const REACTION: Duration = Duration::from_secs(1);
+const SIGTERM_TIMEOUT: Duration = Duration::from_secs(1);
 /// An etcd that reads or writes this many bytes during the check is busy with its database, and its disk works.
-const PROGRESS: u64 = 1 << 20;
+const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
 /// The part of the annotation that concerns the guard (`src/plan/observed/silence.rs`). Times are seconds of the Unix epoch.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -63,7 +63,7 @@ struct Orders {
 }
 
 /// Waits for orders beside etcd, if the Pod has a file for them. The thread ends with the process.
-pub fn begin(config: &Config, stopper: &Arc<Stopper>) {
+pub fn start_waiting_for_orders(config: &Config, stopper: &Arc<Stopper>) {
     let (Some(file), Some(metrics), Some(clients)) = (
         config.order_file.clone(),
         config.listener("listen-metrics-urls"),
@@ -72,11 +72,17 @@ pub fn begin(config: &Config, stopper: &Arc<Stopper>) {
         return;
     };
     let has_grpc_server = !config.flags(&["listen-client-http-urls"]).is_empty();
-    let orders =
-        Orders { file, started: now(), metrics, clients, has_grpc_server, stopper: Arc::clone(stopper) };
+    let orders = Orders {
+        file,
+        started: unix_time(),
+        metrics,
+        clients,
+        has_grpc_server,
+        stopper: Arc::clone(stopper),
+    };
     thread::spawn(move || {
         while !orders.stopper.has_disconnected() {
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
             if orders.current().is_some_and(|order| orders.stays_ill(order)) {
                 orders.obey();
             }
@@ -86,18 +92,18 @@ pub fn begin(config: &Config, stopper: &Arc<Stopper>) {
 
 impl Orders {
     fn current(&self) -> Option<Order> {
-        Order::valid(&fs::read(&self.file).ok()?, self.started, now())
+        Order::valid(&fs::read(&self.file).ok()?, self.started, unix_time())
     }
 
     fn stays_ill(&self, order: Order) -> bool {
         let (end, before) = (Instant::now() + order.check_time(), self.disk_bytes());
         while let Some(left) = end.checked_duration_since(Instant::now()) {
-            if is_ready(self.metrics, left.max(PAUSE)) {
+            if is_ready(self.metrics, left.max(POLL_INTERVAL)) {
                 return false;
             }
-            thread::sleep(PAUSE.min(end.saturating_duration_since(Instant::now())));
+            thread::sleep(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
         }
-        self.disk_bytes().saturating_sub(before) < PROGRESS && self.current().is_some()
+        self.disk_bytes().saturating_sub(before) < MIN_PROGRESS_BYTES && self.current().is_some()
     }
 
     /// The bytes that etcd has read from disks and written to them; 0 if the kernel does not count them.
@@ -124,8 +130,8 @@ impl Orders {
             "etcd does not serve, and the other members have quorum: it is stopped, so that its clients move to them",
         );
         self.stopper.disconnect();
-        thread::sleep(REACTION);
-        let connected = TcpStream::connect_timeout(&self.clients, PAUSE);
+        thread::sleep(SIGTERM_TIMEOUT);
+        let connected = TcpStream::connect_timeout(&self.clients, POLL_INTERVAL);
         let is_closed = connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
         if (!is_closed || self.has_grpc_server) && !self.waits_for_disk() {
             log::warn("etcd may still have clients a second after SIGTERM, and is killed");
@@ -134,6 +140,6 @@ impl Orders {
     }
 }
 
-fn now() -> u64 {
+fn unix_time() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }

@@ -36,14 +36,14 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Found<T>> {
 }
 
 /// Writes and syncs the temporary file.
-pub fn draft(path: &Path, value: &impl Serialize) -> io::Result<()> {
+pub fn write_temporary(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let mut file = File::create(path.with_extension("tmp"))?;
     file.write_all(&serde_json::to_vec(value)?)?;
     file.sync_all()
 }
 
 /// Renames the temporary file to its final name.
-pub fn publish(path: &Path) -> io::Result<()> {
+pub fn rename_temporary(path: &Path) -> io::Result<()> {
     fs::rename(path.with_extension("tmp"), path)
 }
 
@@ -53,9 +53,9 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
 }
 
 /// Does all three steps at once.
-pub fn replace(directory: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
+pub fn replace_atomically(directory: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
     let path = directory.join(name);
-    draft(&path, value)?;
-    publish(&path)?;
+    write_temporary(&path, value)?;
+    rename_temporary(&path)?;
     sync_directory(directory)
 }

@@ -17,7 +17,7 @@ use crate::report::Report;
 use crate::resolve::{self, PATIENCE, Waited};
 use crate::restore::restore;
 use crate::stamp::{Phase, Stamp};
-use crate::steps::{perform, steps};
+use crate::steps::{perform_step, steps};
 use crate::stop::Stopper;
 use crate::supervise::{Ended, Event, Status, Supervisor};
 use crate::tail::Tail;
@@ -35,39 +35,41 @@ pub enum Ending {
 /// Guards one run of etcd, and reports how it ended.
 pub fn run(lookup: Lookup<'_>, command: &[OsString]) -> Ending {
     let (report, ending) = match Config::read(lookup, command) {
-        Ok(config) => guard(&config),
-        Err(error) => refused(Report::default(), &Refusal::new(Cause::BadConfiguration, error.to_string())),
+        Ok(config) => run_guard(&config),
+        Err(error) => {
+            end_with_refusal(Report::default(), &Refusal::new(Cause::BadConfiguration, error.to_string()))
+        }
     };
     write_report(&report, &config::termination_log(lookup));
     ending
 }
 
-fn guard(config: &Config) -> (Report, Ending) {
+fn run_guard(config: &Config) -> (Report, Ending) {
     let (sender, events) = mpsc::channel();
     let stopper = Stopper::start(config);
-    if let Err(error) = listen(sender.clone(), Arc::clone(&stopper)) {
+    if let Err(error) = listen_for_signals(sender.clone(), Arc::clone(&stopper)) {
         let refusal = Refusal::new(Cause::BadConfiguration, format!("could not listen to signals: {error}"));
-        return refused(Report::default(), &refusal);
+        return end_with_refusal(Report::default(), &refusal);
     }
     if let Err(refusal) = version::check(config) {
-        return refused(Report::default(), &refusal);
+        return end_with_refusal(Report::default(), &refusal);
     }
     // Held until this function returns; etcd holds the same lock.
-    let _lock = match lock::take(&config.volume) {
+    let _lock = match lock::take_lock(&config.volume) {
         Ok(lock) => lock,
-        Err(refusal) => return refused(Report::default(), &refusal),
+        Err(refusal) => return end_with_refusal(Report::default(), &refusal),
     };
     let (volume, tail) = match inspect_volume(config) {
         Ok(found) => found,
-        Err(refusal) => return refused(Report::default(), &refusal),
+        Err(refusal) => return end_with_refusal(Report::default(), &refusal),
     };
     let report = before_etcd(&volume, &tail);
-    let stamp = match (prepare(config, &volume), &volume.stamp) {
+    let stamp = match (prepare_volume(config, &volume), &volume.stamp) {
         (Ok(stamp), _) => stamp,
         (Err(refusal), Found::Value(stamp)) if stamp.cluster_uid != config.cluster_uid => {
-            return refused(Report { stamp: Some(stamp.clone()), ..report }, &refusal);
+            return end_with_refusal(Report { stamp: Some(stamp.clone()), ..report }, &refusal);
         }
-        (Err(refusal), _) => return refused(report, &refusal),
+        (Err(refusal), _) => return end_with_refusal(report, &refusal),
     };
     let (report, tail, mark) = match volume.mark {
         _ if stamp.phase != Phase::Started => {
@@ -76,20 +78,24 @@ fn guard(config: &Config) -> (Report, Ending) {
         Found::Value(mark) => (report, tail, Some(mark)),
         Found::Nothing | Found::Unreadable(_) => (report, tail, None),
     };
-    match config.name.as_ref().map(|name| resolve::wait(name, PATIENCE, &events, &sender, resolve::look_up)) {
+    match config
+        .name
+        .as_ref()
+        .map(|name| resolve::wait_for_name(name, PATIENCE, &events, &sender, resolve::look_up))
+    {
         None | Some(Ok(Waited::Resolved)) => (),
         Some(Ok(Waited::Stopped(signal))) => {
             return (Report { signal: Some(signal), ..report }, Ending::Signal(signal));
         }
-        Some(Err(refusal)) => return refused(report, &refusal),
+        Some(Err(refusal)) => return end_with_refusal(report, &refusal),
     }
     if config.programs.find("etcdutl").is_none() {
         log::warn(
             "this image has no etcdutl, so no backup can be restored with it; choose one that has it on its PATH",
         );
     }
-    check::begin(config, &sender);
-    disconnect::begin(config, &stopper);
+    check::start_check(config, &sender);
+    disconnect::start_waiting_for_orders(config, &stopper);
     let mut supervisor = Supervisor::new(config, (&events, &sender), &stopper, (stamp, tail, mark));
     let result = supervisor.run();
     after_etcd(Report { disconnected: stopper.has_disconnected(), ..report }, &supervisor, result)
@@ -107,7 +113,7 @@ fn inspect_volume(config: &Config) -> Result<(Volume, Tail), Refusal> {
 }
 
 /// Decides, and prepares the volume for etcd. Returns the volume's new stamp.
-fn prepare(config: &Config, volume: &Volume) -> Result<Stamp, Refusal> {
+fn prepare_volume(config: &Config, volume: &Volume) -> Result<Stamp, Refusal> {
     let decision = decide(config, volume);
     let steps = steps(&decision, config, volume);
     match decision {
@@ -117,7 +123,7 @@ fn prepare(config: &Config, volume: &Volume) -> Result<Stamp, Refusal> {
         Decision::StartAfterCleaning(_) => log::info("what a failed first boot left is removed"),
         Decision::Wipe(_) => log::info("the data of the removed member are put aside, a new one starts here"),
     }
-    steps.iter().try_for_each(|step| perform(step, config))?;
+    steps.iter().try_for_each(|step| perform_step(step, config))?;
     match decision {
         Decision::Start(stamp) | Decision::StartAfterCleaning(stamp) | Decision::Wipe(stamp) => Ok(stamp),
         Decision::Refuse(refusal) => Err(refusal),
@@ -146,11 +152,11 @@ fn after_etcd(
         Report { etcd_ran: supervisor.has_started(), ..report }.with_log(supervisor.tail().log().summary());
     let Ended { status, ran_for, lines, refusal } = match result {
         Ok(ended) => ended,
-        Err(refusal) => return refused(report, &refusal),
+        Err(refusal) => return end_with_refusal(report, &refusal),
     };
     let report = Report { lines, ..report }.with_time(ran_for);
     if let Some(refusal) = refusal {
-        return refused(report, &refusal);
+        return end_with_refusal(report, &refusal);
     }
     match status {
         // The stop was requested, so SIGKILL counts as SIGTERM. An exit code is still reported, because it may indicate a disk failure.
@@ -173,7 +179,7 @@ fn after_etcd(
     }
 }
 
-fn refused(report: Report, refusal: &Refusal) -> (Report, Ending) {
+fn end_with_refusal(report: Report, refusal: &Refusal) -> (Report, Ending) {
     log::error(&format!("{}: {}", refusal.cause, refusal.sentence));
     (Report { exit: Some(i32::from(REFUSED)), ..report }.with_refusal(refusal), Ending::Exit(REFUSED))
 }
@@ -189,7 +195,7 @@ fn write_report(report: &Report, path: &Path) {
 }
 
 /// Listens to all signals that a kubelet or a user sends. The thread ends with the process.
-fn listen(sender: Sender<Event>, stopper: Arc<Stopper>) -> io::Result<()> {
+fn listen_for_signals(sender: Sender<Event>, stopper: Arc<Stopper>) -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGCHLD])?;
     thread::spawn(move || {
         for signal in signals.forever() {

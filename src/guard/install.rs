@@ -24,11 +24,11 @@ pub struct InstallError {
 /// Copies this program into `directory`, atomically and executable for all users.
 pub fn install(directory: &Path) -> Result<(), InstallError> {
     let path = directory.join(PROGRAM);
-    copy(&path).map_err(|source| InstallError { path, source })
+    copy_atomically(&path).map_err(|source| InstallError { path, source })
 }
 
 /// Renames a temporary copy, because a running program cannot be overwritten and a half-copied one must not be started.
-fn copy(path: &Path) -> io::Result<()> {
+fn copy_atomically(path: &Path) -> io::Result<()> {
     let draft = path.with_extension("tmp");
     let mut target = File::create(&draft)?;
     io::copy(&mut File::open(SELF)?, &mut target)?;

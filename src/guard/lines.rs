@@ -98,7 +98,7 @@ fn is_last_word(line: &str) -> bool {
 }
 
 /// Copies line by line until `source` is closed.
-pub fn pump(source: impl Read, mut sink: impl FnMut(&[u8]), lines: &Arc<Mutex<Lines>>) {
+pub fn copy_lines(source: impl Read, mut sink: impl FnMut(&[u8]), lines: &Arc<Mutex<Lines>>) {
     let mut source = BufReader::new(source);
     let mut piece = Vec::new();
     let mut at_line_start = true;
@@ -128,7 +128,7 @@ mod tests {
         });
         let lines = Arc::new(Mutex::new(Lines::default()));
         let mut copy = Vec::new();
-        pump(log.as_bytes(), |line| copy.extend_from_slice(line), &lines);
+        copy_lines(log.as_bytes(), |line| copy.extend_from_slice(line), &lines);
         assert_eq!(copy, log.as_bytes(), "the log is passed through unchanged");
         let expected: Vec<_> =
             (4..9).map(|number| format!("{{\"level\":\"fatal\",\"msg\":\"{number}\"}}")).collect();
@@ -187,7 +187,7 @@ mod tests {
         let log = format!("{}panic: not at a line's start\nend without a newline", "y".repeat(70_000));
         let lines = Arc::new(Mutex::new(Lines::default()));
         let mut copy = Vec::new();
-        pump(log.as_bytes(), |line| copy.extend_from_slice(line), &lines);
+        copy_lines(log.as_bytes(), |line| copy.extend_from_slice(line), &lines);
         assert_eq!(copy, log.as_bytes());
         assert_eq!(lines.lock().unwrap().kept(), Vec::<String>::new());
     }

@@ -16,9 +16,9 @@ use crate::refusal::{Cause, Refusal};
 pub struct Lock(#[expect(dead_code, reason = "held, never used")] OwnedFd);
 
 /// Takes the lock or refuses. It does not wait, because the other process may hold the lock for ever.
-pub fn take(volume: &Path) -> Result<Lock, Refusal> {
+pub fn take_lock(volume: &Path) -> Result<Lock, Refusal> {
     let directory = open(volume, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())
-        .map_err(|error| unusable(volume, error))?;
+        .map_err(|error| unusable_volume(volume, error))?;
     match flock(&directory, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Lock(directory)),
         Err(Errno::WOULDBLOCK) => Err(Refusal::new(
@@ -28,11 +28,11 @@ pub fn take(volume: &Path) -> Result<Lock, Refusal> {
                 volume.display()
             ),
         )),
-        Err(error) => Err(unusable(volume, error)),
+        Err(error) => Err(unusable_volume(volume, error)),
     }
 }
 
-fn unusable(volume: &Path, error: Errno) -> Refusal {
+fn unusable_volume(volume: &Path, error: Errno) -> Refusal {
     Refusal::new(
         Cause::VolumeUnwritable,
         format!("could not lock the volume at {}: {error}", volume.display()),

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 /// Enough for the stack traces of a crash, and for many seconds of etcd's debug log.
-const CAPACITY: usize = 4 << 20;
+const BUFFER_BYTES: usize = 4 << 20;
 /// How long the guard's end waits for each stream.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
@@ -55,7 +55,7 @@ impl Queue {
     /// Never waits for the stream.
     pub fn push(&self, line: &[u8]) {
         let mut state = self.state();
-        if state.bytes.len() + line.len() > CAPACITY {
+        if state.bytes.len() + line.len() > BUFFER_BYTES {
             state.dropped += 1;
         } else {
             state.bytes.extend_from_slice(line);
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_stream_that_is_not_read_holds_nobody_up_and_the_loss_is_logged() {
         let (reader, writer) = io::pipe().unwrap();
-        let (queue, sent) = (Queue::before(writer), 3 * CAPACITY / 1024);
+        let (queue, sent) = (Queue::before(writer), 3 * BUFFER_BYTES / 1024);
         for _ in 0..sent {
             queue.push(format!("{}\n", "x".repeat(1023)).as_bytes());
         }
@@ -112,6 +112,6 @@ mod tests {
                 None => counted.0 += line.len() / 1023,
             }
         }
-        assert!(counted.0 >= CAPACITY / 1024 && counted.1 >= CAPACITY / 1024 - 128, "{counted:?}");
+        assert!(counted.0 >= BUFFER_BYTES / 1024 && counted.1 >= BUFFER_BYTES / 1024 - 128, "{counted:?}");
     }
 }

@@ -54,7 +54,7 @@ pub fn look_up(address: &str) -> io::Result<Vec<IpAddr>> {
 
 /// Waits for the name. A query can block for long and cannot be interrupted, so it runs in its own thread, which ends
 /// after its last query once the receiver is gone.
-pub fn wait<F>(
+pub fn wait_for_name<F>(
     name: &OwnName,
     patience: Patience,
     events: &Receiver<Event>,
@@ -67,7 +67,7 @@ where
     let begun = Instant::now();
     let end = begun + patience.limit;
     let (asked, answers) = (name.clone(), sender.clone());
-    thread::spawn(move || ask(&asked, begun, patience, &answers, look_up));
+    thread::spawn(move || look_up_name(&asked, begun, patience, &answers, look_up));
     let mut last = "no answer yet".to_owned();
     loop {
         match events.recv_timeout(end.saturating_duration_since(Instant::now())) {
@@ -89,7 +89,7 @@ where
     }
 }
 
-fn ask<F>(name: &OwnName, begun: Instant, patience: Patience, answers: &Sender<Event>, look_up: F)
+fn look_up_name<F>(name: &OwnName, begun: Instant, patience: Patience, answers: &Sender<Event>, look_up: F)
 where
     F: Fn(&str) -> io::Result<Vec<IpAddr>>,
 {
@@ -140,14 +140,14 @@ mod tests {
             _ => Ok(vec![IpAddr::from([10, 0, 0, 6]), IpAddr::from([10, 0, 0, 7])]),
         };
         let patience = Patience { limit: Duration::from_mins(1), ..PATIENCE };
-        assert_eq!(wait(&name(), patience, &events, &sender, answers), Ok(Waited::Resolved));
+        assert_eq!(wait_for_name(&name(), patience, &events, &sender, answers), Ok(Waited::Resolved));
     }
 
     #[test]
     fn a_name_that_never_resolves_is_refused_with_the_last_answer() {
         let (sender, events) = mpsc::channel();
         let answers = |_: &str| Ok(vec![IpAddr::from([10, 0, 0, 6])]);
-        let refusal = wait(&name(), PATIENCE, &events, &sender, answers).unwrap_err();
+        let refusal = wait_for_name(&name(), PATIENCE, &events, &sender, answers).unwrap_err();
         assert_eq!(refusal.cause, Cause::NameUnresolved);
         assert_eq!(
             refusal.sentence,
@@ -162,7 +162,7 @@ mod tests {
         let answers = move |_: &str| Err(io::Error::other(format!("{:?}", hang.recv())));
         sender.send(Event::Signal(15)).unwrap();
         let patience = Patience { limit: Duration::from_mins(1), ..PATIENCE };
-        assert_eq!(wait(&name(), patience, &events, &sender, answers), Ok(Waited::Stopped(15)));
+        assert_eq!(wait_for_name(&name(), patience, &events, &sender, answers), Ok(Waited::Stopped(15)));
         drop(release);
     }
 }

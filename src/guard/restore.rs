@@ -20,9 +20,9 @@ use crate::config::{Config, DATA, Source};
 use crate::decide::{Decision, decide};
 use crate::log;
 use crate::refusal::{Cause, Refusal};
-use crate::salvage::salvage;
+use crate::salvage::salvage_database;
 use crate::stamp::{Phase, Stamp};
-use crate::steps::{Step, discard, perform, stamping, steps};
+use crate::steps::{Step, perform_step, steps, steps_to_discard_data, steps_to_write_stamp};
 use crate::volume::Volume;
 
 /// Folder on the volume where the data are made.
@@ -34,7 +34,7 @@ const IDENTITY: [&str; 4] =
     ["name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"];
 /// Without instructions the revision is raised by this, so that clients discard their caches; at 1,500 writes a second it lasts for a week. All
 /// revisions before count as compacted, so that every watch begins anew.
-const BUMP: u64 = 1_000_000_000;
+const DEFAULT_REVISION_BUMP: u64 = 1_000_000_000;
 
 /// What `quorate backup fetch` has written beside the snapshot.
 #[derive(Debug, Default, Deserialize)]
@@ -58,7 +58,7 @@ impl Instructions {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             bytes => bytes
                 .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
-                .map_err(|error| unusable(&path, &error)),
+                .map_err(|error| unusable_path(&path, &error)),
         }
     }
 }
@@ -71,7 +71,7 @@ pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool
             stamp
         }
         Decision::Start(_) => {
-            remove(config, source)?;
+            remove_source_files(config, source)?;
             return Ok(false);
         }
         Decision::StartAfterCleaning(_) | Decision::Wipe(_) | Decision::Refuse(_) => return Ok(false),
@@ -80,43 +80,43 @@ pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool
     if empty {
         return Ok(false);
     }
-    let bump = format!("--bump-revision={}", bump.map_or(BUMP, NonZeroU64::get));
+    let bump = format!("--bump-revision={}", bump.map_or(DEFAULT_REVISION_BUMP, NonZeroU64::get));
     for step in steps(&decision, config, volume) {
-        perform(&step, config)?;
+        perform_step(&step, config)?;
     }
     let draft = config.volume.join(DRAFT);
-    if fs::exists(&draft).map_err(|error| unusable(&draft, &error))? {
-        for step in discard(DRAFT) {
-            perform(&step, config)?;
+    if fs::exists(&draft).map_err(|error| unusable_path(&draft, &error))? {
+        for step in steps_to_discard_data(DRAFT) {
+            perform_step(&step, config)?;
         }
     }
     match source {
         Source::Snapshot(snapshot) => {
-            if !fs::exists(snapshot).map_err(|error| unusable(snapshot, &error))? {
-                return Err(failed("the member starts from a backup, which is not on its volume"));
+            if !fs::exists(snapshot).map_err(|error| unusable_path(snapshot, &error))? {
+                return Err(restore_failure("the member starts from a backup, which is not on its volume"));
             }
             log::info("the volume is filled from a backup");
-            etcdutl(config, snapshot, &draft, &[&bump])?;
+            run_etcdutl(config, snapshot, &draft, &[&bump])?;
         }
         Source::Survivor(survivor) => {
-            remove(config, source)?;
+            remove_source_files(config, source)?;
             log::info("the volume is filled from that of a survivor");
-            let database =
-                salvage(config, survivor, &config.volume.join(SCRATCH)).map_err(|why| failed(&why))?;
+            let database = salvage_database(config, survivor, &config.volume.join(SCRATCH))
+                .map_err(|why| restore_failure(&why))?;
             // Only a snapshot that etcd has sent ends with a checksum.
-            etcdutl(config, &database, &draft, &[&bump, "--skip-hash-check"])?;
+            run_etcdutl(config, &database, &draft, &[&bump, "--skip-hash-check"])?;
         }
     }
     let starting = Stamp { phase: Phase::Starting, ..stamp.clone() };
     let moved = Step::Move { from: DRAFT.to_owned(), to: DATA.to_owned() };
-    for step in stamping(&starting).into_iter().chain([moved, Step::SyncVolume]) {
-        perform(&step, config)?;
+    for step in steps_to_write_stamp(&starting).into_iter().chain([moved, Step::SyncVolume]) {
+        perform_step(&step, config)?;
     }
-    remove(config, source)?;
+    remove_source_files(config, source)?;
     Ok(true)
 }
 
-fn etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) -> Result<(), Refusal> {
+fn run_etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) -> Result<(), Refusal> {
     let program = config.programs.path("etcdutl");
     let output = Command::new(&program)
         .args(["snapshot", "restore"])
@@ -126,22 +126,22 @@ fn etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) -> Res
         .args(flags)
         .arg("--mark-compacted")
         .output()
-        .map_err(|error| failed(&format!("could not start {}: {error}", program.display())))?;
+        .map_err(|error| restore_failure(&format!("could not start {}: {error}", program.display())))?;
     if output.status.success() {
         // etcdutl syncs files, but not all of their names.
-        let volume = fs::File::open(&config.volume).map_err(|error| unusable(&config.volume, &error))?;
-        return sync_file_system(&volume).map_err(|error| unusable(&config.volume, &error));
+        let volume = fs::File::open(&config.volume).map_err(|error| unusable_path(&config.volume, &error))?;
+        return sync_file_system(&volume).map_err(|error| unusable_path(&config.volume, &error));
     }
     let words = String::from_utf8_lossy(&output.stderr);
     let last = words.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why");
-    Err(failed(&format!("the backup could not be restored: {last}")))
+    Err(restore_failure(&format!("the backup could not be restored: {last}")))
 }
 
 /// Deletes what the source takes of the member's own volume.
-fn remove(config: &Config, source: &Source) -> Result<(), Refusal> {
+fn remove_source_files(config: &Config, source: &Source) -> Result<(), Refusal> {
     let scratch = config.volume.join(SCRATCH);
     let removed = |path: &Path, result: io::Result<()>| match result {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(path, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable_path(path, &error)),
         Ok(()) | Err(_) => Ok(()),
     };
     match source {
@@ -152,11 +152,11 @@ fn remove(config: &Config, source: &Source) -> Result<(), Refusal> {
     }
 }
 
-fn failed(sentence: &str) -> Refusal {
+fn restore_failure(sentence: &str) -> Refusal {
     Refusal::new(Cause::RestoreFailed, sentence)
 }
 
-fn unusable(path: &Path, error: &io::Error) -> Refusal {
+fn unusable_path(path: &Path, error: &io::Error) -> Refusal {
     Refusal::new(Cause::VolumeUnwritable, format!("could not use {}: {error}", path.display()))
 }
 

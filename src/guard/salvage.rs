@@ -57,12 +57,12 @@ const AHEAD: &str = r#""adjusted-commit-index":"#;
 /// In etcd's log when it has applied all entries, and stops cleanly on a signal.
 const SERVES: &str = "notifying init daemon";
 /// One run of etcd may take so long.
-const LONGEST: Duration = Duration::from_mins(30);
+const RUN_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Makes the database below `scratch`, which does not exist yet. Returns its path, or why there is none.
-pub fn salvage(config: &Config, survivor: &Survivor, scratch: &Path) -> Result<PathBuf, String> {
+pub fn salvage_database(config: &Config, survivor: &Survivor, scratch: &Path) -> Result<PathBuf, String> {
     let Survivor { volume, cluster_id } = survivor;
-    let held = lock::take(volume).map_err(|refusal| refusal.sentence)?;
+    let held = lock::take_lock(volume).map_err(|refusal| refusal.sentence)?;
     let (found, tail) =
         inspect(volume).map_err(|error| format!("the survivor's volume cannot be read: {error}"))?;
     let is_ours = |uid: &String| *uid == config.cluster_uid || Some(uid) == config.adopt_uid.as_ref();
@@ -74,7 +74,7 @@ pub fn salvage(config: &Config, survivor: &Survivor, scratch: &Path) -> Result<P
     if !found.database {
         return Err("the survivor's volume has no database".to_owned());
     }
-    copy(volume, &tail, scratch)
+    copy_data(volume, &tail, scratch)
         .map_err(|error| format!("the survivor's data cannot be copied to {}: {error}", scratch.display()))?;
     drop(held);
     let run = || run_etcd(config, scratch, found.index);
@@ -93,7 +93,7 @@ pub fn salvage(config: &Config, survivor: &Survivor, scratch: &Path) -> Result<P
 }
 
 /// Copies the data. The log ends with its last good record, and then one that commits all entries.
-fn copy(volume: &Path, tail: &Tail, scratch: &Path) -> io::Result<()> {
+fn copy_data(volume: &Path, tail: &Tail, scratch: &Path) -> io::Result<()> {
     let files = |folder: &str, wanted: &dyn Fn(&str) -> bool| -> io::Result<()> {
         for entry in fs::read_dir(volume.join(folder))? {
             let entry = entry?;
@@ -125,20 +125,20 @@ fn run_etcd(config: &Config, scratch: &Path, last: u64) -> io::Result<()> {
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()?;
-    let result = follow(&mut etcd, last);
+    let result = stop_etcd_when_serving(&mut etcd, last);
     etcd.kill()?;
     let status = etcd.wait()?;
     result.map_err(|error| io::Error::other(format!("{error} ({status})")))
 }
 
 /// Reads etcd's log, and stops etcd as soon as it serves, before leases expire.
-fn follow(etcd: &mut Child, last: u64) -> io::Result<()> {
+fn stop_etcd_when_serving(etcd: &mut Child, last: u64) -> io::Result<()> {
     let output = etcd.stderr.take().ok_or_else(|| io::Error::other("etcd's output cannot be read"))?;
     let (sender, output_lines) = mpsc::sync_channel(64);
     thread::spawn(move || {
         BufReader::new(output).split(b'\n').map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
-    let (end, mut lines) = (Instant::now() + LONGEST, Lines::default());
+    let (end, mut lines) = (Instant::now() + RUN_TIMEOUT, Lines::default());
     while let Some(left) = end.checked_duration_since(Instant::now())
         && let Ok(line) = output_lines.recv_timeout(left)
     {

@@ -54,37 +54,37 @@ pub fn steps(decision: &Decision, config: &Config, volume: &Volume) -> Vec<Step>
         steps.extend(finish_discarding());
     }
     match decision {
-        Decision::StartAfterCleaning(_) if volume.data => steps.extend(discard(DATA)),
+        Decision::StartAfterCleaning(_) if volume.data => steps.extend(steps_to_discard_data(DATA)),
         Decision::Wipe(stamp) => {
             steps.extend([Step::Note(Note { incarnation: stamp.incarnation }), Step::RemoveMark]);
             if volume.data && keeps_old_data(config, volume) {
                 let to = format!("{BACKUP}{}", volume.last_backup.saturating_add(1));
                 steps.extend([Step::TouchData, Step::Move { from: DATA.to_owned(), to }, Step::SyncVolume]);
             } else if volume.data {
-                steps.extend(discard(DATA));
+                steps.extend(steps_to_discard_data(DATA));
             }
         }
         Decision::Start(_) | Decision::StartAfterCleaning(_) | Decision::Refuse(_) => (),
     }
     if volume.stamp != Found::Value(stamp.clone()) {
-        steps.extend(stamping(stamp));
+        steps.extend(steps_to_write_stamp(stamp));
     }
     steps
 }
 
 /// The steps that write a stamp.
-pub fn stamping(stamp: &Stamp) -> [Step; 3] {
+pub fn steps_to_write_stamp(stamp: &Stamp) -> [Step; 3] {
     [Step::DraftStamp(stamp.clone()), Step::PublishStamp, Step::SyncVolume]
 }
 
 /// The steps that delete data. They are moved first, so that partly deleted data never have their old name.
-pub fn discard(name: &str) -> [Step; 4] {
+pub fn steps_to_discard_data(name: &str) -> [Step; 4] {
     let moved = Step::Move { from: name.to_owned(), to: DISCARDED.to_owned() };
     let [delete, sync] = finish_discarding();
     [moved, Step::SyncVolume, delete, sync]
 }
 
-/// The second half of [`discard`], which also completes an interrupted deletion.
+/// The second half of [`steps_to_discard_data`], which also completes an interrupted deletion.
 pub fn finish_discarding() -> [Step; 2] {
     [Step::DeleteDiscarded, Step::SyncVolume]
 }
@@ -95,10 +95,10 @@ fn keeps_old_data(config: &Config, volume: &Volume) -> bool {
     volume.free_bytes >= database.saturating_mul(FREE_DBS).saturating_add(FREE_BYTES)
 }
 
-pub fn perform(step: &Step, config: &Config) -> Result<(), Refusal> {
+pub fn perform_step(step: &Step, config: &Config) -> Result<(), Refusal> {
     let (volume, state) = (config.volume.as_path(), config.state.as_path());
     let result = match step {
-        Step::Note(note) => durable::replace(state, NOTE, note),
+        Step::Note(note) => durable::replace_atomically(state, NOTE, note),
         Step::RemoveMark => remove_mark(state),
         Step::TouchData => fs::File::open(volume.join(DATA)).and_then(|data| {
             data.set_modified(SystemTime::now())?;
@@ -107,8 +107,8 @@ pub fn perform(step: &Step, config: &Config) -> Result<(), Refusal> {
         Step::Move { from, to } => fs::rename(volume.join(from), volume.join(to)),
         Step::DeleteDiscarded => fs::remove_dir_all(volume.join(DISCARDED)),
         Step::SyncVolume => durable::sync_directory(volume),
-        Step::DraftStamp(stamp) => durable::draft(&volume.join(STAMP), stamp),
-        Step::PublishStamp => durable::publish(&volume.join(STAMP)),
+        Step::DraftStamp(stamp) => durable::write_temporary(&volume.join(STAMP), stamp),
+        Step::PublishStamp => durable::rename_temporary(&volume.join(STAMP)),
     };
     result
         .map_err(|error| Refusal::new(Cause::VolumeUnwritable, format!("{}: {error}", step.attempt(config))))

@@ -16,7 +16,7 @@ use crate::log;
 const REPORT_TIME: Duration = Duration::from_secs(5);
 
 /// etcd gets at least this long to stop, however short the grace period is.
-const SHORTEST_GRACE: Duration = Duration::from_secs(1);
+const MIN_GRACE: Duration = Duration::from_secs(1);
 
 /// The running etcd, and the signals that are due.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Stopper {
     pub fn start(config: &Config) -> Arc<Self> {
         let stopper = Arc::new(Self {
             drain: config.drain.min(config.grace / 2),
-            grace: config.grace.saturating_sub(REPORT_TIME).max(SHORTEST_GRACE),
+            grace: config.grace.saturating_sub(REPORT_TIME).max(MIN_GRACE),
             state: Mutex::default(),
             changed: Condvar::new(),
         });

@@ -22,7 +22,7 @@ use crate::lines::{self, Lines, refuses_flags};
 use crate::mark::{MARK, Mark};
 use crate::refusal::{Cause, Refusal};
 use crate::stamp::{Phase, Stamp};
-use crate::steps::{discard, finish_discarding, perform, stamping};
+use crate::steps::{finish_discarding, perform_step, steps_to_discard_data, steps_to_write_stamp};
 use crate::stop::Stopper;
 use crate::tail::{Tail, TailError};
 use crate::{durable, log, output, volume};
@@ -35,7 +35,7 @@ const MARK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Old data are deleted only after etcd has run on the new ones for this long, or for their retention time if that is
 /// shorter.
-const PROVEN: Duration = Duration::from_mins(10);
+const OLD_DATA_RETENTION: Duration = Duration::from_mins(10);
 
 /// Interval of the later checks for expired data.
 const PRUNE_INTERVAL: Duration = Duration::from_mins(10);
@@ -232,14 +232,14 @@ impl<'a> Supervisor<'a> {
         if let Some(source) = child.stdout.take() {
             let (lines, sender) = (Arc::clone(&self.lines), self.sender.clone());
             thread::spawn(move || {
-                lines::pump(source, |line| output::STDOUT.push(line), &lines);
+                lines::copy_lines(source, |line| output::STDOUT.push(line), &lines);
                 drop(sender.send(Event::LogClosed));
             });
         }
         if let Some(source) = child.stderr.take() {
             let (lines, sender) = (Arc::clone(&self.lines), self.sender.clone());
             thread::spawn(move || {
-                lines::pump(source, |line| output::STDERR.push(line), &lines);
+                lines::copy_lines(source, |line| output::STDERR.push(line), &lines);
                 drop(sender.send(Event::LogClosed));
             });
         }
@@ -248,9 +248,10 @@ impl<'a> Supervisor<'a> {
     /// Waits for etcd's end. Every path calls `reap` at least every [`MARK_INTERVAL`].
     fn watch(&mut self, etcd: Pid) -> Status {
         let mut look_at = Instant::now() + self.poll_interval();
-        let mut prune_at = self.config.keep_old_data.map(|kept| Instant::now() + kept.min(PROVEN));
+        let mut prune_at =
+            self.config.keep_old_data.map(|kept| Instant::now() + kept.min(OLD_DATA_RETENTION));
         loop {
-            if let Some(status) = self.stopper.reap(|| reap(etcd)) {
+            if let Some(status) = self.stopper.reap(|| reap_children(etcd)) {
                 return status;
             }
             let now = Instant::now();
@@ -325,7 +326,7 @@ impl<'a> Supervisor<'a> {
             Refusal::new(Cause::VolumeUnwritable, format!("could not inspect {}: {error}", data.display()))
         };
         if fs::exists(&data).map_err(unusable)? {
-            discard(DATA).iter().try_for_each(|step| perform(step, self.config))?;
+            steps_to_discard_data(DATA).iter().try_for_each(|step| perform_step(step, self.config))?;
         }
         self.tail = Tail::new(volume::log_directory(self.config));
         Ok(())
@@ -375,12 +376,15 @@ impl<'a> Supervisor<'a> {
         let steps = volume::is_discarding(volume).and_then(|discarding| {
             let rest = if discarding { finish_discarding().to_vec() } else { Vec::new() };
             let old = volume::old_backups(volume, kept_for, SystemTime::now())?;
-            Ok(rest.into_iter().chain(old.iter().flat_map(|name| discard(name))).collect::<Vec<_>>())
+            Ok(rest
+                .into_iter()
+                .chain(old.iter().flat_map(|name| steps_to_discard_data(name)))
+                .collect::<Vec<_>>())
         });
         match steps {
             Err(error) => log::warn(&log::chain(&error)),
             Ok(steps) if steps.is_empty() => (),
-            Ok(steps) => match steps.iter().try_for_each(|step| perform(step, self.config)) {
+            Ok(steps) => match steps.iter().try_for_each(|step| perform_step(step, self.config)) {
                 Err(refusal) => log::warn(&refusal.sentence),
                 Ok(()) => log::info("old data that were put aside are deleted: their time is over"),
             },
@@ -409,21 +413,21 @@ impl<'a> Supervisor<'a> {
         if self.mark.as_ref().is_some_and(|old| !higher(old)) {
             return;
         }
-        match durable::replace(&self.config.state, MARK, &mark) {
+        match durable::replace_atomically(&self.config.state, MARK, &mark) {
             Ok(()) => self.mark = Some(mark),
             Err(error) => log::warn(&format!("could not write the mark: {error}")),
         }
     }
 
     fn restamp(&mut self, stamp: Stamp) -> Result<(), Refusal> {
-        stamping(&stamp).iter().try_for_each(|step| perform(step, self.config))?;
+        steps_to_write_stamp(&stamp).iter().try_for_each(|step| perform_step(step, self.config))?;
         self.stamp = stamp;
         Ok(())
     }
 }
 
 /// Reaps all children that have ended: etcd and orphans.
-fn reap(etcd: Pid) -> Option<Status> {
+fn reap_children(etcd: Pid) -> Option<Status> {
     let mut found = None;
     for _ in 0..MAX_REAPED {
         match wait(WaitOptions::NOHANG) {

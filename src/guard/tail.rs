@@ -92,7 +92,7 @@ impl Tail {
     /// Reads new records. While etcd is writing, an error only means that the last record is incomplete: the earlier
     /// ones are kept, and the next call continues there.
     pub fn advance(&mut self) -> Result<(), TailError> {
-        let segments = list(&self.directory)?;
+        let segments = list_segments(&self.directory)?;
         let known = self.at.and_then(|(segment, _)| segments.iter().position(|other| *other == segment));
         if known.is_none() {
             // This is the first call, or etcd has purged the current segment.
@@ -162,7 +162,7 @@ impl std::fmt::Display for Segment {
 }
 
 /// The segments in order; an error if one is missing in between.
-fn list(directory: &Path) -> Result<Vec<Segment>, TailError> {
+fn list_segments(directory: &Path) -> Result<Vec<Segment>, TailError> {
     let failed = |source: io::Error| {
         let path = directory.to_owned();
         if source.kind() == io::ErrorKind::NotFound {

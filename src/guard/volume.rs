@@ -93,20 +93,20 @@ pub fn database(config: &Config) -> PathBuf {
 /// Inspects everything. The returned tail is at the end of the log, and can follow it from there.
 pub fn inspect(config: &Config) -> Result<(Volume, Tail), VolumeError> {
     let volume = config.volume.as_path();
-    let database_bytes = size(&database(config))?;
-    let entries = entries(volume)?;
+    let database_bytes = file_size(&database(config))?;
+    let entries = list_entries(volume)?;
     let mut tail = Tail::new(log_directory(config));
     let found = Volume {
-        stamp: read(volume, STAMP)?,
-        mark: read(&config.state, MARK)?,
-        note: read(&config.state, NOTE)?,
+        stamp: read_file(volume, STAMP)?,
+        mark: read_file(&config.state, MARK)?,
+        note: read_file(&config.state, NOTE)?,
         log: check_log(&mut tail)?,
         database: database_bytes.is_some(),
         database_bytes: database_bytes.unwrap_or_default(),
         data: entries.iter().any(|name| name == DATA) && has_entries(&config.data())?,
         discarded: entries.iter().any(|name| name == DISCARDED),
         last_backup: entries.iter().filter_map(|name| backup_number(name)).max().unwrap_or_default(),
-        free_bytes: free(volume)?,
+        free_bytes: free_bytes(volume)?,
     };
     Ok((found, tail))
 }
@@ -121,23 +121,25 @@ fn check_log(tail: &mut Tail) -> Result<LogFound, VolumeError> {
     }
 }
 
-fn read<T: serde::de::DeserializeOwned>(directory: &Path, name: &str) -> Result<Found<T>, VolumeError> {
+fn read_file<T: serde::de::DeserializeOwned>(directory: &Path, name: &str) -> Result<Found<T>, VolumeError> {
     let path = directory.join(name);
-    durable::read(&path).map_err(at(&path))
+    durable::read(&path).map_err(error_at(&path))
 }
 
-fn size(path: &Path) -> Result<Option<u64>, VolumeError> {
+fn file_size(path: &Path) -> Result<Option<u64>, VolumeError> {
     match fs::metadata(path) {
         Ok(metadata) => Ok(Some(metadata.len())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(at(path)(error)),
+        Err(error) => Err(error_at(path)(error)),
     }
 }
 
-fn entries(directory: &Path) -> Result<Vec<String>, VolumeError> {
-    let listing = fs::read_dir(directory).map_err(at(directory))?;
+fn list_entries(directory: &Path) -> Result<Vec<String>, VolumeError> {
+    let listing = fs::read_dir(directory).map_err(error_at(directory))?;
     let name = |entry: io::Result<fs::DirEntry>| {
-        entry.map(|entry| OsStr::to_string_lossy(&entry.file_name()).into_owned()).map_err(at(directory))
+        entry
+            .map(|entry| OsStr::to_string_lossy(&entry.file_name()).into_owned())
+            .map_err(error_at(directory))
     };
     listing.take(MAX_ENTRIES).map(name).collect()
 }
@@ -145,9 +147,9 @@ fn entries(directory: &Path) -> Result<Vec<String>, VolumeError> {
 /// Names of old data that were put aside longer ago than `kept_for`.
 pub fn old_backups(volume: &Path, kept_for: Duration, now: SystemTime) -> Result<Vec<String>, VolumeError> {
     let mut old = Vec::new();
-    for name in entries(volume)?.into_iter().filter(|name| backup_number(name).is_some()) {
+    for name in list_entries(volume)?.into_iter().filter(|name| backup_number(name).is_some()) {
         let path = volume.join(&name);
-        let aside = fs::metadata(&path).and_then(|metadata| metadata.modified()).map_err(at(&path))?;
+        let aside = fs::metadata(&path).and_then(|metadata| metadata.modified()).map_err(error_at(&path))?;
         if now.duration_since(aside).is_ok_and(|age| age >= kept_for) {
             old.push(name);
         }
@@ -158,22 +160,22 @@ pub fn old_backups(volume: &Path, kept_for: Duration, now: SystemTime) -> Result
 /// Whether a deletion was interrupted.
 pub fn is_discarding(volume: &Path) -> Result<bool, VolumeError> {
     let path = volume.join(DISCARDED);
-    fs::exists(&path).map_err(at(&path))
+    fs::exists(&path).map_err(error_at(&path))
 }
 
 fn has_entries(directory: &Path) -> Result<bool, VolumeError> {
-    fs::read_dir(directory).map(|mut listing| listing.next().is_some()).map_err(at(directory))
+    fs::read_dir(directory).map(|mut listing| listing.next().is_some()).map_err(error_at(directory))
 }
 
 fn backup_number(name: &str) -> Option<u32> {
     name.strip_prefix(BACKUP)?.parse().ok()
 }
 
-fn free(volume: &Path) -> Result<u64, VolumeError> {
-    let numbers = rustix::fs::statvfs(volume).map_err(|error| at(volume)(error.into()))?;
+fn free_bytes(volume: &Path) -> Result<u64, VolumeError> {
+    let numbers = rustix::fs::statvfs(volume).map_err(|error| error_at(volume)(error.into()))?;
     Ok(numbers.f_bavail.saturating_mul(numbers.f_frsize))
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> VolumeError {
+fn error_at(path: &Path) -> impl Fn(io::Error) -> VolumeError {
     move |source| VolumeError { path: path.to_owned(), source }
 }

@@ -190,9 +190,10 @@ impl Log {
     pub fn commit_of_all(&self) -> Vec<u8> {
         let last = self.entry.unwrap_or_default().max(self.snapshot);
         // etcd writes entries before the hard state that has their term.
-        let state = varints(&[0x08, self.hard.term.max(last.term), 0x10, self.hard.vote, 0x18, last.index]);
+        let state =
+            encode_varints(&[0x08, self.hard.term.max(last.term), 0x10, self.hard.vote, 0x18, last.index]);
         let checksum = crc32c::crc32c_append(self.checksum, &state);
-        let mut record = varints(&[0x08, STATE, 0x10, checksum.into(), 0x1a, state.len() as u64]);
+        let mut record = encode_varints(&[0x08, STATE, 0x10, checksum.into(), 0x1a, state.len() as u64]);
         record.extend(state);
         let size = record.len() as u64;
         record.resize(record.len().next_multiple_of(8), 0);
@@ -233,7 +234,7 @@ impl Log {
     }
 
     fn fold_metadata(&mut self, data: &[u8]) -> Result<(), Problem> {
-        let [member, cluster] = numbers(data, [1, 2])?;
+        let [member, cluster] = decode_numbers(data, [1, 2])?;
         let identity = Identity { cluster: HexId(cluster), member: HexId(member) };
         if self.identity.is_some_and(|known| known != identity) {
             return Err(Problem::Metadata);
@@ -247,7 +248,7 @@ impl Log {
     /// A later entry with the same or a lower index replaces all entries from that index on: a new leader corrects a
     /// log this way.
     fn fold_entry(&mut self, data: &[u8]) -> Result<(), Problem> {
-        let [term, index] = numbers(data, [2, 3])?;
+        let [term, index] = decode_numbers(data, [2, 3])?;
         if let Some(entry) = self.entry {
             let last = [Some(entry), Some(self.snapshot), self.unconfirmed]
                 .into_iter()
@@ -264,14 +265,14 @@ impl Log {
     }
 
     fn fold_state(&mut self, data: &[u8]) -> Result<(), Problem> {
-        let [term, vote, commit] = numbers(data, [1, 2, 3])?;
+        let [term, vote, commit] = decode_numbers(data, [1, 2, 3])?;
         self.hard = HardState { term, vote, commit };
         self.confirm_snapshot();
         Ok(())
     }
 
     fn fold_snapshot(&mut self, data: &[u8]) -> Result<(), Problem> {
-        let [index, term] = numbers(data, [1, 2])?;
+        let [index, term] = decode_numbers(data, [1, 2])?;
         self.unconfirmed = Some(Position { term, index });
         self.confirm_snapshot();
         Ok(())
@@ -316,7 +317,7 @@ fn read_record(
     buffer: &mut Vec<u8>,
 ) -> Result<Step, Problem> {
     let mut length = [0; 8];
-    match fill(source, &mut length)? {
+    match read_fully(source, &mut length)? {
         0 => return Ok(Step::End(End::Clean)),
         8 => (),
         _ if extent.last => return Ok(Step::End(End::Torn)),
@@ -326,7 +327,7 @@ fn read_record(
     if length == 0 {
         return Ok(Step::End(End::Clean));
     }
-    let (record, padding) = sizes(length);
+    let (record, padding) = decode_frame_sizes(length);
     let rest = extent.size.saturating_sub(extent.offset + LENGTH_BYTES);
     let cut = record + padding > rest;
     if record > MAX_RECORD_BYTES && !cut {
@@ -349,7 +350,7 @@ fn read_record(
 }
 
 /// Decodes the sizes of record and padding from a frame's length.
-fn sizes(length: u64) -> (u64, u64) {
+fn decode_frame_sizes(length: u64) -> (u64, u64) {
     let padding = if length >> 63 == 1 { (length >> 56) & 0x7 } else { 0 };
     (length & 0x00ff_ffff_ffff_ffff, padding)
 }
@@ -361,12 +362,12 @@ fn read_body<'a>(source: &mut impl Read, wanted: u64, buffer: &'a mut Vec<u8>) -
         buffer.resize(wanted, 0);
     }
     let body = buffer.get_mut(..wanted).unwrap_or_default();
-    let filled = fill(source, body)?;
+    let filled = read_fully(source, body)?;
     Ok(body.get(..filled).unwrap_or_default())
 }
 
 /// Reads until the target is full or the file ends.
-fn fill(source: &mut impl Read, mut target: &mut [u8]) -> Result<usize, Problem> {
+fn read_fully(source: &mut impl Read, mut target: &mut [u8]) -> Result<usize, Problem> {
     let wanted = target.len();
     while !target.is_empty() {
         match source.read(target) {
@@ -458,7 +459,10 @@ enum Value<'a> {
 }
 
 /// The numbers in the given fields of a message; 0 for missing ones.
-fn numbers<const COUNT: usize>(mut rest: &[u8], fields: [u64; COUNT]) -> Result<[u64; COUNT], Problem> {
+fn decode_numbers<const COUNT: usize>(
+    mut rest: &[u8],
+    fields: [u64; COUNT],
+) -> Result<[u64; COUNT], Problem> {
     let mut found = [0; COUNT];
     while !rest.is_empty() {
         if let (field, Value::Number(value)) = take_field(&mut rest).ok_or(Problem::Undecodable)? {
@@ -487,7 +491,7 @@ fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(u64, Value<'a>)> {
 }
 
 /// Writes tags and numbers of a message.
-fn varints(values: &[u64]) -> Vec<u8> {
+fn encode_varints(values: &[u64]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for mut value in values.iter().copied() {
         while value > 0x7f {

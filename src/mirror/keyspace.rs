@@ -118,9 +118,9 @@ impl Keyspace {
         if mappings.is_empty() {
             return Err(InvalidKeyspace::NoMapping);
         }
-        disjoint("source", mappings.iter().map(|mapping| &mapping.source))?;
-        disjoint("target", mappings.iter().map(|mapping| &mapping.target))?;
-        Ok(Self { mappings, patterns: compiled(patterns)?, ignore_at })
+        check_disjoint("source", mappings.iter().map(|mapping| &mapping.source))?;
+        check_disjoint("target", mappings.iter().map(|mapping| &mapping.target))?;
+        Ok(Self { mappings, patterns: compile_patterns(patterns)?, ignore_at })
     }
 
     /// What the mirror does with a source key.
@@ -134,7 +134,7 @@ impl Keyspace {
     }
 
     fn fate(&self, key: &[u8], side: Side) -> Fate {
-        let Some(other) = self.mappings.iter().find_map(|mapping| renamed(key, mapping, side)) else {
+        let Some(other) = self.mappings.iter().find_map(|mapping| map_key(key, mapping, side)) else {
             return Fate::Outside;
         };
         if key.starts_with(OWN_KEYS) || other.starts_with(OWN_KEYS) {
@@ -152,7 +152,7 @@ impl Keyspace {
         if self.of_source(key) != Fate::Ignored {
             return Vec::new();
         }
-        let renamed = self.mappings.iter().find_map(|mapping| renamed(key, mapping, Side::Source));
+        let renamed = self.mappings.iter().find_map(|mapping| map_key(key, mapping, Side::Source));
         let judged = if self.ignore_at == Side::Target { renamed.as_deref().unwrap_or(key) } else { key };
         self.patterns.matches(judged).into_iter().collect()
     }
@@ -176,9 +176,9 @@ impl Keyspace {
         let mapping = self.mappings.get(place)?;
         let (own, other) = (Span::of_prefix(mapping.prefix(side).as_bytes()), mapping.prefix(side.other()));
         let other = Span::of_prefix(other.as_bytes());
-        let start = if span.start <= own.start { other.start } else { renamed(&span.start, mapping, side)? };
+        let start = if span.start <= own.start { other.start } else { map_key(&span.start, mapping, side)? };
         let end =
-            if span.end == own.end { other.end } else { Some(renamed(span.end.as_ref()?, mapping, side)?) };
+            if span.end == own.end { other.end } else { Some(map_key(span.end.as_ref()?, mapping, side)?) };
         Some(Span { start, end })
     }
 
@@ -249,7 +249,7 @@ impl Span {
     }
 }
 
-fn renamed(key: &[u8], mapping: &Mapping, side: Side) -> Option<Vec<u8>> {
+fn map_key(key: &[u8], mapping: &Mapping, side: Side) -> Option<Vec<u8>> {
     let (from, to) = match side {
         Side::Source => (&mapping.source, &mapping.target),
         Side::Target => (&mapping.target, &mapping.source),
@@ -258,7 +258,7 @@ fn renamed(key: &[u8], mapping: &Mapping, side: Side) -> Option<Vec<u8>> {
     Some([to.as_bytes(), rest].concat())
 }
 
-fn disjoint<'a>(
+fn check_disjoint<'a>(
     side: &'static str,
     prefixes: impl Iterator<Item = &'a String>,
 ) -> Result<(), InvalidKeyspace> {
@@ -280,7 +280,7 @@ fn disjoint<'a>(
 }
 
 /// Patterns match bytes, not characters: a key need not be UTF-8, and `.` matches any byte.
-fn compiled(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
+fn compile_patterns(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
     if patterns.len() > MAX_PATTERNS {
         return Err(InvalidKeyspace::TooLarge(format!(
             "there are {} ignore patterns; the limit is {MAX_PATTERNS}, join some with |",
@@ -303,13 +303,13 @@ fn compiled(patterns: &[String]) -> Result<RegexSet, InvalidKeyspace> {
     };
     // Each pattern is compiled alone first: `a)|(b` would become valid only by the brackets that are added later.
     for pattern in patterns {
-        set(std::slice::from_ref(pattern)).map_err(|error| unusable(pattern, &error))?;
+        set(std::slice::from_ref(pattern)).map_err(|error| invalid_pattern(pattern, &error))?;
     }
     let whole: Vec<String> = patterns.iter().map(|pattern| format!(r"\A(?:{pattern})\z")).collect();
-    set(&whole).map_err(|error| unusable(&patterns.join(" | "), &error))
+    set(&whole).map_err(|error| invalid_pattern(&patterns.join(" | "), &error))
 }
 
-fn unusable(pattern: &str, error: &regex::Error) -> InvalidKeyspace {
+fn invalid_pattern(pattern: &str, error: &regex::Error) -> InvalidKeyspace {
     let text = error.to_string();
     // The last line of the parser's message says what is wrong; the lines before it point to the place.
     let mut problem = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();

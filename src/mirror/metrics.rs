@@ -14,19 +14,19 @@ type Metric = (&'static str, &'static str, &'static str, fn(&Report) -> Option<f
 /// All metrics, without their prefix `quorate_mirror_`.
 pub const METRICS: [Metric; 21] = [
     ("source_revision", "gauge", "Newest revision of the source that was seen.", |report| {
-        view(report, |view| view.head)
+        gauge_from_view(report, |view| view.head)
     }),
     ("applied_revision", "gauge", "Revision of the source that the target has.", |report| {
-        view(report, |view| view.revision)
+        gauge_from_view(report, |view| view.revision)
     }),
     ("lag_revisions", "gauge", "Revisions of the source that the target does not have.", |report| {
-        view(report, |view| (view.head - view.revision).max(0))
+        gauge_from_view(report, |view| (view.head - view.revision).max(0))
     }),
     ("lag_seconds", "gauge", "Age of the newest state of the source that the target has.", |report| {
         Some(report.lag_seconds)
     }),
     ("exact", "gauge", "1 while the target equals the source at one revision.", |report| {
-        view(report, |view| i64::from(view.exact))
+        gauge_from_view(report, |view| i64::from(view.exact))
     }),
     (
         "history_margin_ratio",
@@ -38,49 +38,55 @@ pub const METRICS: [Metric; 21] = [
         "source_up",
         "gauge",
         "1 while the source answers. Absent while no site is asked, like target_up and target_writable.",
-        |report| up(report, report.source_problem.as_ref()),
+        |report| up_gauge(report, report.source_problem.as_ref()),
     ),
     ("target_up", "gauge", "1 while the target answers.", |report| {
-        up(report, report.target_problem.as_ref())
+        up_gauge(report, report.target_problem.as_ref())
     }),
     (
         "target_writable",
         "gauge",
         "0 while the target refuses writes, because it is full or a permission is missing.",
-        |report| up(report, report.target_refusal.as_ref()),
+        |report| up_gauge(report, report.target_refusal.as_ref()),
     ),
     (
         "stopped",
         "gauge",
         "1 while the mirror has stopped by itself, its file is unusable, or a switchover has left writers fenced.",
-        |report| Some(one(report.stopped.is_some())),
+        |report| Some(bool_to_gauge(report.stopped.is_some())),
     ),
     ("transactions_total", "counter", "Transactions to the target.", |report| {
-        stat(report, |stats| stats.transactions)
+        counter_from_stats(report, |stats| stats.transactions)
     }),
     ("operations_total", "counter", "Changes written to the target.", |report| {
-        stat(report, |stats| stats.operations)
+        counter_from_stats(report, |stats| stats.operations)
     }),
-    ("bytes_total", "counter", "Bytes written to the target.", |report| stat(report, |stats| stats.bytes)),
+    ("bytes_total", "counter", "Bytes written to the target.", |report| {
+        counter_from_stats(report, |stats| stats.bytes)
+    }),
     ("ignored_events_total", "counter", "Changes of ignored keys.", |report| {
-        stat(report, |stats| stats.ignored)
+        counter_from_stats(report, |stats| stats.ignored)
     }),
     ("stale_events_total", "counter", "Changes that were received twice.", |report| {
-        stat(report, |stats| stats.stale)
+        counter_from_stats(report, |stats| stats.stale)
     }),
     ("split_revisions_total", "counter", "Transactions that held a part of a revision.", |report| {
-        stat(report, |stats| stats.split)
+        counter_from_stats(report, |stats| stats.split)
     }),
-    ("resyncs_total", "counter", "Scans after the first sync.", |report| stat(report, |stats| stats.scans)),
-    ("watches_total", "counter", "Watches that were opened.", |report| stat(report, |stats| stats.watches)),
+    ("resyncs_total", "counter", "Scans after the first sync.", |report| {
+        counter_from_stats(report, |stats| stats.scans)
+    }),
+    ("watches_total", "counter", "Watches that were opened.", |report| {
+        counter_from_stats(report, |stats| stats.watches)
+    }),
     ("foreign_writes_total", "counter", "Other clients' changes of mirrored keys in the target.", |report| {
-        stat(report, |stats| stats.foreign)
+        counter_from_stats(report, |stats| stats.foreign)
     }),
     ("kept_leases", "gauge", "Leases of the target that are kept alive.", |report| {
-        view(report, |view| i64::try_from(view.leases).unwrap_or(i64::MAX))
+        gauge_from_view(report, |view| i64::try_from(view.leases).unwrap_or(i64::MAX))
     }),
     ("compared_keys", "gauge", "Keys that were equal in the current scan.", |report| {
-        view(report, |view| i64::try_from(view.counts.equal).unwrap_or(i64::MAX))
+        gauge_from_view(report, |view| i64::try_from(view.counts.equal).unwrap_or(i64::MAX))
     }),
 ];
 
@@ -125,21 +131,21 @@ pub(crate) fn with_agent(report: &Report, agent: Option<&AgentStatus>) -> String
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a gauge is a float, and revisions are far below 2^53")]
-fn view(report: &Report, number: fn(&crate::engine::machine::View) -> i64) -> Option<f64> {
+fn gauge_from_view(report: &Report, number: fn(&crate::engine::machine::View) -> i64) -> Option<f64> {
     report.view.as_ref().map(|view| number(view) as f64)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a counter is a float")]
-fn stat(report: &Report, number: fn(&crate::engine::machine::Stats) -> u64) -> Option<f64> {
+fn counter_from_stats(report: &Report, number: fn(&crate::engine::machine::Stats) -> u64) -> Option<f64> {
     report.view.as_ref().map(|view| number(&view.stats) as f64)
 }
 
 /// Absent while neither side is asked, as during a pause.
-fn up(report: &Report, trouble: Option<&Trouble>) -> Option<f64> {
-    report.view.as_ref().map(|_| one(trouble.is_none()))
+fn up_gauge(report: &Report, trouble: Option<&Trouble>) -> Option<f64> {
+    report.view.as_ref().map(|_| bool_to_gauge(trouble.is_none()))
 }
 
-fn one(yes: bool) -> f64 {
+fn bool_to_gauge(yes: bool) -> f64 {
     f64::from(u8::from(yes))
 }
 

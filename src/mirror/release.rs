@@ -9,14 +9,14 @@ use std::time::Duration;
 use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, Txn, TxnOp};
 
 use crate::client::connect::{Access, describe_error, reach};
-use crate::client::target::{read_own, within};
+use crate::client::target::{read_own, with_deadline};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::Own;
 use crate::engine::transaction::OwnKey;
 use crate::keyspace::{OWN_KEYS, Side};
 use crate::store::checkpoint::{Checkpoint, Claim, Owner, Position, Role, Scan, claims_text, parse_claims};
-use crate::switchover::leases::listing::{AttachedKeys, LeaseInfo, describe};
-use crate::switchover::promote::expire;
+use crate::switchover::leases::listing::{AttachedKeys, LeaseInfo, read_lease_details};
+use crate::switchover::promote::expire_parked_keys;
 use crate::text::shown;
 
 /// How often an agent renews a holding lease.
@@ -26,9 +26,9 @@ const ABANDONED_SECONDS: i64 = 20;
 /// Keys that a message names.
 const NAMED_KEYS: usize = 3;
 /// A mirror has about ten keys.
-const MOST_OWN_KEYS: i64 = 1000;
+const MAX_OWN_KEYS: i64 = 1000;
 /// Attempts, since other mirrors write the same key when they start.
-const TRIES: u32 = 10;
+const MAX_ATTEMPTS: u32 = 10;
 
 /// Why the claim was not removed, or the copies do not expire.
 #[derive(Debug, thiserror::Error)]
@@ -41,20 +41,22 @@ pub struct ReleaseError(pub String);
 pub async fn release(target: &Access, id: &MirrorId) -> Result<Option<Claim>, ReleaseError> {
     let failed = |error: Error| ReleaseError(describe_error(target, &error));
     let client = reach(target).await.map_err(|error| ReleaseError(error.to_string()))?;
-    for _ in 0..TRIES {
-        let own = within(read_own(&client, id)).await.map_err(failed)?;
+    for _ in 0..MAX_ATTEMPTS {
+        let own = with_deadline(read_own(&client, id)).await.map_err(failed)?;
         let Some(stored) = &own.claims else { return Ok(None) };
         let mut claims = parse_claims(&stored.value)
             .map_err(|problem| ReleaseError(format!("the key `claims` of the target: {problem}")))?;
         let Some(claim) = claims.remove(id.as_str()) else { return Ok(None) };
-        let when =
-            [unchanged(claims_key(), own.claims.as_ref()), unchanged(id.key("owner"), own.owner.as_ref())];
+        let when = [
+            compare_unchanged(claims_key(), own.claims.as_ref()),
+            compare_unchanged(id.key("owner"), own.owner.as_ref()),
+        ];
         let mut then = vec![TxnOp::put(claims_key(), claims_text(&claims), None)];
-        if own.owner.as_ref().is_some_and(writes) {
+        if own.owner.as_ref().is_some_and(agent_may_write) {
             then.push(TxnOp::put(id.key("owner"), no_agent(), None));
         }
         let transaction = Txn::new().when(when).and_then(then);
-        let answer = within(client.kv_client().txn(transaction)).await.map_err(failed)?;
+        let answer = with_deadline(client.kv_client().txn(transaction)).await.map_err(failed)?;
         if answer.succeeded() {
             return Ok(Some(claim));
         }
@@ -63,11 +65,11 @@ pub async fn release(target: &Access, id: &MirrorId) -> Result<Option<Claim>, Re
 }
 
 /// Whether an agent may own the target; a promoted target stays promoted.
-fn writes(owner: &OwnKey) -> bool {
+fn agent_may_write(owner: &OwnKey) -> bool {
     Owner::parse(&owner.value).is_ok_and(|owner| owner.role == Role::Agent)
 }
 
-fn unchanged(key: Vec<u8>, stored: Option<&OwnKey>) -> Compare {
+fn compare_unchanged(key: Vec<u8>, stored: Option<&OwnKey>) -> Compare {
     Compare::mod_revision(key, CompareOp::Equal, stored.map_or(0, |stored| stored.modified))
 }
 
@@ -84,11 +86,12 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
     let again = |why: String| ReleaseError(format!("they may not expire yet: {why}; repeat the command"));
     let failed = |error: Error| again(describe_error(target, &error));
     let client = reach(target).await.map_err(|error| again(error.to_string()))?;
-    if copies(&client, id).await.map_err(failed)?.is_none() {
+    if find_abandoned_copies(&client, id).await.map_err(failed)?.is_none() {
         return Ok(0);
     }
-    for _ in 0..TRIES {
-        let Own { owner, checkpoint: stored, .. } = within(read_own(&client, id)).await.map_err(failed)?;
+    for _ in 0..MAX_ATTEMPTS {
+        let Own { owner, checkpoint: stored, .. } =
+            with_deadline(read_own(&client, id)).await.map_err(failed)?;
         let checkpoint = stored.as_ref().map(|stored| Checkpoint::parse(&stored.value)).transpose();
         let checkpoint = checkpoint.map_err(|problem| {
             again(format!(
@@ -100,22 +103,22 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
         let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
         let mut expected_owner = owner.as_ref().map(|owner| owner.value.clone());
         // No mirror continues from the checkpoint of a promoted target.
-        if let (Some(checkpoint), true) = (checkpoint, owner.as_ref().is_none_or(writes)) {
+        if let (Some(checkpoint), true) = (checkpoint, owner.as_ref().is_none_or(agent_may_write)) {
             let when = [
-                unchanged(id.key("owner"), owner.as_ref()),
-                unchanged(id.key("checkpoint"), stored.as_ref()),
+                compare_unchanged(id.key("owner"), owner.as_ref()),
+                compare_unchanged(id.key("checkpoint"), stored.as_ref()),
             ];
             let then = [
                 TxnOp::put(id.key("owner"), expected_owner.insert(no_agent()).clone(), None),
                 TxnOp::put(id.key("checkpoint"), with_new_scan(checkpoint).text(), None),
             ];
-            let answer = within(client.kv_client().txn(Txn::new().when(when).and_then(then))).await;
+            let answer = with_deadline(client.kv_client().txn(Txn::new().when(when).and_then(then))).await;
             if !answer.map_err(failed)?.succeeded() {
                 continue;
             }
         }
-        let expiring = expire(&client, id, &spans).await.map_err(failed)?;
-        let owner = within(read_own(&client, id)).await.map_err(failed)?.owner;
+        let expiring = expire_parked_keys(&client, id, &spans).await.map_err(failed)?;
+        let owner = with_deadline(read_own(&client, id)).await.map_err(failed)?.owner;
         if owner.map(|owner| owner.value) != expected_owner {
             return Err(ReleaseError(format!(
                 "{expiring} expire in 60 s, but an agent of the mirror has started meanwhile, and its scan may have \
@@ -160,8 +163,8 @@ impl fmt::Display for AbandonedCopies {
 }
 
 /// `None` if no holding lease has a key.
-async fn copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
-    let leases = describe(client, id.parking().all().collect()).await?;
+async fn find_abandoned_copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
+    let leases = read_lease_details(client, id.parking().all().collect()).await?;
     let keys: BTreeSet<&Vec<u8>> = leases.iter().flat_map(LeaseInfo::listed_keys).collect();
     let found = AbandonedCopies {
         id: id.as_str().to_owned(),
@@ -174,18 +177,18 @@ async fn copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies
 
 /// The copies of leased keys of all mirrors into this etcd that have no running agent.
 pub async fn abandoned_copies(client: &Client) -> Result<Vec<AbandonedCopies>, Error> {
-    let options = GetOptions::new().with_prefix().with_keys_only().with_limit(MOST_OWN_KEYS);
-    let names = within(client.kv_client().get(OWN_KEYS, Some(options))).await?;
+    let options = GetOptions::new().with_prefix().with_keys_only().with_limit(MAX_OWN_KEYS);
+    let names = with_deadline(client.kv_client().get(OWN_KEYS, Some(options))).await?;
     let id_of = |key: &[u8]| {
         MirrorId::new(str::from_utf8(key.strip_prefix(OWN_KEYS)?.strip_suffix(b"/checkpoint")?).ok()?).ok()
     };
     let ids: Vec<MirrorId> = names.kvs().iter().filter_map(|kv| id_of(kv.key())).collect();
     let mut abandoned = Vec::new();
     for id in ids {
-        let lease = within(client.lease_client().time_to_live(id.parking().ids().start, None)).await?;
+        let lease = with_deadline(client.lease_client().time_to_live(id.parking().ids().start, None)).await?;
         let is_renewed = lease.ttl() > 0 && lease.granted_ttl() - lease.ttl() < ABANDONED_SECONDS;
         if !is_renewed {
-            abandoned.extend(copies(client, &id).await?);
+            abandoned.extend(find_abandoned_copies(client, &id).await?);
         }
     }
     Ok(abandoned)
@@ -204,7 +207,7 @@ pub async fn renew_holding_lease(id: &MirrorId, target: impl Fn() -> Access) -> 
         };
         // The engine reports a target that does not answer.
         let Ok(client) = client else { continue };
-        let renewed = within(client.lease_client().keep_alive(id.parking().ids().start)).await;
+        let renewed = with_deadline(client.lease_client().keep_alive(id.parking().ids().start)).await;
         match renewed {
             // The lease exists only once a leased key was copied.
             Ok(_) | Err(Error::LeaseKeepAliveError(_)) => connection = Some((target, client)),

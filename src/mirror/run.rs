@@ -10,14 +10,14 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
 
-use crate::client::compaction::{Heads, discarded, heads};
+use crate::client::compaction::{Heads, discarded, read_heads};
 use crate::client::connect::{Access, Connection};
 use crate::client::denial::Denial;
 use crate::client::error::{ErrorKind, RequestError};
 use crate::client::leases::Lessor;
-use crate::client::quirks::warnings;
+use crate::client::quirks::version_warnings;
 use crate::client::source::Source;
-use crate::client::strays::sift;
+use crate::client::strays::remove_stray_endpoints;
 use crate::client::target::Target;
 use crate::client::wire::Reply;
 use crate::engine::lag::Lag;
@@ -28,17 +28,17 @@ use crate::stop::Stop;
 use crate::text::shown;
 
 /// Interval of the machine's ticks.
-const TICK: Duration = Duration::from_millis(100);
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// The first and the longest pause after failures.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// Pause after a mirror has stopped because of a problem, before it checks whether the problem is solved.
 const RETRY_AFTER_STOP: Duration = Duration::from_secs(10);
 /// The longest such pause, where a check reads both sides in full. It doubles as long as the problem stays.
-const LONGEST_PAUSE: Duration = Duration::from_mins(10);
+const MAX_PAUSE: Duration = Duration::from_mins(10);
 /// After this time both sides are read even if they look unchanged: the mirror's last write may hide one just before it.
-const UNCHANGED: Duration = Duration::from_hours(1);
+const FULL_READ_INTERVAL: Duration = Duration::from_hours(1);
 /// A run that is to end does so when a side has denied for this long what it needs: time for a change of credentials.
-const DENIED: Duration = Duration::from_secs(10);
+const MAX_DENIAL_DURATION: Duration = Duration::from_secs(10);
 /// Interval at which the compacted revision of the source is read.
 const HISTORY_AGAIN: Duration = Duration::from_secs(30);
 /// A side, and the log messages for the start and the end of a problem there.
@@ -50,7 +50,7 @@ const WRITES: LogMessages = ("target", "takes no writes", "takes writes");
 const UNANSWERED: &str = "the source does not report the progress of a watch; `etcd grpc-proxy` and balancers that spread requests \
                           cannot be mirrored from: name the members themselves";
 /// Answers that wait for the machine, which has at most six requests at a time.
-const ANSWERS: usize = 16;
+const MAX_QUEUED_ANSWERS: usize = 16;
 
 /// Everything needed to run a mirror.
 #[derive(Clone, Debug)]
@@ -159,13 +159,13 @@ pub async fn run(
     shutdown: impl Future<Output = ()>,
 ) -> Result<Ended, InvalidKeyspace> {
     tokio::select! {
-        ended = mirror(request, shared_report) => ended,
+        ended = run_mirror(request, shared_report) => ended,
         () = shutdown => Ok(Ended::Told),
     }
 }
 
 /// Boxed, because an `async fn` is compiled again in each crate that polls it.
-fn mirror(
+fn run_mirror(
     request: RunRequest,
     shared_report: SharedReport,
 ) -> BoxFuture<'static, Result<Ended, InvalidKeyspace>> {
@@ -177,7 +177,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
     let mut settings = request.settings.clone();
     let (begun, mut wait, mut before) = (Instant::now(), RETRY_AFTER_STOP, None);
     let mut read_at: Option<Heads> = None;
-    let sift = async || sift(&request.source, &request.target, &request.settings.id).await;
+    let sift = async || remove_stray_endpoints(&request.source, &request.target, &request.settings.id).await;
     loop {
         let [source, target] = match sift().await {
             Ok(sides) => sides,
@@ -204,7 +204,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
             |[source, target]: [Access; 2]| (&source, &target) == (&request.source, &request.target);
         if !matches!(stop, Stop::Done | Stop::Counted { .. }) && !sift().await.is_ok_and(is_as_before) {
             (settings.resync, settings.ran) = (false, settings.ran || ran);
-            tokio::time::sleep(PAUSES.0).await;
+            tokio::time::sleep(BACKOFF_RANGE.0).await;
             continue;
         }
         // To have caught up is no problem, and an agent goes on after it.
@@ -213,12 +213,16 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
             return Ok(Ended::Stopped(stop));
         }
         let same = stop.reads_all() && before == Some(discriminant(&stop));
-        wait = if same { (wait * 2).min(LONGEST_PAUSE) } else { RETRY_AFTER_STOP };
+        wait = if same { (wait * 2).min(MAX_PAUSE) } else { RETRY_AFTER_STOP };
         before = Some(discriminant(&stop));
         tracing::warn!(reason = stop.reason(), "stopped, checks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
-            if stop.reads_all() { changed(&request, &keyspace, &settings.epoch, read_at).await } else { None }
+            if stop.reads_all() {
+                wait_for_change(&request, &keyspace, &settings.epoch, read_at).await
+            } else {
+                None
+            }
         };
         let now = tokio::select! {
             now = waited => now,
@@ -232,7 +236,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
 
 /// Waits until a side may have changed since `before`, when the run `epoch` began. Until then a full read would find the
 /// same. Returns where the sides are now, if both answer.
-async fn changed(
+async fn wait_for_change(
     request: &RunRequest,
     keyspace: &Keyspace,
     epoch: &str,
@@ -240,8 +244,8 @@ async fn changed(
 ) -> Option<Heads> {
     let begun = Instant::now();
     loop {
-        let now = heads(&request.source, &request.target, keyspace, &request.settings.id, epoch).await?;
-        if begun.elapsed() >= UNCHANGED || before.is_none_or(|before| now.changed_since(before)) {
+        let now = read_heads(&request.source, &request.target, keyspace, &request.settings.id, epoch).await?;
+        if begun.elapsed() >= FULL_READ_INTERVAL || before.is_none_or(|before| now.changed_since(before)) {
             return Some(now);
         }
         tokio::time::sleep(RETRY_AFTER_STOP).await;
@@ -302,13 +306,13 @@ impl<'a> Session<'a> {
         shared_report: &'a SharedReport,
         begun: Instant,
     ) -> Self {
-        let (send, replies) = mpsc::channel(ANSWERS);
+        let (send, replies) = mpsc::channel(MAX_QUEUED_ANSWERS);
         let id = settings.id.clone();
         let (source, watch_replies) =
             Source::new(request.source.clone(), keyspace.clone(), &id, send.clone());
         let lessor = Lessor::new(request.source.clone(), request.target.clone(), keyspace, send.clone());
         let target = Target::new(request.target.clone(), keyspace.clone(), id, send);
-        let patience = (settings.mode != Mode::Follow).then_some(DENIED);
+        let patience = (settings.mode != Mode::Follow).then_some(MAX_DENIAL_DURATION);
         let (machine, first) = Machine::start(settings, keyspace.clone());
         let lag = Lag::default();
         let (source_failures, target_failures, refusals) = (0, 0, 0);
@@ -340,7 +344,7 @@ impl<'a> Session<'a> {
 
     /// Runs until the machine stops. Also returns whether the machine has seen a checkpoint.
     async fn go(mut self) -> (Stop, bool) {
-        let mut clock = tokio::time::interval(TICK);
+        let mut clock = tokio::time::interval(TICK_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut commands = std::mem::take(&mut self.first);
         loop {
@@ -387,7 +391,9 @@ impl<'a> Session<'a> {
     fn execute(&mut self, command: Command) -> Option<Stop> {
         match command {
             Command::Stop(stop) => return Some(*stop),
-            Command::Probe { elsewhere } => self.source.probe(elsewhere, pause(self.source_failures)),
+            Command::Probe { elsewhere } => {
+                self.source.probe(elsewhere, backoff_with_jitter(self.source_failures));
+            }
             Command::ReadSource(number, span, keys) => self.source.read(number, span, keys),
             Command::Watch { number, from, watchers } => self.source.watch(number, from, watchers),
             Command::Progress => self.source.ask_for_progress(),
@@ -395,20 +401,25 @@ impl<'a> Session<'a> {
             Command::Lease(request) => self.lessor.ask(request),
             Command::Commit(transaction) => {
                 self.writes = true;
-                let wait = pause(self.refusals).max(self.pacer.wait(&transaction, Instant::now()));
+                let wait =
+                    backoff_with_jitter(self.refusals).max(self.pacer.wait(&transaction, Instant::now()));
                 self.target.ask(Command::Commit(transaction), wait);
             }
             Command::Park => {
                 self.writes = true;
-                self.target.ask(Command::Park, pause(self.refusals));
+                self.target.ask(Command::Park, backoff_with_jitter(self.refusals));
             }
             command @ (Command::ReadOwn | Command::CountTarget) => {
                 self.writes = false;
-                self.target.ask(command, pause(self.target_failures));
+                self.target.ask(command, backoff_with_jitter(self.target_failures));
             }
             // These run beside the target's other requests.
             command @ (Command::ReadTarget(..) | Command::Look { .. }) => {
-                self.target.ask_as(self.machine.page_owner(), command, pause(self.target_failures));
+                self.target.ask_as(
+                    self.machine.page_owner(),
+                    command,
+                    backoff_with_jitter(self.target_failures),
+                );
             }
         }
         None
@@ -485,7 +496,7 @@ impl<'a> Session<'a> {
         if self.warned_of_version {
             return;
         }
-        for warning in warnings(version) {
+        for warning in version_warnings(version) {
             self.warned_of_version = true;
             tracing::warn!("{warning}");
         }
@@ -619,9 +630,9 @@ fn log_gap_check(gap: &GapCheck) {
 }
 
 /// Exponential backoff with jitter.
-fn pause(failures: u32) -> Duration {
+fn backoff_with_jitter(failures: u32) -> Duration {
     let Some(doubled) = failures.checked_sub(1) else { return Duration::ZERO };
-    let (first, longest) = PAUSES;
+    let (first, longest) = BACKOFF_RANGE;
     let full = first.saturating_mul(1 << doubled.min(16)).min(longest);
     full.mul_f64(0.5 + 0.5 * rand::random::<f64>())
 }

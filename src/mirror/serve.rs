@@ -27,7 +27,10 @@ pub async fn serve(
     let mut routes = Router::new()
         .route("/metrics", get(move || async move { ([(CONTENT_TYPE, OPEN_METRICS)], scrape()) }))
         .route("/livez", get(async || "ok"))
-        .route("/readyz", get(move || async move { readiness(&ready(), idle.as_ref().map(Agent::idle)) }))
+        .route(
+            "/readyz",
+            get(move || async move { readiness_response(&ready(), idle.as_ref().map(Agent::idle)) }),
+        )
         .route("/lag", get(move || async move { format!("{:.3}\n", lagging().lag_seconds) }));
     if let Some(agent) = agent {
         routes = routes.route("/status", get(move || async move { as_json(&agent.status()) }));
@@ -36,7 +39,7 @@ pub async fn serve(
 }
 
 /// `idle` says why an agent runs no engine, if nothing has gone wrong.
-fn readiness(report: &Report, idle: Option<&'static str>) -> (StatusCode, String) {
+fn readiness_response(report: &Report, idle: Option<&'static str>) -> (StatusCode, String) {
     let problem = report.stopped.as_ref().map(ToString::to_string);
     let problem = problem.or_else(|| report.trouble().map(|trouble| trouble.text.clone()));
     match problem {

@@ -17,7 +17,7 @@ pub enum Stop {
     #[error("the target has what the source had")]
     Done,
     /// Differences were counted, and nothing else was requested.
-    #[error("a scan would {}; nothing was written (plan {plan})", work(*.counts))]
+    #[error("a scan would {}; nothing was written (plan {plan})", describe_work(*.counts))]
     Counted {
         /// Number of differences.
         counts: Counts,
@@ -95,7 +95,7 @@ pub enum Stop {
     TargetDiffers(Counts),
     /// The source is a different cluster than before.
     #[error(
-        "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}{}", work(*.counts), self.flags()
+        "the source is the cluster {seen}, but the target is a copy of {stored}. A scan would {}{}", describe_work(*.counts), self.flags()
     )]
     SourceChanged {
         /// Cluster ID in the checkpoint.
@@ -110,7 +110,7 @@ pub enum Stop {
     /// The source's history is shorter than the part that was already copied.
     #[error(
         "the source was restored to an older state: {what}. The target may have the only copy of the lost \
-         data. A scan would {}{}", work(*.counts), self.flags()
+         data. A scan would {}{}", describe_work(*.counts), self.flags()
     )]
     SourceRewound {
         /// The value that has decreased.
@@ -123,7 +123,7 @@ pub enum Stop {
     /// A scan would delete too many keys.
     #[error(
         "a scan has deleted {deleted} keys and would {}: this is above the limit. Check that the source is the \
-         right one{}", work(*.counts), self.flags()
+         right one{}", describe_work(*.counts), self.flags()
     )]
     PruneGuard {
         /// Changes that are left to do.
@@ -288,7 +288,7 @@ fn too_large(key: &[u8], bytes: usize) -> String {
     }
 }
 
-fn work(counts: Counts) -> String {
+fn describe_work(counts: Counts) -> String {
     format!("put {} keys, overwrite {} and delete {}", counts.missing, counts.differing, counts.extra)
 }
 

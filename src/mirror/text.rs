@@ -19,12 +19,16 @@ pub fn read(text: &str) -> Option<Vec<u8>> {
     let mut key = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
-        key.push(if byte == b'%' { digit(bytes.next()?)? << 4 | digit(bytes.next()?)? } else { byte });
+        key.push(if byte == b'%' {
+            hex_digit(bytes.next()?)? << 4 | hex_digit(bytes.next()?)?
+        } else {
+            byte
+        });
     }
     Some(key)
 }
 
-fn digit(byte: u8) -> Option<u8> {
+fn hex_digit(byte: u8) -> Option<u8> {
     char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
 }
 
@@ -47,11 +51,11 @@ pub(super) mod key {
         from: D,
     ) -> Result<Option<Vec<u8>>, D::Error> {
         let text = Option::<String>::deserialize(from)?;
-        text.map(|text| super::read(&text).ok_or_else(|| super::bad::<D::Error>(&text))).transpose()
+        text.map(|text| super::read(&text).ok_or_else(|| super::invalid_text::<D::Error>(&text))).transpose()
     }
 }
 
-fn bad<E: serde::de::Error>(text: &str) -> E {
+fn invalid_text<E: serde::de::Error>(text: &str) -> E {
     E::custom(format!("{text:?} is no key: after % two hex digits are expected"))
 }
 

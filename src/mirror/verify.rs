@@ -13,8 +13,8 @@ use crate::client::connect::{Access, describe_error, reach};
 use crate::client::error::{ErrorKind, RequestError};
 use crate::client::keys::read_at;
 use crate::client::source::PAGE_DEADLINE;
-use crate::client::target::{read_own, within};
-use crate::client::wire::{PAGE_BYTES, page_of, range};
+use crate::client::target::{read_own, with_deadline};
+use crate::client::wire::{PAGE_BYTES, page_of, range_options};
 use crate::config::{Config, MirrorId};
 use crate::engine::assembler::WatchEvent;
 use crate::engine::batch::KeyChange;
@@ -26,13 +26,13 @@ use crate::text::shown;
 /// Keys of the first page, while their size is unknown.
 const FIRST_PAGE_KEYS: usize = 256;
 /// Intended bytes of a page.
-const BYTES: usize = 4 << 20;
+const TARGET_PAGE_BYTES: usize = 4 << 20;
 /// Keys of a batch, which are read one by one under a common deadline.
-const BATCH: usize = 100;
+const KEYS_PER_BATCH: usize = 100;
 /// Batches at the same time.
-const TOGETHER: usize = 8;
+const MAX_CONCURRENT_BATCHES: usize = 8;
 /// Limit of keys named in the result.
-const NAMED: usize = 10;
+const MAX_NAMED_KEYS: usize = 10;
 
 /// Result of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub(crate) struct Part {
 
 /// Compares all mirrored keys.
 pub async fn verify(source: &Access, target: &Access, id: &MirrorId) -> Result<VerifyResult, VerifyError> {
-    let both = open(source, target, id).await?;
+    let both = connect_to_both(source, target, id).await?;
     let mut verdict = VerifyResult {
         revision: both.revision,
         target_revision: both.target_revision,
@@ -114,9 +114,9 @@ pub async fn verify_changed(
     let newest: BTreeMap<&[u8], &WatchEvent> =
         upto.map(|event| (event.change.key.as_slice(), event)).collect();
     let (newest, leases) = (newest.into_values().collect::<Vec<_>>(), (stand.config.leases, id.parking()));
-    let read = futures::stream::iter(batches(&newest)).map(|batch| stand.entries(batch));
+    let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| stand.entries(batch));
     let read: Vec<_> = read
-        .buffered(TOGETHER)
+        .buffered(MAX_CONCURRENT_BATCHES)
         .try_collect()
         .await
         .map_err(|error| VerifyError(describe_error(target, &error)))?;
@@ -127,17 +127,17 @@ pub async fn verify_changed(
         let KeyChange { key, value, lease } = event.change.clone();
         let here = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
         let compared = compare(&stand.keyspace, leases, here.as_slice(), there.as_slice());
-        verdict.add(compared.map_err(nameless)?);
+        verdict.add(compared.map_err(unmapped_key_error)?);
     }
     Ok(verdict)
 }
 
 /// Divides changes into batches of limited size.
-fn batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEvent]> {
+fn split_into_batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEvent]> {
     let (mut batches, mut from, mut bytes) = (Vec::new(), 0, 0);
     for (at, event) in changes.iter().enumerate() {
         bytes += event.change.bytes();
-        if at + 1 - from == BATCH || bytes > BYTES || at + 1 == changes.len() {
+        if at + 1 - from == KEYS_PER_BATCH || bytes > TARGET_PAGE_BYTES || at + 1 == changes.len() {
             batches.extend(changes.get(from..=at));
             (from, bytes) = (at + 1, 0);
         }
@@ -164,26 +164,27 @@ impl Stand {
         };
         let keys: Vec<Vec<u8>> = changes.iter().map(name).collect();
         let kv = self.client.kv_client().max_decoding_message_size(PAGE_BYTES);
-        let reads = within(read_at(&kv, &keys, self.target_revision)).await?;
+        let reads = with_deadline(read_at(&kv, &keys, self.target_revision)).await?;
         Ok(reads.into_iter().map(|read| page_of(read).entries.into_iter().next()).collect())
     }
 }
 
-async fn open(source: &Access, target: &Access, id: &MirrorId) -> Result<Both, VerifyError> {
-    let (source, stand) = tokio::try_join!(connected(source), stand(target, id))?;
+async fn connect_to_both(source: &Access, target: &Access, id: &MirrorId) -> Result<Both, VerifyError> {
+    let (source, stand) = tokio::try_join!(connect_to_side(source), stand(target, id))?;
     let Stand { client, revision, target_revision, keyspace, config } = stand;
     Ok(Both::new((source, revision), (client, target_revision), config, keyspace, id))
 }
 
-async fn connected(access: &Access) -> Result<Client, VerifyError> {
+async fn connect_to_side(access: &Access) -> Result<Client, VerifyError> {
     reach(access).await.map_err(|error| VerifyError(error.to_string()))
 }
 
 /// Reads where the target stands.
 pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError> {
-    let client = connected(target).await?;
-    let own =
-        within(read_own(&client, id)).await.map_err(|error| VerifyError(describe_error(target, &error)))?;
+    let client = connect_to_side(target).await?;
+    let own = with_deadline(read_own(&client, id))
+        .await
+        .map_err(|error| VerifyError(describe_error(target, &error)))?;
     let Some(stored) = own.checkpoint else {
         return Err(VerifyError(format!("the target has no checkpoint of the mirror {:?}", id.as_str())));
     };
@@ -207,7 +208,7 @@ pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError>
 
 async fn is_compacted(client: &Client, id: &MirrorId, revision: i64) -> Result<bool, Error> {
     let options = GetOptions::new().with_count_only().with_revision(revision);
-    match within(client.kv_client().get(id.key("checkpoint"), Some(options))).await {
+    match with_deadline(client.kv_client().get(id.key("checkpoint"), Some(options))).await {
         Err(error) if classify(&error) == Some(EtcdError::Compacted) => Ok(true),
         read => read.map(|_| false),
     }
@@ -217,12 +218,12 @@ impl VerifyResult {
     fn add(&mut self, compared: Compared) {
         self.counts.equal += compared.equal;
         self.counts.add(&compared.differing);
-        let room = NAMED.saturating_sub(self.named.len());
+        let room = MAX_NAMED_KEYS.saturating_sub(self.named.len());
         self.named.extend(compared.differing.into_iter().take(room));
     }
 }
 
-fn nameless(Nameless(key): Nameless) -> VerifyError {
+fn unmapped_key_error(Nameless(key): Nameless) -> VerifyError {
     VerifyError(format!("the key {} has no target name", shown(&key)))
 }
 
@@ -247,7 +248,7 @@ impl Both {
     ) -> Result<(Compared, Option<Vec<u8>>), VerifyError> {
         let Part { source, target, end } = self.part(place, cursor).await?;
         let compared = compare(&self.keyspace, (self.config.leases, self.holding), &source, &target);
-        Ok((compared.map_err(nameless)?, end))
+        Ok((compared.map_err(unmapped_key_error)?, end))
     }
 
     /// Reads one page of both sides, from `cursor` on in the mapping with index `place`.
@@ -256,7 +257,7 @@ impl Both {
         let everything = Span { start: vec![0], end: None };
         let span = spans.get(place).map_or(everything, |span| span.from(cursor));
         let here = self.read(&self.source, &span, self.revision).await?;
-        let mut end = bound(&here, &span);
+        let mut end = page_bound(&here, &span);
         let part = Span { start: span.start.clone(), end: end.clone() };
         let there = self.keyspace.opposite(place, &part, Side::Source).unwrap_or(part);
         let target = self.read(&self.target, &there, self.target_revision).await?;
@@ -273,9 +274,12 @@ impl Both {
     async fn read(&self, client: &Client, span: &Span, revision: i64) -> Result<Page, VerifyError> {
         loop {
             let keys = self.keys.load(Ordering::Relaxed);
-            match read(client, span, revision, keys).await {
+            match read_page(client, span, revision, keys).await {
                 Ok(page) => {
-                    self.keys.store(page.next_size(keys, BYTES).min(Page::MOST_KEYS), Ordering::Relaxed);
+                    self.keys.store(
+                        page.next_size(keys, TARGET_PAGE_BYTES).min(Page::MOST_KEYS),
+                        Ordering::Relaxed,
+                    );
                     return Ok(page);
                 }
                 Err(error) if keys > 1 && error.needs_smaller_page() => {
@@ -293,16 +297,16 @@ impl Both {
     }
 }
 
-fn bound(page: &Page, span: &Span) -> Option<Vec<u8>> {
+fn page_bound(page: &Page, span: &Span) -> Option<Vec<u8>> {
     match page.entries.last() {
         Some(entry) if page.more => Some(next_key(&entry.key)),
         Some(_) | None => span.end.clone(),
     }
 }
 
-async fn read(client: &Client, span: &Span, revision: i64, keys: usize) -> Result<Page, RequestError> {
+async fn read_page(client: &Client, span: &Span, revision: i64, keys: usize) -> Result<Page, RequestError> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
-    let options = range(span, keys).with_revision(revision);
+    let options = range_options(span, keys).with_revision(revision);
     match tokio::time::timeout(PAGE_DEADLINE, kv.get(span.start.clone(), Some(options))).await {
         Err(_) => Err(RequestError::new(
             ErrorKind::Timeout,

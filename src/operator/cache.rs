@@ -96,7 +96,7 @@ pub(crate) trait Found: Serialize + DeserializeOwned {
 impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
     fn trim(&mut self, kind: &str) {
         for object in self.iter_mut() {
-            trim(kind, object);
+            trim_object(kind, object);
         }
     }
 
@@ -110,7 +110,7 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
 impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
     fn trim(&mut self, kind: &str) {
         for object in self.iter_mut() {
-            trim(kind, object);
+            trim_object(kind, object);
         }
     }
 
@@ -121,11 +121,11 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
     }
 }
 
-fn trim(kind: &str, object: &mut impl Resource) {
+fn trim_object(kind: &str, object: &mut impl Resource) {
     let needs_keys = own_keys::KINDS.iter().any(|with| with.name() == kind);
     for entry in object.meta_mut().managed_fields.iter_mut().flatten() {
         if needs_keys && entry.subresource.is_none() {
-            own_keys::trim(entry);
+            own_keys::trim_managed_fields(entry);
         } else {
             entry.fields_v1 = None;
         }

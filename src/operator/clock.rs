@@ -17,7 +17,7 @@ use jiff::fmt::rfc2822::DateTimeParser;
 pub type Clock = Arc<dyn Fn() -> jiff::Timestamp + Send + Sync>;
 
 /// Synchronized clocks differ by less than this, including the transfer of an answer and the whole seconds of its date.
-const TOLERANCE: SignedDuration = SignedDuration::from_secs(5);
+const CLOCK_SKEW_TOLERANCE: SignedDuration = SignedDuration::from_secs(5);
 
 /// A clock that follows the dates in the apiserver's answers.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl ApiserverClock {
         let date = answer.headers().get(DATE).and_then(|date| date.to_str().ok());
         if let Some(date) = date.and_then(|date| DateTimeParser::new().parse_timestamp(date).ok()) {
             let ahead = date.duration_since((self.own)());
-            let counts = ahead.abs() > TOLERANCE;
+            let counts = ahead.abs() > CLOCK_SKEW_TOLERANCE;
             let ahead = if counts { i64::try_from(ahead.as_millis()).unwrap_or_default() } else { 0 };
             self.ahead.store(ahead, Ordering::Relaxed);
         }

@@ -30,7 +30,7 @@ use crate::tracked::{Cause, Objects, Tracked};
 use crate::write::publish_mistake;
 
 /// Concurrent reconciles of all kinds. Each spends most of its time waiting for members.
-const PLACES: usize = 64;
+const MAX_CONCURRENT_RECONCILES: usize = 64;
 /// Further places for clusters that have lost a member. With a slow apiserver, none of the others may be free for half a minute.
 const PLACES_FOR_REPAIRS: usize = 8;
 
@@ -51,7 +51,7 @@ impl Shared {
         Arc::new(Self {
             context,
             watching: Arc::new(watching),
-            queue: Queue::new(PLACES),
+            queue: Queue::new(MAX_CONCURRENT_RECONCILES),
             repair_queue: Queue::new(PLACES_FOR_REPAIRS),
             requests: Arc::default(),
         })
@@ -98,14 +98,19 @@ impl<K: Kind> Controller for OfKind<K> {
 }
 
 /// Runs the controller of one kind. Its reconciles end when it is dropped.
-pub(crate) async fn control<K: Kind>(scope: &Scope, shared: &Arc<Shared>) {
+pub(crate) async fn run_controller<K: Kind>(scope: &Scope, shared: &Arc<Shared>) {
     shared.context.metrics.introduce::<K::Sample>();
-    installed::<K>(scope, &shared.context).await;
-    drive(OfKind::<K>(scope.clone(), PhantomData), K::watch(scope, &shared.watching).changes(), shared).await;
+    wait_for_crd::<K>(scope, &shared.context).await;
+    reconcile_changes(
+        OfKind::<K>(scope.clone(), PhantomData),
+        K::watch(scope, &shared.watching).changes(),
+        shared,
+    )
+    .await;
 }
 
 /// Reconciles the objects of which the watches tell.
-pub(crate) async fn drive<C: Controller>(
+pub(crate) async fn reconcile_changes<C: Controller>(
     controller: C,
     mut changes: impl Stream<Item = Change> + Unpin,
     shared: &Arc<Shared>,
@@ -125,7 +130,7 @@ pub(crate) async fn drive<C: Controller>(
 }
 
 /// Waits for the CRD of a kind and the right to list it, which an upgrade of the image alone does not bring.
-pub(crate) async fn installed<K>(scope: &Scope, context: &Context)
+pub(crate) async fn wait_for_crd<K>(scope: &Scope, context: &Context)
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + std::fmt::Debug,
 {
@@ -168,7 +173,7 @@ impl<C: Controller> Task<C> {
             let is_edited = self.object.is_recently_edited();
             let ((cause, uid), pace) = (self.object.begin(), self.objects.pace(&self.object));
             let age = read_anew.filter(|_| C::IS_CACHED).map(|at| at.elapsed().div_f64(spread));
-            let reads = age.map_or(Reads::Anew, |age| reads(cause, place.has_waited, age, pace));
+            let reads = age.map_or(Reads::Anew, |age| choose_read_mode(cause, place.has_waited, age, pace));
             if reads == Reads::Anew {
                 (read_anew, secrets_read) = (Some(Instant::now()), Instant::now());
             } else if secrets_read.elapsed().div_f64(spread) >= pace.oldest_secret() {
@@ -242,7 +247,7 @@ impl<C: Controller> Task<C> {
         let object = Arc::new(
             ObjectMeta { namespace, name, uid, ..ObjectMeta::default() }.into_response_partial::<C::Object>(),
         );
-        let result = contained(self.controller.reconcile(object.clone(), cause, context.clone())).await;
+        let result = catch_panic(self.controller.reconcile(object.clone(), cause, context.clone())).await;
         if let Err(error) = &result {
             tracing::warn!(error = %chain(error), "reconcile ended with an error");
         }
@@ -278,7 +283,7 @@ async fn wait_for_place(object: &Arc<Tracked>, queue: &Arc<Queue>, repair_queue:
 
 /// A change usually leads to a write, so it is faster to read anew at once. But when many objects change together, as when a zone
 /// fails, all of them get their status first.
-fn reads(cause: Cause, is_crowded: bool, age: Duration, pace: Pace) -> Reads {
+fn choose_read_mode(cause: Cause, is_crowded: bool, age: Duration, pace: Pace) -> Reads {
     match cause {
         Cause::Check if age < pace.oldest() => Reads::Cached,
         Cause::Version | Cause::Change if is_crowded && age < OLDEST => Reads::Cached,
@@ -287,7 +292,7 @@ fn reads(cause: Cause, is_crowded: bool, age: Duration, pace: Pace) -> Reads {
 }
 
 /// Turns a panic into an error, so that the work on the object goes on.
-async fn contained(
+async fn catch_panic(
     reconcile: impl Future<Output = Result<Action, ReconcileError>>,
 ) -> Result<Action, ReconcileError> {
     AssertUnwindSafe(reconcile).catch_unwind().await.unwrap_or_else(|panic| {
@@ -324,9 +329,9 @@ mod tests {
     async fn a_panic_in_a_reconcile_is_an_error_of_that_reconcile() {
         let empty: Vec<u8> = Vec::new();
         let panics = async { Ok(Action::Wait(Duration::from_secs(u64::from(empty[1])))) };
-        let error = contained(panics).await.unwrap_err();
+        let error = catch_panic(panics).await.unwrap_err();
         assert_eq!(error.word(), "panic");
         assert!(error.to_string().contains("index out of bounds"), "{error}");
-        assert!(contained(async { Ok(Action::AwaitChange) }).await.is_ok());
+        assert!(catch_panic(async { Ok(Action::AwaitChange) }).await.is_ok());
     }
 }

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use crate::permit::WritePermit;
 
 /// No cluster is repaired for so long after the holder's node has failed.
-const LONGEST_DURATION: Duration = Duration::from_mins(5);
+const MAX_DURATION: Duration = Duration::from_mins(5);
 
 /// The times of the leader election. With these the [`WritePermit`] ends at least a second before the Lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct LeaseTimes {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidLeaseTimes {
     /// A Lease has its duration in seconds, and a shorter one there could end before the permit.
-    #[error("the lease's times must be whole seconds, from 1s to {}s", LONGEST_DURATION.as_secs())]
+    #[error("the lease's times must be whole seconds, from 1s to {}s", MAX_DURATION.as_secs())]
     OutOfRange,
     #[error(
         "the lease's duration must be longer than its renew deadline, or two replicas could write at once"
@@ -62,7 +62,7 @@ impl LeaseTimes {
         retry_period: Duration,
     ) -> Result<Self, InvalidLeaseTimes> {
         let is_in_range =
-            |time: &Duration| !time.is_zero() && time.subsec_nanos() == 0 && *time <= LONGEST_DURATION;
+            |time: &Duration| !time.is_zero() && time.subsec_nanos() == 0 && *time <= MAX_DURATION;
         if ![duration, renew_deadline, retry_period].iter().all(is_in_range) {
             Err(InvalidLeaseTimes::OutOfRange)
         } else if duration <= renew_deadline {
@@ -198,7 +198,7 @@ impl Candidate {
             }
             spec.holder_identity = None;
             spec.lease_duration_seconds = Some(1);
-            self.leases.replace(names::LEASE, &parameters(), &lease).await?;
+            self.leases.replace(names::LEASE, &post_parameters(), &lease).await?;
             Ok(true)
         };
         self.in_time(Box::pin(release)).await.unwrap_or_else(|error| {
@@ -220,13 +220,16 @@ impl Candidate {
 
     async fn take(&mut self) -> Result<bool, LeadError> {
         let Some(lease) = self.in_time(self.leases.get_opt(names::LEASE)).await? else {
-            return written(self.in_time(self.leases.create(&parameters(), &self.renewed(None))).await);
+            return is_written(
+                self.in_time(self.leases.create(&post_parameters(), &self.renewed(None))).await,
+            );
         };
         if !self.is_free(&lease) {
             return Ok(false);
         }
-        written(
-            self.in_time(self.leases.replace(names::LEASE, &parameters(), &self.renewed(Some(lease)))).await,
+        is_written(
+            self.in_time(self.leases.replace(names::LEASE, &post_parameters(), &self.renewed(Some(lease))))
+                .await,
         )
     }
 
@@ -282,12 +285,12 @@ impl Candidate {
     }
 }
 
-fn parameters() -> PostParams {
+fn post_parameters() -> PostParams {
     PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() }
 }
 
 /// Turns a conflict into `false`, because it only means that another client was faster.
-fn written(result: Result<Lease, LeadError>) -> Result<bool, LeadError> {
+fn is_written(result: Result<Lease, LeadError>) -> Result<bool, LeadError> {
     match result {
         Ok(_) => Ok(true),
         Err(LeadError::Refused(kube::Error::Api(status))) if status.code == 409 => Ok(false),

@@ -10,26 +10,26 @@ use quorate_plan::ownership::{Holder, holder};
 use quorate_plan::tls::revocation::{ISSUED, Ledger};
 use serde_json::json;
 
-use crate::cluster::apply::objects::merge;
+use crate::cluster::apply::objects::merge_patch;
 use crate::context::Context;
 use crate::read::read;
-use crate::write::refusal;
+use crate::write::apiserver_message;
 
 /// How often a change is tried while others write.
-const TRIES: usize = 4;
+const MAX_ATTEMPTS: usize = 4;
 
 /// Returns the ledger after the change. `None` if the cluster has none yet, or none that can be read, which its status reports.
-pub(crate) async fn change(
+pub(crate) async fn update_ledger(
     context: &Context,
     cluster: &Desired,
     change: impl Fn(&mut Ledger),
 ) -> Result<Option<Ledger>, String> {
     let (api, name) = (
         Api::<ConfigMap>::namespaced(context.client.clone(), &cluster.namespace),
-        names::revocations(&cluster.name),
+        names::revocations_config_map(&cluster.name),
     );
     let what = format!("ConfigMap {name}");
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let found = read(&what, api.get_opt(&name)).await.map_err(|error| chain(&error))?;
         let own =
             found.filter(|found| holder(&cluster.name, &cluster.uid, &found.metadata) == Holder::Cluster);
@@ -42,21 +42,21 @@ pub(crate) async fn change(
         }
         let patch =
             json!({"metadata": {"resourceVersion": version}, "data": {ISSUED: json!(after).to_string()}});
-        match merge(context, cluster, ObjectKind::ConfigMap, &name, &patch).await {
+        match merge_patch(context, cluster, ObjectKind::ConfigMap, &name, &patch).await {
             Ok(_) => return Ok(Some(after)),
             Err(error) if error.is_conflict() => {}
-            Err(error) => return Err(refusal(&error)),
+            Err(error) => return Err(apiserver_message(&error)),
         }
     }
-    Err(format!("the {what} was changed by others {TRIES} times"))
+    Err(format!("the {what} was changed by others {MAX_ATTEMPTS} times"))
 }
 
-/// Why no certificate is issued while [`change`] finds no ledger.
-pub(crate) fn missing(cluster: &Desired) -> String {
+/// Why no certificate is issued while [`update_ledger`] finds no ledger.
+pub(crate) fn describe_missing_ledger(cluster: &Desired) -> String {
     let Desired { namespace, name, .. } = cluster;
     let paused = if cluster.spec.paused { ", and is not created while spec.paused is true" } else { "" };
     format!(
         "a new certificate could not be revoked, because the ConfigMap {} of the EtcdCluster {namespace}/{name} is missing or damaged{paused}",
-        names::revocations(name)
+        names::revocations_config_map(name)
     )
 }

@@ -101,7 +101,7 @@ struct Objects(Mutex<BTreeMap<SampleKey, OfKind>>);
 /// The kind of the objects, and the name of the sample's type.
 type SampleKey = (&'static str, &'static str);
 
-fn key<S: Sample>() -> SampleKey {
+fn sample_key<S: Sample>() -> SampleKey {
     (S::KIND, std::any::type_name::<S>())
 }
 
@@ -196,14 +196,14 @@ impl Metrics {
 
     /// Adds the metrics of a kind.
     pub fn introduce<S: Sample>(&self) {
-        self.objects.lock().entry(key::<S>()).or_insert_with(OfKind::new::<S>);
+        self.objects.lock().entry(sample_key::<S>()).or_insert_with(OfKind::new::<S>);
     }
 
     /// Replaces the series of an object.
     pub fn tell<S: Sample>(&self, namespace: &str, name: &str, sample: &S) {
         let series = S::GAUGES.iter().map(|(.., series)| series(sample)).collect();
         let mut objects = self.objects.lock();
-        let of_kind = objects.entry(key::<S>()).or_insert_with(OfKind::new::<S>);
+        let of_kind = objects.entry(sample_key::<S>()).or_insert_with(OfKind::new::<S>);
         of_kind.objects.insert((namespace.to_owned(), name.to_owned()), series);
     }
 

@@ -16,13 +16,13 @@ use crate::read::{list, read};
 
 /// The objects of one custom resource are read in this time, so that the load does not grow with their number.
 const ONE_READING: SignedDuration = SignedDuration::from_secs(5);
-const SHORTEST_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
-const LONGEST_INTERVAL: SignedDuration = SignedDuration::from_mins(20);
+const MIN_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+const MAX_INTERVAL: SignedDuration = SignedDuration::from_mins(20);
 
 /// The time after which the objects of one custom resource are read again. While one is missing, a user waits for the report to end.
 pub(crate) fn reading_interval(context: &Context, is_any_missing: bool) -> SignedDuration {
     let objects = i32::try_from(context.view.objects).unwrap_or(i32::MAX);
-    let usual = ONE_READING.saturating_mul(objects).clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL);
+    let usual = ONE_READING.saturating_mul(objects).clamp(MIN_INTERVAL, MAX_INTERVAL);
     if is_any_missing { usual / 6 } else { usual }
 }
 

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 /// Interval of the checks of a quiet object, in a small installation and at most.
-const CHECKS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(2));
+const CHECK_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(2));
 /// All objects of a kind together have one routine check in this time.
 const ONE_CHECK: Duration = Duration::from_millis(250);
 /// Secrets are not watched. Those of one of the quiet objects of a kind are read in this time.
 const ONE_QUIET_READ: Duration = Duration::from_secs(15);
 /// In a small installation they are read this often.
-const SECRETS: Duration = Duration::from_mins(3);
+const SECRET_READ_INTERVAL: Duration = Duration::from_mins(3);
 /// All objects of a kind that wait have one full read in this time together. They may wait for something that is not watched: a Secret, or a storage class.
 const ONE_WAITING_READ: Duration = Duration::from_millis(1500);
 /// No cached answer gets older than this, on average.
@@ -37,7 +37,7 @@ pub struct Pace {
 impl Pace {
     /// The time until the next check, if the reconcile has asked for `least`.
     pub fn pause(self, least: Duration) -> Duration {
-        let longest = (ONE_CHECK * self.objects).clamp(CHECKS.0, CHECKS.1);
+        let longest = (ONE_CHECK * self.objects).clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1);
         least.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF) })
     }
 
@@ -47,13 +47,13 @@ impl Pace {
             return OLDEST;
         }
         (ONE_WAITING_READ * self.waiting)
-            .max((self.unchanged / BACK_OFF).clamp(CHECKS.0, SETTLING))
+            .max((self.unchanged / BACK_OFF).clamp(CHECK_INTERVAL_RANGE.0, SETTLING))
             .min(OLDEST)
     }
 
     /// The age of the cached Secrets at which a check reads them anew.
     pub(crate) fn oldest_secret(self) -> Duration {
-        (ONE_QUIET_READ * self.objects).max(SECRETS)
+        (ONE_QUIET_READ * self.objects).max(SECRET_READ_INTERVAL)
     }
 }
 

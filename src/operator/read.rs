@@ -41,7 +41,7 @@ where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + DeserializeOwned + Serialize,
 {
     let kind = K::kind(&());
-    cached(context, &kind, name, read(&format!("{kind} {name}"), api.get_opt(name))).await
+    read_or_use_cache(context, &kind, name, read(&format!("{kind} {name}"), api.get_opt(name))).await
 }
 
 /// Reads the objects of one list.
@@ -56,7 +56,7 @@ where
 pub(crate) type Child = ((ObjectKind, String), ObjectMeta, Value);
 
 /// Reads one object. The answer to a get has no kind, so `kind` is returned with it.
-pub(crate) async fn child<K>(
+pub(crate) async fn read_child<K>(
     context: &Context,
     namespace: &str,
     kind: ObjectKind,
@@ -76,7 +76,7 @@ where
 }
 
 /// Sends a read request of an observation, unless the reconcile may use the last answer to it.
-pub(crate) async fn cached<T: Found, E>(
+pub(crate) async fn read_or_use_cache<T: Found, E>(
     context: &Context,
     kind: &str,
     what: &str,

@@ -22,13 +22,13 @@ use crate::change::Watches;
 use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
 use crate::metrics::Sample;
-use crate::read::cached;
+use crate::read::read_or_use_cache;
 use crate::requests::REQUEST_DEADLINE;
 use crate::scope::Scope;
-use crate::write::{Notes, publish, put_status, update_inherited};
+use crate::write::{Notes, publish_events, put_status, update_inherited};
 
 /// Pause after too many passes, and while this replica does not hold the lease.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// When an object is reconciled next, unless it changes before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,7 +141,7 @@ pub async fn reconcile<K: Kind>(
     scope: Option<String>,
 ) -> Result<Action, ReconcileError> {
     if context.authority.check().is_err() {
-        return Ok(Action::Wait(PAUSE));
+        return Ok(Action::Wait(RETRY_INTERVAL));
     }
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let resource = ApiResource::erase::<K>(&());
@@ -158,7 +158,7 @@ pub async fn reconcile<K: Kind>(
             let get = tokio::time::timeout(REQUEST_DEADLINE, api.get_opt(&name)).await;
             get.map_err(|_| ReconcileError::Deadline)?.map_err(ReconcileError::Get)
         };
-        let Some(mut found) = cached(&context, &K::kind(&()), &name, get).await? else {
+        let Some(mut found) = read_or_use_cache(&context, &K::kind(&()), &name, get).await? else {
             return unless_cached(gone::<K>(&context, &namespace, &name).await.map(|()| Action::Gone));
         };
         let uid = found.uid().unwrap_or_default();
@@ -175,7 +175,7 @@ pub async fn reconcile<K: Kind>(
         let Ok(current) = found.clone().try_parse::<K>() else {
             return unless_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
         };
-        match Box::pin(pass(&current, &context, scope.as_deref())).await {
+        match Box::pin(reconcile_once(&current, &context, scope.as_deref())).await {
             Ok(Pass::Again) => {}
             Ok(Pass::Done(action)) => return Ok(action),
             Err(ReconcileError::Apply(error)) if error.is_conflict() => {
@@ -189,12 +189,16 @@ pub async fn reconcile<K: Kind>(
             Err(error) => return Err(error),
         }
     }
-    Ok(Action::Wait(PAUSE))
+    Ok(Action::Wait(RETRY_INTERVAL))
 }
 
 /// One pass. Inherited metadata comes last, so that it delays no repair. It also follows a refused write, because an admission
 /// policy may refuse every change of an object until that has its labels.
-async fn pass<K: Kind>(object: &K, context: &Context, scope: Option<&str>) -> Result<Pass, ReconcileError> {
+async fn reconcile_once<K: Kind>(
+    object: &K,
+    context: &Context,
+    scope: Option<&str>,
+) -> Result<Pass, ReconcileError> {
     let context = context.for_resource(object.meta());
     let result = Box::pin(object.pass(&context, scope)).await;
     let has_ended = match &result {
@@ -282,9 +286,9 @@ pub(crate) async fn write_status<K: Kind>(
     }
     // The events come first, because they result from the difference between the old status and the new one. If the
     // operator ends in between, it publishes them again.
-    let mut notes = transitions(K::conditions(&before), K::conditions(&after), K::TOLD);
+    let mut notes = condition_events(K::conditions(&before), K::conditions(&after), K::TOLD);
     notes.extend(K::events(&before, &after));
-    publish(context, object, notes).await;
+    publish_events(context, object, notes).await;
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let version = object.resource_version();
     context.cache().inspect(|cache| cache.forget(&K::kind(&())));
@@ -298,7 +302,7 @@ pub(crate) async fn write_status<K: Kind>(
 
 /// Events for the changed conditions. If an object is stalled, another cause with the same reason is an event, too.
 /// Changed numbers alone are not.
-fn transitions(before: &[Condition], after: &[Condition], types: &[&str]) -> Notes {
+fn condition_events(before: &[Condition], after: &[Condition], types: &[&str]) -> Notes {
     let cause = |condition: &Condition| {
         let is_text = |word: &&str| {
             condition.type_ == STALLED && !word.starts_with(|first: char| first.is_ascii_digit())

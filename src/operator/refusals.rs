@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use jiff::{SignedDuration, Timestamp};
 
 /// First and longest pause before a refused write is repeated.
-const PAUSES: (SignedDuration, SignedDuration) =
+const BACKOFF_RANGE: (SignedDuration, SignedDuration) =
     (SignedDuration::from_secs(1), SignedDuration::from_secs(30));
 
 /// Refused writes, for one object, by what was to be written.
@@ -30,7 +30,7 @@ impl<T: Clone + PartialEq> Refusals<T> {
     /// the problem.
     pub fn standing(&self, what: &str, generation: i64, now: Timestamp) -> Option<T> {
         let refusal = self.0.get(what)?;
-        let (first, longest) = PAUSES;
+        let (first, longest) = BACKOFF_RANGE;
         let pause = first.checked_mul(1 << refusal.count.min(10)).unwrap_or(longest).min(longest);
         let since = now.duration_since(refusal.tried);
         // A clock that was set back does not delay the next attempt.

@@ -42,14 +42,15 @@ enum Health {
 impl Health {
     fn of(status: &Value) -> Self {
         let mut conditions = status.get("conditions").and_then(Value::as_array).into_iter().flatten();
-        let all_healthy = conditions.find(|condition| text(condition, "type") == ALL_MEMBERS_HEALTHY);
+        let all_healthy =
+            conditions.find(|condition| condition_field(condition, "type") == ALL_MEMBERS_HEALTHY);
         let (Some(all_healthy), Some(_)) = (all_healthy, status.get("clusterID")) else {
             return Self::NothingToRepair;
         };
-        let has_reason = |reason: Reason| text(all_healthy, "reason") == reason.to_string();
+        let has_reason = |reason: Reason| condition_field(all_healthy, "reason") == reason.to_string();
         if has_reason(Reason::Hibernated) {
             Self::NothingToRepair
-        } else if text(all_healthy, "status") == "True" || has_reason(Reason::MemoryLow) {
+        } else if condition_field(all_healthy, "status") == "True" || has_reason(Reason::MemoryLow) {
             Self::Healthy
         } else {
             Self::Degraded {
@@ -60,7 +61,7 @@ impl Health {
     }
 }
 
-fn text<'a>(condition: &'a Value, field: &str) -> &'a str {
+fn condition_field<'a>(condition: &'a Value, field: &str) -> &'a str {
     condition.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 

@@ -13,7 +13,7 @@ use crate::metrics::ReadPriority;
 use crate::repair_priority::RepairPriority;
 
 /// Reads for objects that are neither edited nor being repaired.
-const AT_ONCE: u32 = 12;
+const MAX_ROUTINE_READS: u32 = 12;
 /// The same while an edited object is being read, and for [`YIELD`] after that.
 const BESIDE_AN_EDIT: u32 = 2;
 const YIELD: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl Default for Requests {
         Self {
             repairs: Semaphore::new(REPAIRS_AT_ONCE),
             edits: Semaphore::new(EDITS_BESIDE_A_REPAIR),
-            others: Semaphore::new(AT_ONCE as usize),
+            others: Semaphore::new(MAX_ROUTINE_READS as usize),
             repaired: Mutex::default(),
             edited: Mutex::default(),
         }
@@ -86,7 +86,7 @@ impl Requests {
             *lock(&self.edited) = Some(Instant::now());
             return Turn { priority: ReadPriority::Edit, _permit: permit };
         }
-        let permits = if is_within(&self.edited, YIELD) { AT_ONCE / BESIDE_AN_EDIT } else { 1 };
+        let permits = if is_within(&self.edited, YIELD) { MAX_ROUTINE_READS / BESIDE_AN_EDIT } else { 1 };
         Turn { priority: ReadPriority::Other, _permit: self.others.acquire_many(permits).await.ok() }
     }
 }

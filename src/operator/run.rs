@@ -18,14 +18,14 @@ use tower::util::MapResponseLayer;
 use crate::clock::ApiserverClock;
 use crate::cluster::metrics::InternalClusterSample;
 use crate::context::Context;
-use crate::control::{Shared, control};
+use crate::control::{Shared, run_controller};
 use crate::lease::{Candidate, LeaseTimes};
 use crate::listen::{ListenError, listen};
 use crate::metrics::Metrics;
 use crate::permit::WritePermit;
 use crate::scope::Scope;
 use crate::serve::serve;
-use crate::watch::impatient;
+use crate::watch::config_for_watches;
 
 /// Settings of the operator.
 #[derive(Clone, Debug)]
@@ -76,18 +76,18 @@ pub fn run(config: OperatorConfig) -> BoxFuture<'static, Result<(), RunError>> {
 pub fn run_with(config: OperatorConfig, further: FurtherConfig) -> BoxFuture<'static, Result<(), RunError>> {
     // An `async fn` is compiled in the crate that polls it: without the box, the whole operator would be for each edit of
     // the command line.
-    Box::pin(operate(config, further))
+    Box::pin(run_operator(config, further))
 }
 
-async fn operate(config: OperatorConfig, further: FurtherConfig) -> Result<(), RunError> {
+async fn run_operator(config: OperatorConfig, further: FurtherConfig) -> Result<(), RunError> {
     raise_file_limit();
     let clock = ApiserverClock::new(Arc::new(jiff::Timestamp::now));
-    let (client, watches) = clients(clock.clone()).await.map_err(RunError::Client)?;
+    let (client, watches) = connect_clients(clock.clone()).await.map_err(RunError::Client)?;
     let listener = listen(config.listen).await?;
     let metrics = Arc::new(Metrics::new());
     let authority = Arc::new(WritePermit::default());
     let stop = stop_signal()?;
-    let server = tokio::spawn(serve(listener, metrics.clone(), stopped(stop.clone())));
+    let server = tokio::spawn(serve(listener, metrics.clone(), wait_for_stop(stop.clone())));
 
     let mut candidate =
         Candidate::new(client.clone(), &config.lease_namespace, config.identity.clone(), authority.clone())
@@ -96,7 +96,7 @@ async fn operate(config: OperatorConfig, further: FurtherConfig) -> Result<(), R
     tracing::info!(identity = config.identity, "waiting for the lease");
     tokio::select! {
         () = candidate.acquire() => {}
-        () = stopped(stop.clone()) => return Ok(()),
+        () = wait_for_stop(stop.clone()) => return Ok(()),
     }
     tracing::info!(identity = config.identity, "holding the lease");
     metrics.leader.set(1);
@@ -108,11 +108,11 @@ async fn operate(config: OperatorConfig, further: FurtherConfig) -> Result<(), R
     }
     context.set_inheritance_rules(further.inheritance);
     let context = Arc::new(context);
-    let controllers = controllers(&context, watches);
+    let controllers = run_controllers(&context, watches);
     let result = tokio::select! {
         () = controllers => Ok(()),
         () = candidate.hold() => Err(RunError::LeaseLost),
-        () = stopped(stop) => Ok(()),
+        () = wait_for_stop(stop) => Ok(()),
     };
     // The controllers were dropped above, which has ended every reconcile. So nothing is written after this line.
     metrics.leader.set(0);
@@ -124,10 +124,13 @@ async fn operate(config: OperatorConfig, further: FurtherConfig) -> Result<(), R
 }
 
 /// Connects to the cluster of the kubeconfig or of the Pod. The answers to the first client set the clock; the second is for watches.
-async fn clients(clock: ApiserverClock) -> kube::Result<(Client, Client)> {
+async fn connect_clients(clock: ApiserverClock) -> kube::Result<(Client, Client)> {
     let config = ClientConfig::infer().await.map_err(kube::Error::InferConfig)?;
     let hear = MapResponseLayer::new(move |answer| clock.hear(answer));
-    Ok((ClientBuilder::try_from(config.clone())?.with_layer(&hear).build(), impatient(config).try_into()?))
+    Ok((
+        ClientBuilder::try_from(config.clone())?.with_layer(&hear).build(),
+        config_for_watches(config).try_into()?,
+    ))
 }
 
 /// Becomes true at SIGTERM or SIGINT.
@@ -148,24 +151,24 @@ fn stop_signal() -> Result<watch::Receiver<bool>, RunError> {
     Ok(receiver)
 }
 
-async fn stopped(mut stop: watch::Receiver<bool>) {
+async fn wait_for_stop(mut stop: watch::Receiver<bool>) {
     if stop.wait_for(|stopped| *stopped).await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
 /// Runs the controllers of all kinds, for each watched namespace or for all.
-async fn controllers(context: &Arc<Context>, watches: Client) {
+async fn run_controllers(context: &Arc<Context>, watches: Client) {
     context.metrics.introduce::<InternalClusterSample>();
     let scopes = &context.scopes;
     let shared = Shared::new(context.clone(), watches);
     let kinds = async |scope: Scope| {
         tokio::join!(
-            control::<quorate_api::EtcdCluster>(&scope, &shared),
-            control::<quorate_api::EtcdMirror>(&scope, &shared),
-            control::<quorate_api::EtcdBackup>(&scope, &shared),
-            control::<quorate_api::EtcdBackupSchedule>(&scope, &shared),
-            control::<quorate_api::EtcdRestore>(&scope, &shared)
+            run_controller::<quorate_api::EtcdCluster>(&scope, &shared),
+            run_controller::<quorate_api::EtcdMirror>(&scope, &shared),
+            run_controller::<quorate_api::EtcdBackup>(&scope, &shared),
+            run_controller::<quorate_api::EtcdBackupSchedule>(&scope, &shared),
+            run_controller::<quorate_api::EtcdRestore>(&scope, &shared)
         );
     };
     let measure = async {
@@ -178,7 +181,7 @@ async fn controllers(context: &Arc<Context>, watches: Client) {
     };
     tokio::join!(
         futures::future::join_all(scopes.iter().cloned().map(kinds)),
-        crate::users::control(scopes, &shared),
+        crate::users::run_controller(scopes, &shared),
         measure
     );
 }

@@ -25,18 +25,19 @@ use crate::scope::Scope;
 
 /// Longest pause after a watch has failed. A restart of the apiserver ends every watch two or three times: the connection is
 /// refused, the client is not authorized yet, or the history is gone. With growing pauses, events would be missing for minutes.
-const PAUSE: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// The same if the operator has no permission for the watch.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 /// A watch is renewed after so many seconds, so a connection that is silent for longer is dead. Some load balancers drop one that is
 /// silent for four minutes.
-const RENEWAL: u32 = 180;
+const WATCH_RENEWAL_SECONDS: u32 = 180;
 /// Objects in a page of the list with which a watch begins.
-const PAGE: u32 = 200;
+const OBJECTS_PER_PAGE: u32 = 200;
 
 /// Makes a client's configuration one for watches: a failure must show at once, because the cache is trusted until then.
-pub(crate) fn impatient(mut config: kube::Config) -> kube::Config {
-    (config.default_retry, config.read_timeout) = (false, Some(Duration::from_secs(u64::from(RENEWAL) + 15)));
+pub(crate) fn config_for_watches(mut config: kube::Config) -> kube::Config {
+    (config.default_retry, config.read_timeout) =
+        (false, Some(Duration::from_secs(u64::from(WATCH_RENEWAL_SECONDS) + 15)));
     config
 }
 
@@ -92,12 +93,12 @@ where
 {
     let ours = watcher::Config::default().labels(K::LABEL);
     watches.and((&Child::kind(&()), scope.metadata::<Child>(client)), ours, |child, sight| {
-        owner::<K>(&Child::kind(&()), child).filter(|_| sight != Sight::Listed)
+        change_for_owner::<K>(&Child::kind(&()), child).filter(|_| sight != Sight::Listed)
     })
 }
 
 /// The change for the custom resource that an object belongs to.
-pub(crate) fn owner<K: Kind>(kind: &str, child: &impl ResourceExt) -> Option<Change> {
+pub(crate) fn change_for_owner<K: Kind>(kind: &str, child: &impl ResourceExt) -> Option<Change> {
     let name = child.labels().get(K::LABEL).filter(|name| !name.is_empty())?.clone();
     Some(Change::Child { kind: kind.to_owned(), owner: Key { namespace: child.namespace()?, name } })
 }
@@ -115,7 +116,7 @@ where
     T: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {
     let (kind, mut was_refused) = (kind.to_owned(), false);
-    let changes = watcher(api, config.page_size(PAGE).timeout(RENEWAL)).map(move |event| {
+    let changes = watcher(api, config.page_size(OBJECTS_PER_PAGE).timeout(WATCH_RENEWAL_SECONDS)).map(move |event| {
             let mut pause = None;
             let change: Vec<Change> = match event {
                 Ok(Event::Init) => Vec::new(),
@@ -129,7 +130,7 @@ where
                         tracing::warn!(kind, error = %chain(&error), "a watch has failed; each check reads this kind until it works");
                     }
                     was_refused = is_refused;
-                    pause = Some(if is_refused { REFUSED_PAUSE } else { PAUSE.mul_f64(rand::random_range(0.5..1.0)) });
+                    pause = Some(if is_refused { REFUSED_PAUSE } else { MAX_BACKOFF.mul_f64(rand::random_range(0.5..1.0)) });
                     vec![Change::Unwatched { kind: kind.clone() }]
                 }
             };

@@ -37,11 +37,11 @@ async fn write_boxed<T>(
     request: BoxFuture<'_, kube::Result<T>>,
 ) -> Result<T, ApplyError> {
     context.may_write()?;
-    report(context, verb, what, request).await
+    send_report(context, verb, what, request).await
 }
 
 /// Sends a status or an event, if this replica still holds the lease.
-async fn report<T>(
+async fn send_report<T>(
     context: &Context,
     verb: &'static str,
     what: String,
@@ -56,7 +56,7 @@ async fn report<T>(
 }
 
 /// The objects of a kind that Quorate writes.
-pub(crate) fn api(context: &Context, namespace: &str, kind: ObjectKind) -> Api<DynamicObject> {
+pub(crate) fn dynamic_api(context: &Context, namespace: &str, kind: ObjectKind) -> Api<DynamicObject> {
     let resource = ApiResource::from_gvk(&kind.gvk());
     Api::namespaced_with(context.client.clone(), namespace, &resource)
 }
@@ -68,7 +68,7 @@ pub(crate) fn api(context: &Context, namespace: &str, kind: ObjectKind) -> Api<D
 ///
 /// An admission policy may revert an apply. So an apply that changed nothing is not repeated while the object keeps the
 /// resourceVersion `before`.
-pub(crate) async fn put(
+pub(crate) async fn server_side_apply(
     context: &Context,
     api: &Api<DynamicObject>,
     of: &str,
@@ -103,14 +103,14 @@ pub(crate) async fn put(
 }
 
 /// Creates an object, with the metadata that it inherits.
-pub(crate) async fn post(
+pub(crate) async fn create_with_inherited(
     context: &Context,
     namespace: &str,
     kind: ObjectKind,
     manifest: &Value,
 ) -> Result<(), ApplyError> {
     let parameters = &PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() };
-    let (api, what) = (&api(context, namespace, kind), &format!("{kind} {}", name_of(manifest)));
+    let (api, what) = (&dynamic_api(context, namespace, kind), &format!("{kind} {}", name_of(manifest)));
     let create = |manifest| {
         write(context, "create", what.clone(), async move {
             api.create(parameters, &serde_json::from_value(manifest).map_err(kube::Error::SerdeError)?).await
@@ -153,8 +153,9 @@ where
     let namespace = resource.namespace().unwrap_or_default();
     let mut refusals = Vec::new();
     for (object, patch) in context.inheritance.take_patches() {
-        refusals
-            .extend(patch_inherited(context, &api(context, &namespace, object.0), &object, &patch).await?);
+        refusals.extend(
+            patch_inherited(context, &dynamic_api(context, &namespace, object.0), &object, &patch).await?,
+        );
     }
     if let Some(refusal) = refusals.first() {
         let note = format!(
@@ -162,7 +163,7 @@ where
             refusal.trim_end_matches('.'),
             K::kind(&())
         );
-        publish(context, resource, vec![(Reason::ReconcileError, note)]).await;
+        publish_events(context, resource, vec![(Reason::ReconcileError, note)]).await;
     }
     Ok(())
 }
@@ -187,7 +188,7 @@ async fn patch_inherited(
             Ok(_) => return Ok(None),
             // The object has changed or is gone, and the next pass compares it again.
             Err(error) if error.is_overtaken() => return Ok(None),
-            Err(error) if error.is_refusal() => Some(refusal(&error)),
+            Err(error) if error.is_refusal() => Some(apiserver_message(&error)),
             Err(error) => return Err(error),
         };
     context.memory.was_futile(owner, key, applied, version);
@@ -232,7 +233,7 @@ pub(crate) async fn end_trial(
 ) -> Result<(), ApplyError> {
     let preconditions = Some(Preconditions { uid: Some(uid.to_owned()), resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::default().grace_period(0) };
-    let api = api(context, namespace, ObjectKind::Pod);
+    let api = dynamic_api(context, namespace, ObjectKind::Pod);
     write(context, "delete", format!("Pod {name}"), api.delete(name, &parameters)).await.map(drop)
 }
 
@@ -259,12 +260,12 @@ where
     }));
     let parameters = PatchParams::apply(names::MANAGER).force();
     let request = Box::pin(api.patch_status(name, &parameters, &patch));
-    let written = report(context, "write the status of", format!("{kind} {name}"), request).await?;
+    let written = send_report(context, "write the status of", format!("{kind} {name}"), request).await?;
     Ok(written.metadata)
 }
 
 /// The apiserver's message, without the rest of its answer.
-pub(crate) fn refusal(error: &ApplyError) -> String {
+pub(crate) fn apiserver_message(error: &ApplyError) -> String {
     if let ApplyError::Refused { source: kube::Error::Api(status), .. } = error {
         return format!("{error}: {}", status.message);
     }
@@ -275,7 +276,7 @@ pub(crate) fn refusal(error: &ApplyError) -> String {
 pub type Notes = Vec<(Reason, String)>;
 
 /// Publishes events for users. An event that cannot be published is only logged.
-pub(crate) async fn publish<K>(context: &Context, object: &K, notes: Notes)
+pub(crate) async fn publish_events<K>(context: &Context, object: &K, notes: Notes)
 where
     K: Resource<DynamicType = ()>,
 {
@@ -294,7 +295,7 @@ where
         };
         let reference = object.object_ref(&());
         let request = Box::pin(context.recorder.publish(&event, &reference));
-        if let Err(error) = report(context, "publish an event of", object.name_any(), request).await {
+        if let Err(error) = send_report(context, "publish an event of", object.name_any(), request).await {
             tracing::warn!(error = %chain(&error), "cannot publish an event");
         }
     }
@@ -308,5 +309,5 @@ where
     let note = format!(
         "A bug in the operator has stopped its work on this object: {what}. Running Pods stay as they are, and the operator retries. Please report the bug with the operator's log."
     );
-    publish(context, object, vec![(Reason::InvariantViolated, note)]).await;
+    publish_events(context, object, vec![(Reason::InvariantViolated, note)]).await;
 }

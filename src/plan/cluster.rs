@@ -4,8 +4,8 @@ use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
 use crate::facts::defragmentation::is_requested;
-use crate::facts::hibernation::unfinished;
-use crate::facts::restart_cause::cause;
+use crate::facts::hibernation::unfinished_work;
+use crate::facts::restart_cause::find_restart_cause;
 use crate::facts::roster::Roster;
 use crate::facts::{handover, refusal, restore};
 use crate::mode::{Mode, Permit, Work};
@@ -42,7 +42,7 @@ impl<'a> Cluster<'a> {
         (self.mode.permits(work) == Permit::Waits).then_some(())?;
         match self.mode {
             Mode::Bootstrap => Some("the bootstrap has finished"),
-            Mode::Serving => unfinished(self.inputs),
+            Mode::Serving => unfinished_work(self.inputs),
             Mode::HandoverCheck | Mode::Handover => Some("the handover has no guest left"),
             Mode::Stopping | Mode::Hibernated => Some("spec.state of the EtcdCluster is Running"),
             Mode::RestoreStop | Mode::RestoreTest => Some("the restore has ended"),
@@ -70,7 +70,10 @@ impl<'a> Cluster<'a> {
                 .then_some((Some(Reason::Scaling), "The change of spec.replicas")),
             Work::RollOut => members
                 .any(|name| {
-                    observed.pods.get(name).is_some_and(|pod| cause(self.inputs, name, pod).is_some())
+                    observed
+                        .pods
+                        .get(name)
+                        .is_some_and(|pod| find_restart_cause(self.inputs, name, pod).is_some())
                 })
                 .then_some((Some(Reason::RollOutPending), "The roll-out")),
             Work::Auth => credentials

@@ -14,8 +14,8 @@ use crate::kind::ObjectKind;
 use crate::names;
 
 /// With larger metadata and their record, an object could exceed Kubernetes' limit, and then could not be created.
-const MOST_KEYS: usize = 32;
-const LONGEST_VALUE: usize = 1024;
+const MAX_KEYS: usize = 32;
+const MAX_VALUE: usize = 1024;
 
 /// Keys that are never inherited: Quorate's own, and those by which a deployment tool would take a child for its own and prune it.
 const RESERVED: [&str; 17] = [
@@ -67,7 +67,7 @@ impl FromStr for KeyPattern {
     }
 }
 
-fn matches(pattern: &str, key: &str) -> bool {
+fn matches_pattern(pattern: &str, key: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(beginning) => key.starts_with(beginning),
         None => key == pattern,
@@ -75,7 +75,7 @@ fn matches(pattern: &str, key: &str) -> bool {
 }
 
 fn is_reserved(key: &str) -> bool {
-    RESERVED.iter().any(|pattern| matches(pattern, key))
+    RESERVED.iter().any(|pattern| matches_pattern(pattern, key))
 }
 
 /// Which keys are inherited, by the operator's settings.
@@ -89,11 +89,12 @@ impl InheritanceRules {
     /// What the objects of this custom resource inherit.
     pub fn select(&self, resource: &ObjectMeta) -> Inherited {
         let select = |patterns: &[KeyPattern], all: &Option<BTreeMap<String, String>>| {
-            let is_listed = |key: &str| patterns.iter().any(|KeyPattern(pattern)| matches(pattern, key));
+            let is_listed =
+                |key: &str| patterns.iter().any(|KeyPattern(pattern)| matches_pattern(pattern, key));
             all.iter()
                 .flatten()
-                .filter(|(key, value)| is_listed(key) && !is_reserved(key) && value.len() <= LONGEST_VALUE)
-                .take(MOST_KEYS)
+                .filter(|(key, value)| is_listed(key) && !is_reserved(key) && value.len() <= MAX_VALUE)
+                .take(MAX_KEYS)
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect()
         };
@@ -150,8 +151,13 @@ impl Inherited {
     pub fn applicable_to(&self, object: &ObjectMeta) -> Self {
         let recorded = Self::recorded_on(object);
         Self {
-            labels: compare(&self.labels, &recorded.labels, object.labels.as_ref()).0,
-            annotations: compare(&self.annotations, &recorded.annotations, object.annotations.as_ref()).0,
+            labels: compare_with_record(&self.labels, &recorded.labels, object.labels.as_ref()).0,
+            annotations: compare_with_record(
+                &self.annotations,
+                &recorded.annotations,
+                object.annotations.as_ref(),
+            )
+            .0,
         }
     }
 
@@ -176,7 +182,7 @@ impl Inherited {
             let Some(Value::Object(part)) = manifest.pointer_mut(path) else { continue };
             let metadata = part.entry("metadata").or_insert_with(|| json!({}));
             if let Some(changes) = self.changes(&ObjectMeta::deserialize(&*metadata).unwrap_or_default()) {
-                merge(metadata, changes);
+                merge_json(metadata, changes);
             }
         }
         manifest
@@ -197,7 +203,7 @@ impl Inherited {
             let metadata = metadata.and_then(|metadata| ObjectMeta::deserialize(metadata).ok());
             if let Some(changes) = self.changes(&metadata.unwrap_or_default()) {
                 let fields = path.split('/').filter(|field| !field.is_empty());
-                merge(
+                merge_json(
                     &mut patch,
                     fields.rfold(json!({"metadata": changes}), |inner, field| json!({field: inner})),
                 );
@@ -209,9 +215,10 @@ impl Inherited {
     /// The labels and annotations of a merge patch, with the new record. `None` if nothing changes.
     fn changes(&self, object: &ObjectMeta) -> Option<Value> {
         let recorded = Self::recorded_on(object);
-        let (labels, label_changes) = compare(&self.labels, &recorded.labels, object.labels.as_ref());
+        let (labels, label_changes) =
+            compare_with_record(&self.labels, &recorded.labels, object.labels.as_ref());
         let (annotations, mut annotation_changes) =
-            compare(&self.annotations, &recorded.annotations, object.annotations.as_ref());
+            compare_with_record(&self.annotations, &recorded.annotations, object.annotations.as_ref());
         let record = Self { labels, annotations };
         if record != recorded {
             let text = if record.is_empty() { None } else { Some(json!(record).to_string()) };
@@ -227,7 +234,7 @@ impl Inherited {
 }
 
 /// Returns the new record of an object's labels or annotations, and the changes that lead to it.
-fn compare(
+fn compare_with_record(
     wanted: &BTreeMap<String, String>,
     recorded: &BTreeMap<String, String>,
     present: Option<&BTreeMap<String, String>>,
@@ -260,11 +267,11 @@ fn paths_with_metadata(kind: ObjectKind) -> &'static [&'static str] {
     }
 }
 
-fn merge(target: &mut Value, addition: Value) {
+fn merge_json(target: &mut Value, addition: Value) {
     match (target, addition) {
         (Value::Object(fields), Value::Object(added)) => {
             for (name, value) in added {
-                merge(fields.entry(name).or_insert(Value::Null), value);
+                merge_json(fields.entry(name).or_insert(Value::Null), value);
             }
         }
         (target, addition) => *target = addition,
@@ -289,7 +296,7 @@ mod tests {
         let rules = InheritanceRules { labels: all.clone(), annotations: all };
         let resource = json!({"metadata": {
             "labels": {"app.kubernetes.io/part-of": "shop", "app.kubernetes.io/instance": "shop", "quorate.dev/role": "voter"},
-            "annotations": {"argocd.argoproj.io/tracking-id": "shop", "note": "x".repeat(LONGEST_VALUE + 1)},
+            "annotations": {"argocd.argoproj.io/tracking-id": "shop", "note": "x".repeat(MAX_VALUE + 1)},
         }});
         assert_eq!(
             rules.select(&metadata(&resource)),

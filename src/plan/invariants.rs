@@ -32,7 +32,7 @@ use crate::tls::credentials::{RotationStage, SecretState};
 type Rule = fn(&Desired, &Observed, &Plan) -> Option<Violation>;
 
 /// Maximum number of learners at the same time (etcd's `--max-learners`).
-const MOST_LEARNERS: usize = 2;
+const MAX_LEARNERS: usize = 2;
 
 /// Makes a plan, and returns it if it breaks no invariant.
 pub fn checked_plan(desired: &Desired, observed: &Observed) -> Plan {
@@ -59,18 +59,18 @@ pub fn violation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
 pub fn check(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let rules: [Rule; 8] = [
         no_action,
-        bootstrap,
+        check_bootstrap,
         beside_guests,
-        deletions,
-        creations,
+        check_deletions,
+        check_creations,
         records_on_objects,
-        membership,
-        disconnections,
+        check_membership,
+        check_disconnections,
     ];
     rules.iter().find_map(|rule| rule(desired, observed, plan))
 }
 
-fn when(broken: bool, violation: Violation) -> Option<Violation> {
+fn violation_if(broken: bool, violation: Violation) -> Option<Violation> {
     broken.then_some(violation)
 }
 
@@ -78,12 +78,12 @@ fn when(broken: bool, violation: Violation) -> Option<Violation> {
 fn no_action(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> {
     let others = !plan.ensure.is_empty() || plan.step.is_some();
     let acts = plan.record.is_some() || others;
-    when((desired.deleting || desired.spec.paused) && acts, Violation::ActsWhilePaused)
-        .or_else(|| when(plan.record.is_some() && others, Violation::ActsWithRecord))
+    violation_if((desired.deleting || desired.spec.paused) && acts, Violation::ActsWhilePaused)
+        .or_else(|| violation_if(plan.record.is_some() && others, Violation::ActsWithRecord))
 }
 
 /// I-5: a cluster is bootstrapped once, and its recorded ID never changes.
-fn bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+fn check_bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let record = &observed.record;
     let has_identity = |name: &String| {
         let volume = observed.volumes.get(name).filter(|volume| is_ours(desired, volume));
@@ -92,7 +92,8 @@ fn bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
     let joins = desired.spec.handover.is_some() && record.bootstrap.is_none();
     let exists =
         joins || record.cluster_id.is_some() || record.member_names(&desired.name).iter().any(has_identity);
-    let bootstraps = created(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
+    let bootstraps =
+        created_manifests(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
     let next = plan.record.as_ref();
     // A user may discard the data of a hibernated cluster for a backup that was tried.
     let may_begin_again = desired.spec.start_from.as_ref().is_some_and(|from| {
@@ -115,9 +116,9 @@ fn bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
                     .values()
                     .any(|volume| volume.identity.is_some_and(|(cluster, _)| cluster == id))
         });
-    when(exists && bootstraps, Violation::SecondBootstrap)
-        .or_else(|| when(rewrites, Violation::ClusterIdChanged))
-        .or_else(|| when(unverified, Violation::ClusterIdUnverified))
+    violation_if(exists && bootstraps, Violation::SecondBootstrap)
+        .or_else(|| violation_if(rewrites, Violation::ClusterIdChanged))
+        .or_else(|| violation_if(unverified, Violation::ClusterIdUnverified))
 }
 
 /// H-2 to H-6.
@@ -127,7 +128,7 @@ fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
         listed.iter().filter(|member| desired.is_guest(&member.peer_urls)).collect();
     let step = plan.step.as_ref().filter(|_| !guests.is_empty())?;
     let Step::Change(change) = step else {
-        return when(
+        return violation_if(
             matches!(step, Step::Restart(_) | Step::Stop(_) | Step::Defragment(_) | Step::Resign { .. }),
             Violation::StopsBesideGuests,
         );
@@ -138,21 +139,24 @@ fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
         Call::Remove(id) if guests.iter().any(|guest| guest.id == *id) => {
             let answers = observed.guests.answers().any(|answer| answer.member_id == *id);
             let is_cut = observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(id));
-            when(desired.goal() != Some(Goal::Take) || answers || !is_cut, Violation::RunningGuestRemoved)
-                .or_else(|| when(!are_equal, Violation::KeysNotCompared))
+            violation_if(
+                desired.goal() != Some(Goal::Take) || answers || !is_cut,
+                Violation::RunningGuestRemoved,
+            )
+            .or_else(|| violation_if(!are_equal, Violation::KeysNotCompared))
         }
         Call::Promote(id) => {
             let voters = listed.iter().filter(|member| !member.learner).count() + 1;
             let outvoted = desired.goal() != Some(Goal::Take) && guests.len() < quorum(voters);
-            when(outvoted, Violation::GuestsOutvoted).or_else(|| {
-                when(
+            violation_if(outvoted, Violation::GuestsOutvoted).or_else(|| {
+                violation_if(
                     !are_equal || !keys.is_some_and(|keys| keys.contains_key(id)),
                     Violation::KeysNotCompared,
                 )
             })
         }
         Call::AddLearner(_) => {
-            when(listed.iter().any(|member| member.learner), Violation::SecondLearnerBesideGuests)
+            violation_if(listed.iter().any(|member| member.learner), Violation::SecondLearnerBesideGuests)
         }
         Call::Remove(_)
         | Call::Update(..)
@@ -164,22 +168,21 @@ fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
 }
 
 /// I-1 and I-3: a deleted object serves no client, contains no member's data, and is the observed one.
-fn deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+fn check_deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     match plan.step.as_ref()? {
         Step::DeletePod(precondition) => {
             deleted_pod(desired, observed, precondition).or_else(|| pod_deletion(observed, precondition))
         }
-        Step::Restart(precondition) => {
-            deleted_pod(desired, observed, precondition).or_else(|| restart(desired, observed, precondition))
-        }
+        Step::Restart(precondition) => deleted_pod(desired, observed, precondition)
+            .or_else(|| check_restart(desired, observed, precondition)),
         Step::Drain { pod, .. } => {
-            deleted_pod(desired, observed, pod).or_else(|| drain(desired, observed, pod))
+            deleted_pod(desired, observed, pod).or_else(|| check_drain(desired, observed, pod))
         }
-        Step::Defragment(name) => defragmentation(observed, name),
+        Step::Defragment(name) => check_defragmentation(observed, name),
         Step::Stop(precondition) => {
             let asked = desired.stops_members();
             deleted_pod(desired, observed, precondition)
-                .or_else(|| when(!asked, Violation::StopsRunningCluster))
+                .or_else(|| violation_if(!asked, Violation::StopsRunningCluster))
         }
         Step::DeleteVolume(precondition, unlisted) => {
             volume_deletion(desired, observed, precondition, unlisted.as_ref())
@@ -193,9 +196,11 @@ fn deleted_pod(desired: &Desired, observed: &Observed, precondition: &Preconditi
     let Some(pod) = observed.pods.get(&precondition.name) else {
         return Some(Violation::PodNotObserved);
     };
-    when(pod.owner_uid.as_deref() != Some(desired.uid.as_str()), Violation::ForeignPodDeleted)
-        .or_else(|| when(pod.uid != precondition.uid, Violation::UidMismatch))
-        .or_else(|| when(pod.resource_version != precondition.resource_version, Violation::PodChanged))
+    violation_if(pod.owner_uid.as_deref() != Some(desired.uid.as_str()), Violation::ForeignPodDeleted)
+        .or_else(|| violation_if(pod.uid != precondition.uid, Violation::UidMismatch))
+        .or_else(|| {
+            violation_if(pod.resource_version != precondition.resource_version, Violation::PodChanged)
+        })
 }
 
 fn pod_deletion(observed: &Observed, precondition: &Precondition) -> Option<Violation> {
@@ -209,7 +214,7 @@ fn pod_deletion(observed: &Observed, precondition: &Precondition) -> Option<Viol
     let is_useless =
         pod.phase == "Succeeded" || pod.phase == "Failed" || observed.record.cluster_id.is_none();
     let may_stop = is_useless || is_replaced(observed, member);
-    when(serves && !may_stop, Violation::ServingPodDeleted)
+    violation_if(serves && !may_stop, Violation::ServingPodDeleted)
 }
 
 /// Whether this member is stopped before a new one joins: by a running replacement, or because its data are discarded.
@@ -226,28 +231,28 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
 }
 
 /// I-1 and I-8: a voter is stopped for its removal only while all serve, one too many vote, and it neither leads nor is needed.
-fn drain(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
-    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy(observed));
+fn check_drain(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy_member_ids(observed));
     let voters: Vec<&ListedMember> = listed.iter().filter(|member| !member.learner).collect();
     let member = voters.iter().copied().find(|member| member.name == precondition.name);
     let leaves = voters.len() > desired.replicas
         || desired.goal() == Some(Goal::Give)
         || is_replaced(observed, member);
     let is_spare = voters.len() > 2 && voters.iter().all(|voter| healthy.contains(&voter.id));
-    when(
-        !leaves || !is_spare || member.is_none_or(|member| leads(observed, member.id)),
+    violation_if(
+        !leaves || !is_spare || member.is_none_or(|member| is_leader(observed, member.id)),
         Violation::ServingPodDeleted,
     )
 }
 
 /// I-14: only the recorded member is defragmented, while all serve, and unless it is alone not while it leads or is in the Service.
-fn defragmentation(observed: &Observed, name: &str) -> Option<Violation> {
-    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy(observed));
+fn check_defragmentation(observed: &Observed, name: &str) -> Option<Violation> {
+    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy_member_ids(observed));
     let is_recorded = observed.record.defragmentation.as_ref().is_some_and(|record| record.member == name);
     let all_serve = !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id));
     let has_clients = observed.pods.get(name).is_none_or(|pod| pod.voter_label);
-    let leads = listed.iter().any(|member| member.name == name && leads(observed, member.id));
-    when(
+    let leads = listed.iter().any(|member| member.name == name && is_leader(observed, member.id));
+    violation_if(
         !is_recorded || !all_serve || listed.len() > 1 && (has_clients || leads),
         Violation::ServingMemberDefragmented,
     )
@@ -255,17 +260,17 @@ fn defragmentation(observed: &Observed, name: &str) -> Option<Violation> {
 
 /// I-1 and I-8: a healthy member is restarted only for a reason, while every member serves, and the leader only if it is
 /// alone. A slow member need not serve itself.
-fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+fn check_restart(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
     let pod = observed.pods.get(&precondition.name)?;
     let listed = observed.listed().unwrap_or_default();
-    let healthy = healthy(observed);
+    let healthy = healthy_member_ids(observed);
     let is_slow =
         observed.record.slow.as_ref().is_some_and(|slow| slow.restart_pod_uid.as_ref() == Some(&pod.uid));
     let is_spared = |member: &ListedMember| is_slow && member.name == precondition.name && listed.len() > 2;
     let all_serve =
         !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id) || is_spared(member));
     let member = listed.iter().find(|member| member.name == precondition.name);
-    let leads = member.is_some_and(|member| leads(observed, member.id));
+    let leads = member.is_some_and(|member| is_leader(observed, member.id));
     let retiring = matches!(
         &observed.credentials.authority,
         SecretState::Usable(authority) if authority.stage == RotationStage::Retiring
@@ -286,13 +291,13 @@ fn restart(desired: &Desired, observed: &Observed, precondition: &Precondition) 
     let runs_higher = |(_, answer): (_, &Answer)| Minor::of(&answer.version) > Some(wanted);
     let is_newer = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
     let too_new = observed.known_answers().all(runs_higher) && observed.known_answers().any(is_newer);
-    when(!all_serve, Violation::RestartWhileDegraded)
-        .or_else(|| when(too_new, Violation::RestartWithOldEtcd))
-        .or_else(|| when(leads && listed.len() > 1, Violation::LeaderRestarted))
+    violation_if(!all_serve, Violation::RestartWhileDegraded)
+        .or_else(|| violation_if(too_new, Violation::RestartWithOldEtcd))
+        .or_else(|| violation_if(leads && listed.len() > 1, Violation::LeaderRestarted))
         .or_else(|| {
             let causes =
                 [edited, pod.restart_requested, retiring, has_older_cas, defragments, is_slow, expands];
-            when(!causes.contains(&true), Violation::RestartWithoutCause)
+            violation_if(!causes.contains(&true), Violation::RestartWithoutCause)
         })
 }
 
@@ -311,16 +316,19 @@ fn volume_deletion(
     let unverified = unlisted.is_none_or(|unlisted| unlisted.peer_url.is_empty());
     // The ID of a new member is recorded on its volume before that is bound.
     let holds_data = volume.identity.is_some() && volume.bound;
-    when(of_a_member && holds_data, Violation::MemberVolumeDeleted)
-        .or_else(|| when(holds_data && unverified, Violation::MemberListUnchecked))
+    violation_if(of_a_member && holds_data, Violation::MemberVolumeDeleted)
+        .or_else(|| violation_if(holds_data && unverified, Violation::MemberListUnchecked))
         .or_else(|| {
-            when(volume.cluster_uid.as_deref() != Some(desired.uid.as_str()), Violation::ForeignVolumeDeleted)
+            violation_if(
+                volume.cluster_uid.as_deref() != Some(desired.uid.as_str()),
+                Violation::ForeignVolumeDeleted,
+            )
         })
-        .or_else(|| when(volume.uid != precondition.uid, Violation::UidMismatch))
+        .or_else(|| violation_if(volume.uid != precondition.uid, Violation::UidMismatch))
 }
 
 /// I-4 and I-10: Pods and volumes are created for members only, and a member never starts without its recorded data.
-fn creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+fn check_creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let record = &observed.record;
     let formed = record.cluster_id.is_some();
     let members = record.member_names(&desired.name);
@@ -339,16 +347,16 @@ fn creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Viol
     let forgets = |pod: &Value| {
         let Some(volume) = volume(pod) else { return false };
         let id = volume.identity.map(|(_, id)| id.to_string());
-        volume.started && variable(pod, "QUORATE_EXPECT_STAMP") != Some("true")
-            || id.is_some() && variable(pod, "QUORATE_MEMBER_ID") != id.as_deref()
+        volume.started && environment_variable(pod, "QUORATE_EXPECT_STAMP") != Some("true")
+            || id.is_some() && environment_variable(pod, "QUORATE_MEMBER_ID") != id.as_deref()
     };
-    let claims = || created(plan, ObjectKind::PersistentVolumeClaim);
-    let pods = || created(plan, ObjectKind::Pod);
-    when(claims().chain(pods()).any(of_no_member), Violation::ObjectOfNoMember)
-        .or_else(|| when(claims().any(starts_empty), Violation::StartsEmpty))
-        .or_else(|| when(pods().any(unusable), Violation::UnusableVolume))
-        .or_else(|| when(pods().any(exists), Violation::PodExists))
-        .or_else(|| when(pods().any(forgets), Violation::DataNotExpected))
+    let claims = || created_manifests(plan, ObjectKind::PersistentVolumeClaim);
+    let pods = || created_manifests(plan, ObjectKind::Pod);
+    violation_if(claims().chain(pods()).any(of_no_member), Violation::ObjectOfNoMember)
+        .or_else(|| violation_if(claims().any(starts_empty), Violation::StartsEmpty))
+        .or_else(|| violation_if(pods().any(unusable), Violation::UnusableVolume))
+        .or_else(|| violation_if(pods().any(exists), Violation::PodExists))
+        .or_else(|| violation_if(pods().any(forgets), Violation::DataNotExpected))
 }
 
 /// Clients reach only recorded members, and volumes of other owners are not changed.
@@ -373,11 +381,11 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
                     .is_some_and(|role| role == names::VOTER);
                 let has_identity = volume.is_some_and(|volume| volume.identity.is_some());
                 let recorded = observed.record.cluster_id.is_some() && has_identity && !learns(&name);
-                when(serves_clients && !recorded, Violation::UnrecordedMemberServes)
+                violation_if(serves_clients && !recorded, Violation::UnrecordedMemberServes)
             }
             ObjectKind::PersistentVolumeClaim => {
                 let ours = volume.is_some_and(|volume| is_ours(desired, volume));
-                when(!ours, Violation::ForeignVolumeChanged)
+                violation_if(!ours, Violation::ForeignVolumeChanged)
             }
             ObjectKind::ConfigMap
             | ObjectKind::CronJob
@@ -396,18 +404,18 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
 
 /// I-1: changes of the member list never cost quorum. Voters are added and removed only while all others are healthy, a
 /// learner is promoted only if it is recorded, and the leader is never removed.
-fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+fn check_membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     if let Step::Resign { successor, .. } = plan.step.as_ref()? {
-        let is_silent = observed.listed().is_some() && !healthy(observed).contains(successor);
-        return when(is_silent, Violation::LeaderMovedToSilent);
+        let is_silent = observed.listed().is_some() && !healthy_member_ids(observed).contains(successor);
+        return violation_if(is_silent, Violation::LeaderMovedToSilent);
     }
     let Step::Change(change) = plan.step.as_ref()? else { return None };
     let listed = observed.listed().unwrap_or_default();
     let has_unknown_member = listed
         .iter()
         .any(|member| desired.member_of(&member.peer_urls).is_none() && !desired.is_guest(&member.peer_urls));
-    when(change.members != listed, Violation::StaleMemberList)
-        .or_else(|| when(has_unknown_member, Violation::UnknownMember))
+    violation_if(change.members != listed, Violation::StaleMemberList)
+        .or_else(|| violation_if(has_unknown_member, Violation::UnknownMember))
         .or_else(|| {
             let mut list = List::of(observed, listed);
             change.calls.iter().find_map(|call| list.make(desired, observed, change, call))
@@ -415,7 +423,7 @@ fn membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Vio
 }
 
 /// I-16: a guard is ordered to stop only a member that does not vote, while the others are a quorum, and one at a time.
-fn disconnections(_: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+fn check_disconnections(_: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let mut orders = plan.ensure.iter().filter_map(|ensure| {
         let Ensure::Disconnect { member, witnesses, .. } = ensure else { return None };
         Some((member, witnesses))
@@ -425,19 +433,22 @@ fn disconnections(_: &Desired, observed: &Observed, plan: &Plan) -> Option<Viola
     let votes = observed.serves(member) || is_ready && !observed.unheard.contains(member);
     let voters = observed.listed().unwrap_or_default().iter().filter(|listed| !listed.learner).count();
     let serving = witnesses.iter().filter(|witness| observed.serves(witness)).collect::<BTreeSet<_>>().len();
-    when(votes, Violation::VoterDisconnected).or_else(|| {
-        when(serving < quorum(voters) || orders.next().is_some(), Violation::DisconnectionWithoutQuorum)
+    violation_if(votes, Violation::VoterDisconnected).or_else(|| {
+        violation_if(
+            serving < quorum(voters) || orders.next().is_some(),
+            Violation::DisconnectionWithoutQuorum,
+        )
     })
 }
 
 /// IDs of the members that have answered a linearizable read in this observation.
-fn healthy(observed: &Observed) -> BTreeSet<MemberId> {
+fn healthy_member_ids(observed: &Observed) -> BTreeSet<MemberId> {
     observed.serving().map(|answer| answer.member_id).collect()
 }
 
 /// Whether a member leads, as the healthy members say. One that was stopped for a while may still take itself for the
 /// leader.
-fn leads(observed: &Observed, id: MemberId) -> bool {
+fn is_leader(observed: &Observed, id: MemberId) -> bool {
     observed.serving().any(|answer| answer.leader == Some(id))
 }
 
@@ -450,7 +461,7 @@ struct List {
 
 impl List {
     fn of(observed: &Observed, listed: &[ListedMember]) -> Self {
-        let healthy = healthy(observed);
+        let healthy = healthy_member_ids(observed);
         let was_whole = listed.iter().all(|member| member.learner || healthy.contains(&member.id));
         Self { members: listed.to_vec(), healthy, was_whole }
     }
@@ -484,9 +495,9 @@ impl List {
                     client_urls: Vec::new(),
                     learner: true,
                 });
-                when(learners >= MOST_LEARNERS, Violation::ThirdLearner)
-                    .or_else(|| when(listed, Violation::AddedTwice))
-                    .or_else(|| when(!self.was_whole && grows, Violation::GrowsWhileDegraded))
+                violation_if(learners >= MAX_LEARNERS, Violation::ThirdLearner)
+                    .or_else(|| violation_if(listed, Violation::AddedTwice))
+                    .or_else(|| violation_if(!self.was_whole && grows, Violation::GrowsWhileDegraded))
             }
             Call::Promote(id) => {
                 let member = self.members.iter_mut().find(|member| member.id == *id)?;
@@ -500,28 +511,28 @@ impl List {
                 if has_data {
                     self.healthy.insert(*id);
                 }
-                when(!recorded, Violation::UnrecordedPromotion)
-                    .or_else(|| when(!has_data, Violation::PromotionWithoutData))
-                    .or_else(|| when(!self.has_quorum(), Violation::PromotionLosesQuorum))
+                violation_if(!recorded, Violation::UnrecordedPromotion)
+                    .or_else(|| violation_if(!has_data, Violation::PromotionWithoutData))
+                    .or_else(|| violation_if(!self.has_quorum(), Violation::PromotionLosesQuorum))
             }
             Call::Remove(id) => {
                 let voted = self.voters().any(|member| member.id == *id);
                 self.members.retain(|member| member.id != *id);
-                let leads = leads(observed, *id);
+                let leads = is_leader(observed, *id);
                 let another_down = self.voters().any(|member| !self.healthy.contains(&member.id));
-                when(voted && self.voters().next().is_none(), Violation::LastVoterRemoved)
-                    .or_else(|| when(voted && leads, Violation::LeaderRemoved))
+                violation_if(voted && self.voters().next().is_none(), Violation::LastVoterRemoved)
+                    .or_else(|| violation_if(voted && leads, Violation::LeaderRemoved))
                     .or_else(|| {
                         let healthy = voted && self.healthy.contains(id);
-                        when(healthy && another_down, Violation::RemovalWhileDegraded)
+                        violation_if(healthy && another_down, Violation::RemovalWhileDegraded)
                     })
-                    .or_else(|| when(!self.has_quorum(), Violation::RemovalLosesQuorum))
+                    .or_else(|| violation_if(!self.has_quorum(), Violation::RemovalLosesQuorum))
             }
-            Call::Update(id, _) => when(
+            Call::Update(id, _) => violation_if(
                 !self.was_whole || !self.voters().any(|member| member.id == *id),
                 Violation::UnsafePeerUrl,
             ),
-            Call::MoveLeader(id) => when(!self.healthy.contains(id), Violation::LeaderMovedToSilent),
+            Call::MoveLeader(id) => violation_if(!self.healthy.contains(id), Violation::LeaderMovedToSilent),
             Call::Disarm(id, alarm) => {
                 let listed = self.members.iter().any(|member| member.id == *id);
                 let full = |answer: &Answer| {
@@ -529,16 +540,16 @@ impl List {
                 };
                 let stands = *alarm == Alarm::Corrupt
                     || observed.known_answers().map(|(_, answer)| answer).chain(observed.serving()).any(full);
-                when(listed && stands, Violation::AlarmNotOver)
+                violation_if(listed && stands, Violation::AlarmNotOver)
             }
-            Call::Downgrade(_) => when(!self.was_whole, Violation::DowngradeWhileDegraded),
+            Call::Downgrade(_) => violation_if(!self.was_whole, Violation::DowngradeWhileDegraded),
             Call::Nudge(_) => None,
         }
     }
 }
 
 /// Manifests of the objects of one kind that a plan creates.
-fn created(plan: &Plan, wanted: ObjectKind) -> impl Iterator<Item = &Value> {
+fn created_manifests(plan: &Plan, wanted: ObjectKind) -> impl Iterator<Item = &Value> {
     plan.ensure.iter().filter_map(move |ensure| {
         let Ensure::Create { kind, manifest } = ensure else { return None };
         (*kind == wanted).then_some(manifest)
@@ -546,7 +557,7 @@ fn created(plan: &Plan, wanted: ObjectKind) -> impl Iterator<Item = &Value> {
 }
 
 /// An environment variable of a Pod's containers.
-fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
+fn environment_variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
     let list = |value: Option<&'a Value>| value.and_then(Value::as_array).into_iter().flatten();
     let containers = list(pod.pointer("/spec/containers"));
     let mut variables = containers.flat_map(|container| list(container.get("env")));

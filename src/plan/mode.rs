@@ -2,8 +2,8 @@
 //! the table has all of its cells. The manual's table is generated from this one.
 
 use crate::facts::handover::has_not_begun;
-use crate::facts::hibernation::unfinished;
-use crate::facts::owned::owns;
+use crate::facts::hibernation::unfinished_work;
+use crate::facts::owned::owns_pod;
 use crate::facts::restore;
 use crate::observed::Inputs;
 
@@ -55,9 +55,9 @@ impl Mode {
             () if record.bootstrap.is_none() || record.cluster_id.is_none() => Self::Bootstrap,
             () if !record.guests.is_empty() => Self::Handover,
             () if !desired.stops_members() => Self::Serving,
-            () if restore::named(desired, observed).is_some() => Self::RestoreStop,
-            () if !observed.pods.values().any(|pod| owns(desired, pod)) => Self::Hibernated,
-            () if unfinished(inputs).is_some() => Self::Serving,
+            () if restore::requested_backup(desired, observed).is_some() => Self::RestoreStop,
+            () if !observed.pods.values().any(|pod| owns_pod(desired, pod)) => Self::Hibernated,
+            () if unfinished_work(inputs).is_some() => Self::Serving,
             () => Self::Stopping,
         }
     }
@@ -65,7 +65,7 @@ impl Mode {
     /// What becomes of this work in this mode.
     pub fn permits(self, work: Work) -> Permit {
         let [bootstrap, serving, check, handover, stopping, hibernated, stop, test, paused, deleting] =
-            row(work);
+            permits_by_mode(work);
         match self {
             Self::Bootstrap => bootstrap,
             Self::Serving => serving,
@@ -154,7 +154,7 @@ pub enum Permit {
 
 #[rustfmt::skip]
 #[expect(clippy::match_same_arms, reason = "a table")]
-fn row(work: Work) -> [Permit; Mode::ALL.len()] {
+fn permits_by_mode(work: Work) -> [Permit; Mode::ALL.len()] {
     const RUN: Permit = Permit::Runs;
     const WAIT: Permit = Permit::Waits;
     const NO: Permit = Permit::Unneeded;

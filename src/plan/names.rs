@@ -223,7 +223,7 @@ pub fn allows_mirrors(value: Option<&String>, namespace: &str) -> bool {
 }
 
 /// ConfigMap with the certificates that were issued to EtcdUsers and mirrors, and the revocation list.
-pub fn revocations(cluster: &str) -> String {
+pub fn revocations_config_map(cluster: &str) -> String {
     format!("{cluster}-revocations")
 }
 

@@ -32,7 +32,7 @@ pub fn holder(cluster: &str, uid: &str, object: &ObjectMeta) -> Holder {
         }
         // The operator restores an owner reference that a user has removed.
         None if label(names::CLUSTER) == Some(cluster) && is_marked => Holder::Cluster,
-        Some(_) | None => Holder::Other(description(object)),
+        Some(_) | None => Holder::Other(describe_owner(object)),
     }
 }
 
@@ -41,7 +41,7 @@ fn is_own_group(api_version: &str) -> bool {
 }
 
 /// The creator or manager of an object, by the references, labels and annotations that tools write.
-fn description(object: &ObjectMeta) -> String {
+fn describe_owner(object: &ObjectMeta) -> String {
     let label = |key: &str| object.labels.as_ref()?.get(key);
     let annotation = |key: &str| object.annotations.as_ref()?.get(key);
     if let Some(owner) = object.owner_references.iter().flatten().next() {

@@ -18,7 +18,7 @@ use quorate_plan::manifests::common::says_all;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed};
 use quorate_plan::mirror::plan::{GIVEN_UP, MirrorWrite, Plan, plan};
-use quorate_plan::mirror::readiness::warnings;
+use quorate_plan::mirror::readiness::switchover_warnings;
 use quorate_plan::mirror::status::{differs, status};
 use quorate_plan::mirror::writers::{WRITERS_STOPPED, said};
 use quorate_standins::gitops::{argo, kstatus};
@@ -1466,7 +1466,10 @@ fn the_agents_warnings_are_in_the_condition_with_and_without_a_fence() {
         let desired = desired(&spec);
         let readiness = Some(Readiness { warnings: sentences.to_vec(), ..Readiness::default() });
         let status = told(&desired, &answering(&desired, AgentStatus { readiness, ..streaming() }));
-        assert_eq!(warnings(&status), ["Warning: 2 keys expire early. Use Recreate.", "Warning: Locks end."]);
+        assert_eq!(
+            switchover_warnings(&status),
+            ["Warning: 2 keys expire early. Use Recreate.", "Warning: Locks end."]
+        );
         assert_eq!(status.reason.unwrap(), "Healthy");
     }
 }

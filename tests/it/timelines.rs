@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::change_log::{LogEntry, Piece, text};
 use quorate_backup::choose::{
-    Choice, REVISION_BUMP as BUMP, Refusal, Request, Target, choose, first_revision, highest_revision,
+    Choice, REVISION_BUMP as BUMP, Refusal, Request, Target, choose_state, first_revision, highest_revision,
     passed_over,
 };
 use quorate_backup::recovery_chain::Missing;
@@ -115,7 +115,7 @@ impl Files {
 
     pub(crate) async fn choose(&self, request: &Request) -> Result<Choice, Refusal> {
         let (store, catalog) = self.catalog().await;
-        choose(&store, &catalog, request, at(400 * DAY)).await
+        choose_state(&store, &catalog, request, at(400 * DAY)).await
     }
 
     /// The cluster ID and the revision.

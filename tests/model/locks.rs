@@ -10,7 +10,7 @@ use quorate_mirror::keyspace::Keyspace;
 use quorate_mirror::switchover::leases::listing::{AttachedKeys, LeaseInfo};
 use quorate_mirror::switchover::leases::queues::{Contender, Contenders, RecordedOrder};
 use quorate_mirror::switchover::leases::sessions::{Ending, ending_of};
-use quorate_mirror::switchover::leases::warnings::{Renewals, warnings};
+use quorate_mirror::switchover::leases::warnings::{Renewals, warnings_about_leases};
 use quorate_support::size::quick_or_thorough;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -205,8 +205,13 @@ impl World {
         match step {
             Step::Fence => {
                 if self.bug != Bug::NeverWarns {
-                    self.warnings =
-                        warnings(self.policy, Renewals::Denied, &self.old_leases(), &self.keyspace).concat();
+                    self.warnings = warnings_about_leases(
+                        self.policy,
+                        Renewals::Denied,
+                        &self.old_leases(),
+                        &self.keyspace,
+                    )
+                    .concat();
                 }
                 self.sites[OLD].is_open = false;
                 self.order = RecordedOrder::of(&self.sites[OLD].contenders(), &self.keyspace, true);

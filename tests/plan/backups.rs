@@ -89,7 +89,7 @@ fn every_pod_that_touches_a_store_has_its_identity_and_the_members_user() {
     let task =
         hourly(json!({"store": {"url": "gs://backups", "workloadIdentity": true, "podTemplate": template}}));
     let (installation, rhythm) = (Installation::of("quorate:1"), task.rhythm.as_ref().unwrap());
-    let [check, _] = restore_test::pods(
+    let [check, _] = restore_test::test_pod_manifests(
         &task,
         "check",
         &cluster,

@@ -100,7 +100,8 @@ fn backups_and_checks_request_their_disk_keep_their_node_and_have_the_level_of_t
             Installation::of("q:1"),
         );
         let from = restore_test::backup(task.store.clone(), None);
-        let [little, larger] = restore_test::pods(&task, "check", &cluster, &installation, &from).unwrap();
+        let [little, larger] =
+            restore_test::test_pod_manifests(&task, "check", &cluster, &installation, &from).unwrap();
         [manifests::job(&task, &cluster, &installation, "first")["spec"]["template"].clone(), little, larger]
     };
     let disk =

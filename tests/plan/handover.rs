@@ -6,7 +6,7 @@ use quorate_etcd::survey::{Alarm, Answer, GuestMetrics, Inspection, ListedMember
 use quorate_fixtures::{CLUSTER, answer, cluster, desired, learner};
 use quorate_plan::actions::{Ensure, Step};
 use quorate_plan::desired::Desired;
-use quorate_plan::facts::aliases::published;
+use quorate_plan::facts::aliases::published_hostnames;
 use quorate_plan::facts::refusal::before_first_member;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
@@ -231,7 +231,7 @@ fn of_running_guests_only_the_last_shares_its_name_and_only_beside_three_members
                 .insert((ObjectKind::Service, name.to_owned()), json!({"spec": {"clusterIP": "192.0.2.1"}}));
         }
         let slice = created(&observed, ObjectKind::EndpointSlice).next();
-        published(slice.as_ref())
+        published_hostnames(slice.as_ref())
             .map(|(name, _)| name)
             .filter(|name| name.starts_with("old-"))
             .collect::<Vec<_>>()

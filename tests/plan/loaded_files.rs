@@ -17,7 +17,7 @@ use quorate_plan::names;
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
-use quorate_plan::tls::chains::chains;
+use quorate_plan::tls::chains::read_chains;
 use quorate_plan::tls::credentials::brought_version;
 use quorate_plan::tls::loaded_files::Files;
 use quorate_plan::tls::revocation::{ISSUED, LIST, Ledger};
@@ -134,7 +134,7 @@ impl Cluster {
         let stored = brought_version(self.secrets.iter().take(2), now);
         observed.credentials.stored = members.iter().map(|name| (name.clone(), stored.clone())).collect();
         let files = &mut observed.examination.files;
-        files.chains = chains(&supplied, &secrets, None);
+        files.chains = read_chains(&supplied, &secrets, None);
         files.in_secrets = Files::with_cas(&self.secrets[0], &self.secrets[1]).and_then(|files| {
             files.with_token_key(&secret(&[("jwt-token.pem", self.token_key)]), &desired.uid)
         });
@@ -469,7 +469,10 @@ fn the_revocation_list_is_rewritten_unless_its_content_is_that_of_the_ledger() {
         let version = Ledger::of(&stored).unwrap().version();
         stored["metadata"] = json!({"resourceVersion": "7", "annotations": {names::REVOKED: version}});
         cluster.observed.pods.values_mut().for_each(|pod| pod.revoked.clone_from(&version));
-        cluster.observed.children.insert((ObjectKind::ConfigMap, names::revocations("main")), stored);
+        cluster
+            .observed
+            .children
+            .insert((ObjectKind::ConfigMap, names::revocations_config_map("main")), stored);
         let ensures = plan(&cluster.desired, &cluster.observed).ensure;
         let rewrites = ensures.iter().any(|ensure| matches!(ensure, Ensure::Revocations(_)));
         let notifies =

@@ -14,7 +14,9 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::rules::plan;
 use quorate_plan::tls::credentials::{ClientCa, operator_identity};
 use quorate_plan::tls::pem::{is_loadable, trust};
-use quorate_plan::tls::user_certificates::{bypass, file_warning, hints, problems, required};
+use quorate_plan::tls::user_certificates::{
+    describe_gateway_bypass, file_warning, hints, problems, required,
+};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair,
 };
@@ -524,7 +526,11 @@ fn common_names_that_defeat_auth_or_have_no_user_are_reported() {
     };
     let root = named("root");
     for (name, is_user) in [("root", true), ("main-client", true), ("etcd", false)] {
-        assert_eq!(bypass(&desired(), Some(&secret(&named(name)))).is_some(), is_user, "{name}");
+        assert_eq!(
+            describe_gateway_bypass(&desired(), Some(&secret(&named(name)))).is_some(),
+            is_user,
+            "{name}"
+        );
         let hints = problem_messages(&THREE, [&root, &root, &root, &named(name)], now());
         assert_eq!(hints.join("").contains("lacks the common name main-client"), !is_user, "{name}");
     }

@@ -7,11 +7,11 @@ use quorate_api::EtcdUser;
 use quorate_api::access::NamespaceAccess;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, Grant, PermissionKind, Range};
 use quorate_plan::tls::credentials::Acceptance;
-use quorate_plan::users::changes::{Taken, Wanted, owned, removal, update};
-use quorate_plan::users::consent::{MOST_USERS, Refusal, Verdict, consents, judge_all};
+use quorate_plan::users::changes::{Taken, Wanted, changes_to_remove, changes_to_update, owned_users};
+use quorate_plan::users::consent::{MAX_USERS, Refusal, Verdict, consents, judge_all};
 use quorate_plan::users::secret;
 use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
-use quorate_plan::users::usage::{Meter, Ranges, Size, Usage, restrict};
+use quorate_plan::users::usage::{Meter, Ranges, Size, Usage, restrict_over_budget};
 use serde_json::{Value, json};
 
 const NAME: &str = "shop/app";
@@ -67,7 +67,7 @@ fn only_what_the_owner_allows_is_granted_and_a_refusal_costs_no_other_permission
 
 #[test]
 fn beyond_the_limit_a_new_user_is_refused_and_no_existing_one() {
-    let mut users: Vec<_> = (0..=MOST_USERS)
+    let mut users: Vec<_> = (0..=MAX_USERS)
         .map(|number| user("shop", &format!("u{number:04}"), &json!([{"prefix": "/shop/"}])))
         .collect();
     for user in &mut users[1..] {
@@ -122,10 +122,14 @@ fn wanted(grants: &[Grant]) -> Wanted {
 }
 
 fn converge(store: &mut AuthStore, grants: &[Grant], fenced: &Fences) {
-    for change in update(store, NAME, &wanted(grants), fenced).unwrap() {
+    for change in changes_to_update(store, NAME, &wanted(grants), fenced).unwrap() {
         apply(store, &change);
     }
-    assert_eq!(update(store, NAME, &wanted(grants), fenced), Ok(Vec::new()), "nothing changes to and fro");
+    assert_eq!(
+        changes_to_update(store, NAME, &wanted(grants), fenced),
+        Ok(Vec::new()),
+        "nothing changes to and fro"
+    );
 }
 
 fn grant(kind: PermissionKind, range: Range) -> Grant {
@@ -157,7 +161,7 @@ fn from_any_drift_and_after_any_interruption_the_user_becomes_what_is_wanted() {
             );
             begin.roles_of.insert(NAME.to_owned(), vec!["root".to_owned()]);
         }
-        let changes = update(&begin, NAME, &wanted(goal), &Fences::default()).unwrap();
+        let changes = changes_to_update(&begin, NAME, &wanted(goal), &Fences::default()).unwrap();
         for sent in 0..=changes.len() {
             let mut store = begin.clone();
             changes[..sent].iter().for_each(|change| apply(&mut store, change));
@@ -176,8 +180,8 @@ fn from_any_drift_and_after_any_interruption_the_user_becomes_what_is_wanted() {
 fn a_removal_ends_the_access_first_and_can_be_interrupted() {
     let mut store = AuthStore::default();
     converge(&mut store, &[grant(PermissionKind::Read, Range::key("/a"))], &Fences::default());
-    while owned(&store).eq([NAME]) {
-        let first = removal(&store, NAME).remove(0);
+    while owned_users(&store).eq([NAME]) {
+        let first = changes_to_remove(&store, NAME).remove(0);
         apply(&mut store, &first);
         assert!(store.users.is_empty());
     }
@@ -193,7 +197,7 @@ fn a_user_or_role_without_the_marker_is_not_changed() {
         apply(&mut store, &change);
         apply(&mut store, &AuthChange::AddRole("quorate.dev/owns/root".to_owned()));
         assert_eq!(
-            (update(&store, NAME, &wanted(&[]), &Fences::default()), owned(&store).count()),
+            (changes_to_update(&store, NAME, &wanted(&[]), &Fences::default()), owned_users(&store).count()),
             (Err(Taken), 0)
         );
     }
@@ -292,7 +296,7 @@ fn only_the_namespace_over_its_budget_loses_writes() {
     assert_eq!([18, 19].map(|growth| usage.pause(growth, false).as_secs()), [60, 5]);
     let writes = |users: &[EtcdUser], usage: &Usage| {
         let mut verdicts = judge_all(&consents, None, users);
-        restrict(&consents, (users, &mut verdicts), usage, now);
+        restrict_over_budget(&consents, (users, &mut verdicts), usage, now);
         verdicts.iter().map(|verdict| verdict.grants[0].kind == PermissionKind::ReadWrite).collect::<Vec<_>>()
     };
     assert_eq!(writes(&users, &usage), [false, true]);

@@ -2,7 +2,7 @@
 
 use quorate_etcd::membership::Call;
 use quorate_etcd::quorum::quorum;
-use quorate_plan::facts::aliases::published;
+use quorate_plan::facts::aliases::published_hostnames;
 use serde_json::Value;
 
 use super::World;
@@ -39,9 +39,9 @@ pub(crate) fn process_starts(world: &mut World, start: &Start) {
 pub(crate) fn publishes(world: &mut World, slice: &Value) {
     let is_shared = |(name, address): &(&str, &str)| {
         world.api.all("Pod").any(|pod| pod["status"]["podIP"] == *address)
-            || published(Some(slice)).any(|(other, same)| other != *name && same == *address)
+            || published_hostnames(Some(slice)).any(|(other, same)| other != *name && same == *address)
     };
-    if let Some((name, _)) = published(Some(slice)).find(is_shared) {
+    if let Some((name, _)) = published_hostnames(Some(slice)).find(is_shared) {
         world.violate("A-1 identity", &format!("{name} resolves like a Pod or another name"));
     }
 }

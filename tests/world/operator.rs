@@ -29,7 +29,7 @@ use quorate_operator::metrics::Metrics;
 use quorate_operator::permit::WritePermit;
 use quorate_operator::reconcile::{Action, Kind, reconcile};
 use quorate_operator::users::UserSync;
-use quorate_plan::facts::aliases::published;
+use quorate_plan::facts::aliases::published_hostnames;
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::high_water;
 use quorate_plan::observed::member_pod::MemberPod;
@@ -795,7 +795,7 @@ impl Members for Way {
 
     fn resolve(&self, name: String) -> Asked<'_, Vec<std::net::IpAddr>> {
         let world = lock(&self.0.world);
-        let published = world.api.all("EndpointSlice").flat_map(|slice| published(Some(slice)));
+        let published = world.api.all("EndpointSlice").flat_map(|slice| published_hostnames(Some(slice)));
         let found = published.filter(|(hostname, _)| name.starts_with(&format!("{hostname}.")));
         Box::pin(std::future::ready(found.map(|(_, address)| address.parse().unwrap()).collect()))
     }

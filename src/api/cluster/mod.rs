@@ -34,7 +34,7 @@ pub use self::storage::{AccessMode, ExistingVolumes, OnDelete, StorageSpec, Volu
 use crate::access::AccessSpec;
 use crate::backup::StartFrom;
 use crate::crd::{
-    MOST_ENTRIES, bound_names, bound_resources, bound_values, change, drop_descriptions, take_bytes,
+    MAX_ENTRIES, bound_names, bound_resources, bound_values, change_property, drop_descriptions, take_bytes,
 };
 use crate::db_usage::DbUsage;
 use crate::handover::HandoverSpec;
@@ -311,24 +311,24 @@ pub enum ClusterState {
 /// The CRD.
 pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdCluster>(|root| {
-        change(root, &["spec", "resources"], bound_resources);
-        change(root, &["spec", "quotaBackend"], take_bytes);
-        change(root, &["spec", "maintenance", "growQuotaTo"], take_bytes);
-        change(root, &["spec", "storage", "size"], take_bytes);
-        change(root, &["spec", "extraArgs"], |arguments| {
-            arguments.max_properties = Some(MOST_ENTRIES);
+        change_property(root, &["spec", "resources"], bound_resources);
+        change_property(root, &["spec", "quotaBackend"], take_bytes);
+        change_property(root, &["spec", "maintenance", "growQuotaTo"], take_bytes);
+        change_property(root, &["spec", "storage", "size"], take_bytes);
+        change_property(root, &["spec", "extraArgs"], |arguments| {
+            arguments.max_properties = Some(MAX_ENTRIES);
             bound_values(arguments);
         });
-        change(root, &["spec", "podTemplate", "metadata", "labels"], bound_values);
-        change(root, &["spec", "podTemplate", "metadata", "annotations"], bound_values);
-        change(root, &["spec", "storage", "metadata", "labels"], bound_values);
-        change(root, &["spec", "storage", "metadata", "annotations"], bound_values);
+        change_property(root, &["spec", "podTemplate", "metadata", "labels"], bound_values);
+        change_property(root, &["spec", "podTemplate", "metadata", "annotations"], bound_values);
+        change_property(root, &["spec", "storage", "metadata", "labels"], bound_values);
+        change_property(root, &["spec", "storage", "metadata", "annotations"], bound_values);
         for list in ["env", "sidecars", "volumes", "volumeMounts"] {
-            change(root, &["spec", "podTemplate", list], drop_descriptions);
-            change(root, &["spec", "podTemplate", list], bound_names);
+            change_property(root, &["spec", "podTemplate", list], drop_descriptions);
+            change_property(root, &["spec", "podTemplate", list], bound_names);
         }
-        change(root, &["spec", "placement", "affinity"], drop_descriptions);
-        change(root, &["spec", "placement", "topologySpreadConstraints"], drop_descriptions);
+        change_property(root, &["spec", "placement", "affinity"], drop_descriptions);
+        change_property(root, &["spec", "placement", "topologySpreadConstraints"], drop_descriptions);
     })
 }
 

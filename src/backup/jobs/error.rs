@@ -55,7 +55,7 @@ impl JobError {
 }
 
 /// Adds to an error what was tried.
-pub(super) fn failed<E: Error + Send + Sync + 'static>(
+pub(super) fn failure_of<E: Error + Send + Sync + 'static>(
     what: impl Into<String>,
 ) -> impl FnOnce(E) -> JobError {
     |cause| JobError::Failed(what.into(), Box::new(cause))

@@ -8,7 +8,7 @@ use quorate_etcd::version::Minor;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::error::{JobError, failed};
+use super::error::{JobError, failure_of};
 use super::location::{Location, Unchecked};
 use crate::catalog::Catalog;
 use crate::choose::{Choice, Refusal, Request, first_revision, highest_revision};
@@ -161,7 +161,7 @@ impl FetchJob<'_> {
         let synced = file.as_file().try_clone().map_err(self.unwritten())?;
         let rebuild = async {
             self.from.rebuild(base, (&choice.pieces, revision), &edits, revision, &file).await?;
-            add_checksum(&file).map_err(failed("the rebuilt snapshot cannot be used"))
+            add_checksum(&file).map_err(failure_of("the rebuilt snapshot cannot be used"))
         };
         let snapshot = while_syncing(synced, rebuild).await.map_err(self.unwritten())??;
         Ok(Some((file, snapshot)))
@@ -184,11 +184,11 @@ impl FetchJob<'_> {
     }
 
     fn unusable(&self, choice: &Choice) -> impl FnOnce(InvalidSnapshot) -> JobError {
-        failed(format!("{} cannot be used", self.from.store.place(&choice.file)))
+        failure_of(format!("{} cannot be used", self.from.store.place(&choice.file)))
     }
 
     fn unwritten(&self) -> impl FnOnce(io::Error) -> JobError {
-        failed(format!("could not write {}", self.into.display()))
+        failure_of(format!("could not write {}", self.into.display()))
     }
 
     /// Writes the file that tells the guard how to restore the snapshot (`src/guard/restore.rs`).

@@ -12,7 +12,7 @@ use quorate_client::reached::Reached;
 use super::error::JobError;
 use super::location::{Location, Progress};
 use super::save::{Event, SaveJob, Settings};
-use super::source::read;
+use super::source::read_with_quorum;
 use crate::catalog::Catalog;
 use crate::follow::{FollowError, Follower, Start};
 use crate::store::{Store, StoreError};
@@ -20,11 +20,11 @@ use crate::timeline::Timeline;
 use crate::watch_note::WatchNote;
 
 /// Pause before changes are kept again after a failure.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// After so many failures in a row it gives up. A try that has kept changes, or has watched etcd for longer than this, begins a
 /// new row.
-const FAILURES: u32 = 10;
-const LASTING: Duration = Duration::from_mins(1);
+const MAX_FAILURES_IN_A_ROW: u32 = 10;
+const MIN_SUCCESSFUL_DURATION: Duration = Duration::from_mins(1);
 
 pub struct FollowJob<'a> {
     pub settings: &'a Settings,
@@ -56,18 +56,18 @@ impl FollowJob<'_> {
                         error,
                         JobError::Follow(FollowError::Compacted(_) | FollowError::Skipped(_))
                     );
-                    has_watched =
-                        begun.elapsed() > LASTING && matches!(error, JobError::Follow(FollowError::Etcd(_)));
+                    has_watched = begun.elapsed() > MIN_SUCCESSFUL_DURATION
+                        && matches!(error, JobError::Follow(FollowError::Etcd(_)));
                     error.into()
                 }
                 Err(error) => error,
             };
             failures = if has_kept.take() || has_watched { 1 } else { failures + 1 };
-            if failures == FAILURES {
+            if failures == MAX_FAILURES_IN_A_ROW {
                 return Err(error);
             }
             on_failure(&error);
-            if tokio::time::timeout(AGAIN, stop.clone()).await.is_ok() {
+            if tokio::time::timeout(RETRY_INTERVAL, stop.clone()).await.is_ok() {
                 return Ok(());
             }
         }
@@ -83,7 +83,7 @@ impl FollowJob<'_> {
     ) -> Result<(), JobError> {
         let (member, address) = members.best()?;
         let mut client = members.dialer.connect_to_watch(address).await?;
-        let (settings, (id, _)) = (self.settings, read(&mut client, member).await?);
+        let (settings, (id, _)) = (self.settings, read_with_quorum(&mut client, member).await?);
         let series = &settings.series(id);
         let place = &Location { store: Store::clone(&*(self.store)()?), name: None, progress: self.progress };
         let catalog = match place.catalog_of(series).await {
@@ -92,7 +92,7 @@ impl FollowJob<'_> {
             catalog => catalog?,
         };
         let now = Timestamp::now().as_millisecond();
-        let (_, head) = read(&mut client, member).await?;
+        let (_, head) = read_with_quorum(&mut client, member).await?;
         let timeline = catalog.timeline(series.begin());
         let before = timeline.and_then(Timeline::continued).filter(|_| !gap);
         if let Some(before) = before.filter(|before| before.last > head) {

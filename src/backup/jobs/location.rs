@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use tempfile::NamedTempFile;
 
-use super::error::{JobError, failed};
+use super::error::{JobError, failure_of};
 use crate::bolt::Damage;
 use crate::catalog::Catalog;
 use crate::change_log::Piece;
-use crate::choose::{Choice, Refusal, Request, Target, choose};
+use crate::choose::{Choice, Refusal, Request, Target, choose_state};
 use crate::follow::NOTE_INTERVAL;
 use crate::inspect::{RunningSum, Snapshot, add_checksum, inspect_with};
 use crate::rebuild::{Edits, Moment, Rebuild, has_all_leases};
@@ -71,7 +71,7 @@ impl Location {
             };
             catalog.add_changes(&self.store, |timeline| request.older_changes(timeline)).await?;
             let now = Timestamp::now().as_millisecond();
-            let mut choice = choose(&self.store, &catalog, request, now).await;
+            let mut choice = choose_state(&self.store, &catalog, request, now).await;
             // The follower of an idle etcd notes only once a minute that nothing has happened.
             let is_noted = catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
             if matches!(choice, Err(Refusal::AfterEnd { until, .. }) if is_noted && is_fresh(until, now)) {
@@ -80,7 +80,7 @@ impl Location {
             }
             if may_lack_changes(&catalog, request, &choice) {
                 catalog.add_changes(&self.store, |_| Some((0, i64::MAX))).await?;
-                choice = choose(&self.store, &catalog, request, now).await;
+                choice = choose_state(&self.store, &catalog, request, now).await;
             }
             return match decisive_unread(&catalog, request, &choice) {
                 Some(position) => Err(catalog.unread.swap_remove(position).error.into()),
@@ -140,7 +140,7 @@ impl Location {
     /// Fetches a snapshot, and checks that it is whole.
     pub async fn open(&self, name: &str) -> Result<Snapshot, JobError> {
         let Unchecked { path, sum, copy: _copy } = self.fetch_unchecked(name).await?;
-        inspect_with(&path, sum).map_err(failed(format!("{} cannot be used", self.store.place(name))))
+        inspect_with(&path, sum).map_err(failure_of(format!("{} cannot be used", self.store.place(name))))
     }
 
     pub(super) async fn fetch_unchecked(&self, name: &str) -> Result<Unchecked, JobError> {
@@ -207,7 +207,7 @@ impl Location {
             if !self
                 .leads_to(&before.file, &stretch.between(from, to), name)
                 .await
-                .map_err(failed(wrong()))?
+                .map_err(failure_of(wrong()))?
             {
                 return Err(JobError::Refused(wrong()));
             }

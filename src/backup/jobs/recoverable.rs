@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use quorate_client::error::chain;
 
 use crate::catalog::Catalog;
-use crate::choose::{Refusal, Request, Target, choose};
+use crate::choose::{Refusal, Request, Target, choose_state};
 use crate::recovery::{decisive_unread, second_writer};
 use crate::store::Store;
 use crate::timeline::Timeline;
@@ -32,7 +32,7 @@ pub(super) enum Obstacle {
     Refused(Refusal),
 }
 
-pub(super) async fn obstacle(store: &Store, catalog: &Catalog, own: &Timeline) -> Option<Obstacle> {
+pub(super) async fn find_obstacle(store: &Store, catalog: &Catalog, own: &Timeline) -> Option<Obstacle> {
     if let Some(other) = second_writer(catalog, own) {
         return Some(Obstacle::SecondWriter(other.describe()));
     }
@@ -45,7 +45,7 @@ pub(super) async fn obstacle(store: &Store, catalog: &Catalog, own: &Timeline) -
         target: Target::Latest,
         ..Request::default()
     };
-    let result = choose(store, catalog, &request, Timestamp::now().as_millisecond()).await;
+    let result = choose_state(store, catalog, &request, Timestamp::now().as_millisecond()).await;
     if let Some(unread) = decisive_unread(catalog, &request, &result).and_then(|at| catalog.unread.get(at)) {
         return Some(Obstacle::Unreadable(chain(&unread.error)));
     }

@@ -14,12 +14,12 @@ use quorate_report::counted;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::error::{JobError, failed};
+use super::error::{JobError, failure_of};
 use super::location::Location;
-use super::recoverable::{Obstacle, obstacle};
-use super::source::{read, source};
+use super::recoverable::{Obstacle, find_obstacle};
+use super::source::{choose_source, read_with_quorum};
 use super::space::{Space, is_storage_full};
-use super::verify::{Verification, verify};
+use super::verify::{Verification, verify_snapshot};
 use crate::catalog::Catalog;
 use crate::inspect::{Snapshot, Sum, examine};
 use crate::retention::{Outdated, Retention};
@@ -29,10 +29,10 @@ use crate::store::{AT_ONCE, StoreError};
 use crate::timeline::Timeline;
 
 /// So many windows are in a report, and so many characters of an error. Kubernetes keeps 4 KiB of it.
-const REPORTED: usize = 10;
+const MAX_REPORTED_WINDOWS: usize = 10;
 const REPORTED_ERROR: usize = 400;
 /// Names have whole seconds. A command that finds its name taken by another one saves again, at most so many times in all.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// How the files of a cluster are named and written.
 pub struct Settings {
@@ -101,7 +101,7 @@ impl SaveJob<'_> {
                 .await
             };
             if let Err(error) = deleted.await {
-                about.not_deleted = Some(shortened(&chain(&error)));
+                about.not_deleted = Some(shorten_message(&chain(&error)));
                 (self.settings.report)(Event::NotDeleted(error));
             }
         }
@@ -114,14 +114,14 @@ impl SaveJob<'_> {
         // Credentials may be for writing only.
         let mut catalog = self.place.catalog_of(series).await.unwrap_or_default();
         about.windows = self.windows(&mut catalog, series).await;
-        about.unreadable = catalog.describe_unread().as_deref().map(shortened);
+        about.unreadable = catalog.describe_unread().as_deref().map(shorten_message);
         let own = catalog.timeline(series.begin()).filter(|_| about.proven && series.schedule().is_some());
         let found = match own {
             _ if store.has_wrong_key() => Some(Obstacle::WrongKey),
-            Some(own) => obstacle(store, &catalog, own).await,
+            Some(own) => find_obstacle(store, &catalog, own).await,
             None => None,
         };
-        about.not_recoverable = found.map(|found| shortened(&found.to_string()));
+        about.not_recoverable = found.map(|found| shorten_message(&found.to_string()));
     }
 
     /// How many backups of the present size the store can keep, if it is a directory.
@@ -136,7 +136,7 @@ impl SaveJob<'_> {
         let is_listed = catalog.add_changes(&self.place.store, unrecorded).await.is_ok();
         let mut windows =
             catalog.timeline(series.begin()).filter(|_| is_listed).map(Timeline::windows).unwrap_or_default();
-        windows.split_off(windows.len().saturating_sub(REPORTED))
+        windows.split_off(windows.len().saturating_sub(MAX_REPORTED_WINDOWS))
     }
 
     /// Nothing is deleted while the members' data differ.
@@ -145,8 +145,8 @@ impl SaveJob<'_> {
     }
 
     async fn save(&self) -> Result<(Series, Manifest), JobError> {
-        for _ in 0..TRIES {
-            let (member, mut client, has_quorum) = source(self.members).await?;
+        for _ in 0..MAX_ATTEMPTS {
+            let (member, mut client, has_quorum) = choose_source(self.members).await?;
             let id =
                 ClusterId(client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id));
             let series = self.settings.series(id);
@@ -173,7 +173,7 @@ impl SaveJob<'_> {
                 counted(fitting, "backup")
             ),
         };
-        failed(what)(error)
+        failure_of(what)(error)
     }
 
     /// `None` if another command has taken the name meanwhile.
@@ -191,17 +191,17 @@ impl SaveJob<'_> {
         let now = Timestamp::now();
         if has_quorum {
             // The address may be a Service, so this member may lag behind the one that has reported its state.
-            read(&mut client, &member).await?;
+            read_with_quorum(&mut client, &member).await?;
         }
-        let (part, sum, reached) = fetch(&mut client, &member, place).await?;
-        let snapshot =
-            examine(part.path(), sum).map_err(failed(format!("what {member} has sent cannot be used")))?;
+        let (part, sum, reached) = download_snapshot(&mut client, &member, place).await?;
+        let snapshot = examine(part.path(), sum)
+            .map_err(failure_of(format!("what {member} has sent cannot be used")))?;
         let tie = settings.tie || members.is_tie;
         let verification = if tie {
             // A member with the same data may only be a copy of this one.
             Verification::Unknown("The members' data differ, so it may have the wrong ones.".to_owned())
         } else if has_quorum {
-            verify(members, &mut client, &member, &snapshot).await?
+            verify_snapshot(members, &mut client, &member, &snapshot).await?
         } else {
             Verification::Unknown(
                 "No member reads with quorum, so the last writes may be missing.".to_owned(),
@@ -242,7 +242,7 @@ impl SaveJob<'_> {
         };
         // It holds the unencrypted file open.
         drop(snapshot);
-        keep(place, part, &about).await?;
+        store_snapshot(place, part, &about).await?;
         (settings.report)(Event::Saved {
             file: place.store.place(&about.file),
             member: &member,
@@ -315,12 +315,12 @@ impl SaveJob<'_> {
     }
 }
 
-fn shortened(message: &str) -> String {
+fn shorten_message(message: &str) -> String {
     message.chars().take(REPORTED_ERROR).collect()
 }
 
 /// A snapshot that is not verified replaces no file, which may be better.
-async fn keep(place: &Location, part: NamedTempFile, about: &Manifest) -> Result<(), JobError> {
+async fn store_snapshot(place: &Location, part: NamedTempFile, about: &Manifest) -> Result<(), JobError> {
     match place.store.keep(part, &about.file, about.proven, (place.progress)("written")).await {
         Err(StoreError::Exists(file)) => {
             let what = format!(
@@ -339,7 +339,7 @@ async fn keep(place: &Location, part: NamedTempFile, about: &Manifest) -> Result
 
 /// Saves the snapshot under a name of its own. Only this user can read the file, since it has all keys. It goes if this command fails.
 /// Also returns when the first bytes came.
-async fn fetch(
+async fn download_snapshot(
     client: &mut Client,
     member: &str,
     place: &Location,
@@ -353,10 +353,10 @@ async fn fetch(
         Ok(sum) => Ok((part, sum, first.get())),
         Err(error @ SaveError::Silent) => Err(JobError::Late(format!("{member}: {error}"))),
         Err(SaveError::Write(error)) => {
-            Err(failed(format!("could not write {}", part.path().display()))(error))
+            Err(failure_of(format!("could not write {}", part.path().display()))(error))
         }
         Err(error @ SaveError::Stream(_)) => {
-            Err(failed(format!("could not save a snapshot of {member}"))(error))
+            Err(failure_of(format!("could not save a snapshot of {member}"))(error))
         }
     }
 }

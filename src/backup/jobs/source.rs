@@ -16,16 +16,16 @@ use super::error::JobError;
 pub(super) const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The member that gives the snapshot, and whether it reads with quorum.
-pub(super) async fn source(members: &Reached) -> Result<(String, Client, bool), JobError> {
+pub(super) async fn choose_source(members: &Reached) -> Result<(String, Client, bool), JobError> {
     let (member, address, has_quorum) = match members.best() {
         Ok((member, address)) => (member.clone(), address.clone(), true),
         Err(problem) => {
-            let (member, address) = survivor(members).await.ok_or(problem)?;
+            let (member, address) = find_best_survivor(members).await.ok_or(problem)?;
             (member, address, false)
         }
     };
     let mut client = members.dialer.connect(&address).await?;
-    if !has_quorum && let Some(url) = majority(members, &mut client).await {
+    if !has_quorum && let Some(url) = find_member_with_quorum(members, &mut client).await {
         let what = format!(
             "{member} is cut off from a majority that still serves, so its data are old and were not saved. Save those of {url}"
         );
@@ -35,7 +35,10 @@ pub(super) async fn source(members: &Reached) -> Result<(String, Client, bool), 
 }
 
 /// Reads with quorum, after which the member does not lag. Returns its cluster ID and its revision.
-pub(super) async fn read(client: &mut Client, member: &str) -> Result<(ClusterId, i64), JobError> {
+pub(super) async fn read_with_quorum(
+    client: &mut Client,
+    member: &str,
+) -> Result<(ClusterId, i64), JobError> {
     let answer = client.get("x", Some(GetOptions::new().with_count_only()));
     let late = |_| JobError::Late(format!("{member} does not answer a read in {} s", PATIENCE.as_secs()));
     let answer = tokio::time::timeout(PATIENCE, answer).await.map_err(late)??;
@@ -45,16 +48,16 @@ pub(super) async fn read(client: &mut Client, member: &str) -> Result<(ClusterId
 }
 
 /// The client URL that a member advertises, and its address.
-pub(super) fn advertised(member: &etcd_client::Member) -> Option<(String, Address)> {
+pub(super) fn advertised_url(member: &etcd_client::Member) -> Option<(String, Address)> {
     let url = own_client_url(member.peer_urls(), member.client_urls())?;
     Some((url.clone(), Address::of_url(url)?))
 }
 
 /// The URL of a member that reads with quorum while this one does not. A copy of this one would count as the newest backup.
-async fn majority(members: &Reached, client: &mut Client) -> Option<String> {
+async fn find_member_with_quorum(members: &Reached, client: &mut Client) -> Option<String> {
     let list = tokio::time::timeout(PATIENCE, client.member_list()).await.ok()?.ok()?;
     let own = list.header()?;
-    let listed = list.members().iter().filter_map(advertised);
+    let listed = list.members().iter().filter_map(advertised_url);
     let mut found = None;
     for (url, answer) in survey(listed.collect(), &members.dialer).await {
         let Ok(answer) = answer else { continue };
@@ -70,7 +73,7 @@ async fn majority(members: &Reached, client: &mut Client) -> Option<String> {
 }
 
 /// Without quorum, the member that has applied the most. It still sends its database. An endpoint may be the name of several.
-async fn survivor(members: &Reached) -> Option<(String, Address)> {
+async fn find_best_survivor(members: &Reached) -> Option<(String, Address)> {
     let each = members.addresses.iter().filter(|(name, _)| !members.discarded.contains(*name)).map(
         async |(name, address)| {
             let found = tokio::time::timeout(PATIENCE, tokio::net::lookup_host(&address.dial)).await;

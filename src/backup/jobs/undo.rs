@@ -9,7 +9,7 @@ use crate::stored_changes::{StoredChange, StoredChanges};
 use crate::timeline::Timeline;
 
 /// The search for the last deletion reads at most so many backups. Each may have only deletions of keys with leases.
-const MOST_BACKUPS: usize = 5;
+const MAX_BACKUPS: usize = 5;
 
 /// Which earlier deletions are needed.
 #[derive(Clone, Copy)]
@@ -36,13 +36,13 @@ impl<'a> Search<'a> {
     /// The last deletion, as far back as it is known. Also says whether it is certain that it began no earlier.
     pub async fn find_last(&mut self) -> Option<(Deletion, bool)> {
         let mut found = None;
-        for backups in 0..=MOST_BACKUPS {
+        for backups in 0..=MAX_BACKUPS {
             let is_whole;
             (found, is_whole) = self.continue_series(i64::MAX, found).await;
             if is_whole {
                 return Some((found?, true));
             }
-            if backups == MOST_BACKUPS || !self.read_earlier(Goal::Series(found)).await {
+            if backups == MAX_BACKUPS || !self.read_earlier(Goal::Series(found)).await {
                 break;
             }
         }

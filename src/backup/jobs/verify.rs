@@ -10,16 +10,16 @@ use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::SMALL_DATABASE;
 
-use super::source::{PATIENCE, advertised};
+use super::source::{PATIENCE, advertised_url};
 use crate::bolt::Damage;
 use crate::contents::KeySummary;
 use crate::inspect::Snapshot;
 
 /// The comparison transfers the data a second time, so a larger snapshot is not compared.
-const COMPARED: u64 = 2 << 30;
+const MAX_COMPARED_BYTES: u64 = 2 << 30;
 /// A write or a compaction at the wrong time prevents a comparison.
-const TRIES: u32 = 3;
-const PAUSE: Duration = Duration::from_secs(1);
+const MAX_ATTEMPTS: u32 = 3;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What is known of a snapshot that is whole, with a message.
 pub(super) enum Verification {
@@ -42,17 +42,17 @@ enum MemberResult {
 }
 
 /// Asks one member after the other, the leader last, until one has the same data.
-pub(super) async fn verify(
+pub(super) async fn verify_snapshot(
     members: &Reached,
     client: &mut Client,
     source: &str,
     snapshot: &Snapshot,
 ) -> Result<Verification, Damage> {
-    if snapshot.bytes > COMPARED {
+    if snapshot.bytes > MAX_COMPARED_BYTES {
         let explanation = "It was not compared with another member, because it is larger than 2Gi.";
         return Ok(Verification::Good(explanation.to_owned()));
     }
-    let others = match others(members, client, source).await {
+    let others = match list_other_voters(members, client, source).await {
         Some(others) if !others.is_empty() => others,
         Some(_) => return Ok(Verification::Good("There is no other member to compare it with.".to_owned())),
         None => {
@@ -64,9 +64,9 @@ pub(super) async fn verify(
     let is_large = snapshot.bytes > SMALL_DATABASE;
     let keys = if is_large { Some(snapshot.contents.summarize_keys(&snapshot.database)?) } else { None };
     let (mut unclear, method) = (Vec::new(), if is_large { "hash of all keys" } else { "HashKV" });
-    for attempt in 0..TRIES {
+    for attempt in 0..MAX_ATTEMPTS {
         if attempt > 0 {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
         unclear.clear();
         let mut different = Vec::new();
@@ -153,7 +153,7 @@ struct Other {
 
 /// The other voters, by their IDs: an endpoint may be a Service with all of them behind it. `None` if there are some, but none can
 /// be reached, or the member does not tell.
-async fn others(members: &Reached, client: &mut Client, source: &str) -> Option<Vec<Other>> {
+async fn list_other_voters(members: &Reached, client: &mut Client, source: &str) -> Option<Vec<Other>> {
     let ask = async {
         let status = client.status().await.ok()?;
         let list = client.member_list().await.ok()?;
@@ -176,7 +176,7 @@ async fn others(members: &Reached, client: &mut Client, source: &str) -> Option<
             others.push(Other { id, name: name.clone(), address: address.clone() });
             continue;
         }
-        let Some((url, address)) = advertised(member) else { continue };
+        let Some((url, address)) = advertised_url(member) else { continue };
         // A member may advertise an address that leads elsewhere from here, such as localhost.
         let found = survey([(url.clone(), address.clone())].into(), &members.dialer).await;
         if found.values().flatten().any(|answer| answer.member_id == id) {

@@ -24,15 +24,15 @@ use super::error::StoreError;
 use super::settings::{StoreSettings, WORKLOAD_IDENTITY, of_cloud};
 
 /// A file is sent and received in parts of this size. S3 takes 10,000 of them.
-const PART: usize = 8 << 20;
+const PART_BYTES: usize = 8 << 20;
 /// So many parts are under way at the same time.
-const AT_ONCE: usize = 3;
+const MAX_CONCURRENT_PARTS: usize = 3;
 /// A store that sends nothing for this time has ended.
-const SILENCE: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The same while parts are sent, whose answers come only at their end. It is enough for 0.4 Mbit/s.
 const UPLOAD_SILENCE: Duration = Duration::from_mins(10);
 /// So often a request is repeated, and for so much longer than one silence. S3's signatures end after 15 minutes.
-const TRIES: (usize, Duration) = (5, Duration::from_mins(3));
+const RETRY_LIMITS: (usize, Duration) = (5, Duration::from_mins(3));
 
 /// A file in a store.
 #[derive(Clone, Debug)]
@@ -140,7 +140,7 @@ impl Cloud {
 }
 
 /// The settings that one cloud's library knows, by its own keys.
-fn known<K: FromStr>(settings: &StoreSettings) -> impl Iterator<Item = (K, &String)> {
+fn known_settings<K: FromStr>(settings: &StoreSettings) -> impl Iterator<Item = (K, &String)> {
     settings.iter().filter_map(|(name, value)| Some((name.parse().ok()?, value)))
 }
 
@@ -151,16 +151,19 @@ impl Cloud {
         settings: &StoreSettings,
         silence: Duration,
     ) -> Result<Arc<dyn Objects>, Error> {
-        let options = options(settings)?.with_read_timeout(silence);
-        let retry =
-            RetryConfig { max_retries: TRIES.0, retry_timeout: silence + TRIES.1, ..RetryConfig::default() };
+        let options = client_options(settings)?.with_read_timeout(silence);
+        let retry = RetryConfig {
+            max_retries: RETRY_LIMITS.0,
+            retry_timeout: silence + RETRY_LIMITS.1,
+            ..RetryConfig::default()
+        };
         Ok(match self.scheme {
             "s3" => {
                 let builder = AmazonS3Builder::new().with_client_options(options).with_retry(retry);
                 // The library would send even one delete as DeleteObjects, which some stores lack.
                 let builder = builder.with_config(AmazonS3ConfigKey::DisableBulkDelete, "true");
                 let builder =
-                    known(settings).fold(builder, |all, (name, value)| all.with_config(name, value));
+                    known_settings(settings).fold(builder, |all, (name, value)| all.with_config(name, value));
                 Arc::new(builder.with_bucket_name(bucket).build()?)
             }
             "gs" => {
@@ -172,13 +175,13 @@ impl Cloud {
                     || Arc::new(StaticCredentialProvider::new(GcpCredential { bearer: String::new() }));
                 let builder = if unsigned { builder.with_credentials(nothing()) } else { builder };
                 let builder =
-                    known(settings).fold(builder, |all, (name, value)| all.with_config(name, value));
+                    known_settings(settings).fold(builder, |all, (name, value)| all.with_config(name, value));
                 Arc::new(builder.with_bucket_name(bucket).build()?)
             }
             _ => {
                 let builder = MicrosoftAzureBuilder::new().with_client_options(options).with_retry(retry);
                 let builder =
-                    known(settings).fold(builder, |all, (name, value)| all.with_config(name, value));
+                    known_settings(settings).fold(builder, |all, (name, value)| all.with_config(name, value));
                 Arc::new(builder.with_container_name(bucket).build()?)
             }
         })
@@ -207,7 +210,7 @@ impl Bucket {
         let client = |silence| {
             cloud.client(bucket, &settings, silence).map_err(|error| unusable(&store_message(&error)))
         };
-        let (objects, uploads) = (client(SILENCE)?, client(UPLOAD_SILENCE)?);
+        let (objects, uploads) = (client(IDLE_TIMEOUT)?, client(UPLOAD_SILENCE)?);
         Ok(Self { objects, uploads, prefix, url })
     }
 
@@ -229,24 +232,25 @@ impl Bucket {
         name: &str,
         progress: impl Fn(u64, u64),
     ) -> Result<(), Error> {
-        let mut file = File::open(file).map_err(failed)?;
-        let (all, mut sent) = (file.metadata().map_err(failed)?.len(), 0);
+        let mut file = File::open(file).map_err(to_io_error)?;
+        let (all, mut sent) = (file.metadata().map_err(to_io_error)?.len(), 0);
         let key = self.key(name);
-        if all <= PART as u64 {
+        if all <= PART_BYTES as u64 {
             let mut bytes = Vec::new();
-            file.read_to_end(&mut bytes).map_err(failed)?;
+            file.read_to_end(&mut bytes).map_err(to_io_error)?;
             self.uploads.put(&key, bytes.into()).await?;
             progress(all, all);
             return Ok(());
         }
-        let mut upload = WriteMultipart::new_with_chunk_size(self.uploads.put_multipart(&key).await?, PART);
-        let mut buffer = vec![0; PART];
+        let mut upload =
+            WriteMultipart::new_with_chunk_size(self.uploads.put_multipart(&key).await?, PART_BYTES);
+        let mut buffer = vec![0; PART_BYTES];
         loop {
-            let read = file.read(&mut buffer).map_err(failed)?;
+            let read = file.read(&mut buffer).map_err(to_io_error)?;
             if read == 0 {
                 break;
             }
-            if let Err(error) = upload.wait_for_capacity(AT_ONCE).await {
+            if let Err(error) = upload.wait_for_capacity(MAX_CONCURRENT_PARTS).await {
                 // What remains costs room until the bucket's own rule deletes it.
                 drop(upload.abort().await);
                 return Err(error);
@@ -275,16 +279,16 @@ impl Bucket {
         into: &mut File,
         progress: impl Fn(u64, u64),
     ) -> Result<(), Error> {
-        let (key, part) = (self.key(name), PART as u64);
+        let (key, part) = (self.key(name), PART_BYTES as u64);
         let object = self.objects.head(&key).await?;
-        let parts = stream::iter((0..object.size).step_by(PART)).map(async |begin| {
+        let parts = stream::iter((0..object.size).step_by(PART_BYTES)).map(async |begin| {
             let range = Some((begin..object.size.min(begin + part)).into());
             let options = GetOptions { range, ..GetOptions::default() };
             self.objects.get_opts(&key, options).await?.bytes().await
         });
-        let (mut parts, mut got) = (std::pin::pin!(parts.buffered(AT_ONCE)), 0);
+        let (mut parts, mut got) = (std::pin::pin!(parts.buffered(MAX_CONCURRENT_PARTS)), 0);
         while let Some(part) = parts.try_next().await? {
-            into.write_all(&part).map_err(failed)?;
+            into.write_all(&part).map_err(to_io_error)?;
             got += part.len() as u64;
             progress(got, object.size);
         }
@@ -300,7 +304,7 @@ impl Bucket {
     pub(super) async fn read(&self, name: &str, largest: u64) -> Result<Vec<u8>, Error> {
         let answer = self.objects.get(&self.key(name)).await?;
         if answer.meta.size > largest {
-            return Err(failed(io::ErrorKind::FileTooLarge.into()));
+            return Err(to_io_error(io::ErrorKind::FileTooLarge.into()));
         }
         Ok(answer.bytes().await?.into())
     }
@@ -314,7 +318,7 @@ impl Bucket {
 
     pub(super) async fn list(&self) -> Result<Vec<Kept>, Error> {
         let found = self.objects.list_with_delimiter(Some(&self.prefix)).await?;
-        Ok(found.objects.iter().filter_map(kept).collect())
+        Ok(found.objects.iter().filter_map(to_stored_file).collect())
     }
 
     /// The page of a token, or else the first one after a name, and the token of the next one.
@@ -330,17 +334,17 @@ impl Bucket {
             PaginatedListOptions { offset, page_token, delimiter: Some("/".into()), ..Default::default() };
         let page = self.objects.list_paginated(prefix.as_deref(), options).await?;
         let token = page.page_token.filter(|token| !token.is_empty());
-        Ok((page.result.objects.iter().filter_map(kept).collect(), token))
+        Ok((page.result.objects.iter().filter_map(to_stored_file).collect(), token))
     }
 }
 
-fn kept(object: &object_store::ObjectMeta) -> Option<Kept> {
+fn to_stored_file(object: &object_store::ObjectMeta) -> Option<Kept> {
     let name = object.location.filename()?.to_owned();
     Some(Kept { name, bytes: object.size, changed: object.last_modified.into() })
 }
 
 /// The image has no certificates of CAs, so the known ones are always trusted, beside those of the machine.
-fn options(settings: &StoreSettings) -> Result<ClientOptions, Error> {
+fn client_options(settings: &StoreSettings) -> Result<ClientOptions, Error> {
     let plain = settings.values().any(|value| value.contains("http://"));
     let mut options = ClientOptions::new().with_timeout_disabled().with_allow_http(plain);
     for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
@@ -352,7 +356,7 @@ fn options(settings: &StoreSettings) -> Result<ClientOptions, Error> {
     Ok(options)
 }
 
-fn failed(error: io::Error) -> Error {
+fn to_io_error(error: io::Error) -> Error {
     Error::Generic { store: "file", source: Box::new(error) }
 }
 
@@ -361,7 +365,7 @@ fn is_denied(error: &Error) -> bool {
     matches!(error, Error::PermissionDenied { .. }) || error.to_string().contains("403 Forbidden")
 }
 
-pub(super) fn refused(what: String, error: &Error) -> StoreError {
+pub(super) fn to_store_error(what: String, error: &Error) -> StoreError {
     let words = store_message(error);
     if matches!(error, Error::NotFound { .. }) {
         return StoreError::NotFound { what, words };

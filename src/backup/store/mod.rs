@@ -20,7 +20,7 @@ use quorate_report::backup::name::COMPRESSED;
 use tempfile::{NamedTempFile, TempPath};
 
 pub use self::bucket::Kept;
-use self::bucket::{Bucket, refused};
+use self::bucket::{Bucket, to_store_error};
 pub use self::error::StoreError;
 use self::packing::{is_packed, pack, unpack};
 use self::pages::{Pages, Source, files_in};
@@ -31,7 +31,7 @@ use crate::encryption::{MAGIC, OpenError, PrivateKey, Recipient};
 /// Begins the name of a file that is being written.
 const BEGUN: &str = ".quorate-backup-";
 /// After this time no command writes to such a file any more.
-const ABANDONED: Duration = Duration::from_hours(24);
+const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 /// Small files that are read or deleted at the same time.
 pub const AT_ONCE: usize = 16;
 /// Files with changes that are in memory at the same time.
@@ -78,7 +78,7 @@ impl Store {
             None => Room::Folder(PathBuf::from(place)),
             Some((scheme, rest)) => Room::Bucket(Bucket::open(scheme, rest, settings)?),
         };
-        let (recipients, identities) = settings::keys(settings)?;
+        let (recipients, identities) = settings::encryption_keys(settings)?;
         Ok(Self { room, recipients, identities, compresses: false })
     }
 
@@ -133,7 +133,7 @@ impl Store {
             Room::Folder(_) | Room::Bucket(_) => std::env::temp_dir(),
         };
         let made = tempfile::Builder::new().prefix(BEGUN).tempfile_in(&folder);
-        made.map_err(|source| file(format!("no file can be made in {}", folder.display()), source))
+        made.map_err(|source| file_error(format!("no file can be made in {}", folder.display()), source))
     }
 
     /// Puts a file into the store under this name. `progress` hears how many bytes of all are there.
@@ -163,18 +163,20 @@ impl Store {
                 // Otherwise a power failure could leave the name and not the content.
                 part.as_file()
                     .sync_all()
-                    .map_err(|source| file(format!("could not write {}", path.display()), source))?;
+                    .map_err(|source| file_error(format!("could not write {}", path.display()), source))?;
                 let done = if replaces { part.persist(&path) } else { part.persist_noclobber(&path) };
                 match done {
                     Ok(_) => Ok(()),
                     Err(refused) if !replaces && refused.error.kind() == ErrorKind::AlreadyExists => {
                         Err(StoreError::Exists(self.place(name)))
                     }
-                    Err(refused) => Err(file(format!("could not name {}", path.display()), refused.error)),
+                    Err(refused) => {
+                        Err(file_error(format!("could not name {}", path.display()), refused.error))
+                    }
                 }
             }
             Room::Bucket(bucket) => {
-                let failed = |error| refused(format!("could not write {}", self.place(name)), &error);
+                let failed = |error| to_store_error(format!("could not write {}", self.place(name)), &error);
                 if !replaces && self.has(name).await {
                     return Err(StoreError::Exists(self.place(name)));
                 }
@@ -187,9 +189,10 @@ impl Store {
     pub async fn list(&self) -> Result<Vec<Kept>, StoreError> {
         match &self.room {
             Room::Folder(folder) => files_in(folder),
-            Room::Bucket(bucket) => {
-                bucket.list().await.map_err(|error| refused(format!("could not list {}", bucket.url), &error))
-            }
+            Room::Bucket(bucket) => bucket
+                .list()
+                .await
+                .map_err(|error| to_store_error(format!("could not list {}", bucket.url), &error)),
         }
     }
 
@@ -207,7 +210,7 @@ impl Store {
         // What a manifest or note says must be known without the key.
         let is_plain = name.ends_with(manifest::END);
         let mut part = if is_plain { self.draft(true)? } else { self.begin()? };
-        part.write_all(bytes).map_err(|source| file(format!("could not write {name}"), source))?;
+        part.write_all(bytes).map_err(|source| file_error(format!("could not write {name}"), source))?;
         if is_plain {
             self.put(part, name, true, |_, _| ()).await
         } else {
@@ -224,8 +227,9 @@ impl Store {
             }
             Room::Bucket(bucket) => {
                 let found = bucket.read(name, LARGEST_READ).await;
-                let found =
-                    found.map_err(|error| refused(format!("could not read {}", self.place(name)), &error))?;
+                let found = found.map_err(|error| {
+                    to_store_error(format!("could not read {}", self.place(name)), &error)
+                })?;
                 if !is_packed(&found) {
                     return Ok(found);
                 }
@@ -285,7 +289,7 @@ impl Store {
             Room::Folder(folder) => return self.unpack_file(&folder.join(name), name, into),
             Room::Bucket(bucket) => bucket,
         };
-        let failed = |error| refused(format!("could not copy {}", self.place(name)), &error);
+        let failed = |error| to_store_error(format!("could not copy {}", self.place(name)), &error);
         if !is_packed(&bucket.begin_of(name, MAGIC.len() as u64).await.map_err(failed)?) {
             return bucket.receive(name, into, progress).await.map_err(failed);
         }
@@ -303,12 +307,12 @@ impl Store {
             into.flush()
         });
         drop(part);
-        done.map_err(|source| file(format!("could not write {}", copy.path().display()), source))?;
+        done.map_err(|source| file_error(format!("could not write {}", copy.path().display()), source))?;
         Ok(copy)
     }
 
     fn opened(&self, path: &Path, name: &str) -> Result<File, StoreError> {
-        File::open(path).map_err(|source| file(format!("could not read {}", self.place(name)), source))
+        File::open(path).map_err(|source| file_error(format!("could not read {}", self.place(name)), source))
     }
 
     fn not_unpacked(&self, name: &str, source: OpenError) -> StoreError {
@@ -319,7 +323,8 @@ impl Store {
         let mut from = self.opened(path, name)?;
         if !is_packed_file(path) {
             let copied = io::copy(&mut from, into).map(drop);
-            return copied.map_err(|source| file(format!("could not copy {}", self.place(name)), source));
+            return copied
+                .map_err(|source| file_error(format!("could not copy {}", self.place(name)), source));
         }
         let mut into = BufWriter::with_capacity(1 << 20, into);
         let done =
@@ -332,10 +337,10 @@ impl Store {
         let what = || format!("could not delete {}", self.place(name));
         match &self.room {
             Room::Folder(folder) => match std::fs::remove_file(folder.join(name)) {
-                Err(error) if error.kind() != ErrorKind::NotFound => Err(file(what(), error)),
+                Err(error) if error.kind() != ErrorKind::NotFound => Err(file_error(what(), error)),
                 Ok(()) | Err(_) => Ok(()),
             },
-            Room::Bucket(bucket) => bucket.delete(name).await.map_err(|error| refused(what(), &error)),
+            Room::Bucket(bucket) => bucket.delete(name).await.map_err(|error| to_store_error(what(), &error)),
         }
     }
 
@@ -346,7 +351,7 @@ impl Store {
 
     /// Those of them that were left more than a day ago.
     pub fn abandoned(files: &[Kept]) -> impl Iterator<Item = &str> {
-        let old = |file: &&Kept| file.changed.elapsed().is_ok_and(|age| age > ABANDONED);
+        let old = |file: &&Kept| file.changed.elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
         Self::unfinished(files).filter(old).map(|file| file.name.as_str())
     }
 }
@@ -357,6 +362,6 @@ fn is_packed_file(path: &Path) -> bool {
     read.is_ok() && is_packed(&begin)
 }
 
-fn file(what: String, source: io::Error) -> StoreError {
+fn file_error(what: String, source: io::Error) -> StoreError {
     StoreError::File { what, source }
 }

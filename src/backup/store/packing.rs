@@ -2,14 +2,14 @@
 
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 
-use crate::encryption::{MAGIC, OpenError, PrivateKey, Recipient, decrypted, seal};
+use crate::encryption::{MAGIC, OpenError, PrivateKey, Recipient, decrypting_reader, seal};
 
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZIP: &[u8] = b"PK\x03\x04";
 /// zstd's fastest regular level: a backup should not take longer for being compressed.
-const LEVEL: i32 = 1;
-const BUFFER: usize = 256 << 10;
+const COMPRESSION_LEVEL: i32 = 1;
+const BUFFER_BYTES: usize = 256 << 10;
 
 pub(super) fn pack(
     from: impl Read,
@@ -17,9 +17,9 @@ pub(super) fn pack(
     recipients: &[Recipient],
     into: &mut impl Write,
 ) -> io::Result<()> {
-    let from = BufReader::with_capacity(BUFFER, from);
+    let from = BufReader::with_capacity(BUFFER_BYTES, from);
     let mut from: Box<dyn Read> = if compresses {
-        Box::new(zstd::stream::read::Encoder::with_buffer(from, LEVEL)?)
+        Box::new(zstd::stream::read::Encoder::with_buffer(from, COMPRESSION_LEVEL)?)
     } else {
         Box::new(from)
     };
@@ -42,7 +42,7 @@ pub(super) fn unpack(
     largest: u64,
     into: &mut impl Write,
 ) -> Result<(), OpenError> {
-    let mut from = BufReader::with_capacity(BUFFER, from);
+    let mut from = BufReader::with_capacity(BUFFER_BYTES, from);
     let begin = from.fill_buf()?;
     if begin.starts_with(ZIP) {
         let mut archive = zip::ZipArchive::new(from).map_err(|_| OpenError::Damaged)?;
@@ -50,9 +50,13 @@ pub(super) fn unpack(
             return Err(io::Error::other("it is a zip archive of several files: unpack the snapshot").into());
         }
         let file = archive.by_index(0).map_err(io::Error::other)?;
-        decompress(BufReader::with_capacity(BUFFER, file), largest, into)
+        decompress(BufReader::with_capacity(BUFFER_BYTES, file), largest, into)
     } else if begin.starts_with(MAGIC) {
-        decompress(BufReader::with_capacity(BUFFER, decrypted(identities, from)?), largest, into)
+        decompress(
+            BufReader::with_capacity(BUFFER_BYTES, decrypting_reader(identities, from)?),
+            largest,
+            into,
+        )
     } else {
         decompress(from, largest, into)
     }

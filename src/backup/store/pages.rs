@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::bucket::{Bucket, Kept, refused};
+use super::bucket::{Bucket, Kept, to_store_error};
 use super::error::StoreError;
 
 /// Names in the first page of a directory. Each page reads the whole directory, so the next one has four times as many.
-const PAGE: usize = 1000;
+const FIRST_PAGE_NAMES: usize = 1000;
 
 /// What is listed.
 #[derive(Clone, Copy)]
@@ -30,7 +30,7 @@ pub(crate) struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     pub(super) fn new(source: Source<'a>, after: &str) -> Self {
-        Self { source, after: after.to_owned(), token: None, has_more: true, size: PAGE }
+        Self { source, after: after.to_owned(), token: None, has_more: true, size: FIRST_PAGE_NAMES }
     }
 
     pub(crate) fn has_more(&self) -> bool {
@@ -44,7 +44,7 @@ impl<'a> Pages<'a> {
             Source::Bucket(bucket) => {
                 let page = bucket.page(&self.after, self.token.take()).await;
                 let (files, token) =
-                    page.map_err(|error| refused(format!("could not list {}", bucket.url), &error))?;
+                    page.map_err(|error| to_store_error(format!("could not list {}", bucket.url), &error))?;
                 (self.has_more, self.token) = (token.is_some(), token);
                 files
             }
@@ -69,13 +69,15 @@ impl<'a> Pages<'a> {
             }
         }
         self.size = self.size.saturating_mul(4);
-        names.into_iter().filter_map(|name| kept(directory, name).transpose()).collect()
+        names.into_iter().filter_map(|name| read_file_entry(directory, name).transpose()).collect()
     }
 }
 
 /// All files of a directory.
 pub(super) fn files_in(directory: &Path) -> Result<Vec<Kept>, StoreError> {
-    names_in(directory)?.filter_map(|name| name.and_then(|name| kept(directory, name)).transpose()).collect()
+    names_in(directory)?
+        .filter_map(|name| name.and_then(|name| read_file_entry(directory, name)).transpose())
+        .collect()
 }
 
 fn names_in(directory: &Path) -> Result<impl Iterator<Item = Result<String, StoreError>>, StoreError> {
@@ -92,7 +94,7 @@ fn names_in(directory: &Path) -> Result<impl Iterator<Item = Result<String, Stor
 }
 
 /// `None` if another command has deleted it meanwhile.
-fn kept(directory: &Path, name: String) -> Result<Option<Kept>, StoreError> {
+fn read_file_entry(directory: &Path, name: String) -> Result<Option<Kept>, StoreError> {
     let path = directory.join(&name);
     match std::fs::metadata(&path).and_then(|found| Ok((found.len(), found.modified()?))) {
         Ok((bytes, changed)) => Ok(Some(Kept { name, bytes, changed })),

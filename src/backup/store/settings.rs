@@ -31,7 +31,7 @@ const ALIASES: [(&str, &str); 2] = [
 pub(super) fn of_cloud(settings: &StoreSettings, prefix: &str) -> Result<StoreSettings, String> {
     let mut clean = StoreSettings::new();
     for (name, value) in settings.iter().filter(|(name, _)| !name.starts_with("age")) {
-        let value = unquoted(value);
+        let value = strip_quotes(value);
         let wrong = |what: &str| Err(format!("{} {what}", name.to_uppercase()));
         if leads_to_metadata(name, value) {
             continue;
@@ -79,13 +79,15 @@ fn leads_to_metadata(name: &str, value: &str) -> bool {
         || (name.ends_with("credential_type") && value.to_lowercase().contains("managed"))
 }
 
-fn unquoted(value: &str) -> &str {
+fn strip_quotes(value: &str) -> &str {
     let value = value.trim_start_matches('\u{feff}').trim();
     ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value)
 }
 
 /// The keys for which files are encrypted, and those that decrypt them.
-pub(super) fn keys(settings: &StoreSettings) -> Result<(Vec<Recipient>, Vec<PrivateKey>), StoreError> {
+pub(super) fn encryption_keys(
+    settings: &StoreSettings,
+) -> Result<(Vec<Recipient>, Vec<PrivateKey>), StoreError> {
     let unusable = |why: String| Err(StoreError::Unusable(why));
     let is_of_age =
         |name: &&String| name.strip_prefix("age").is_some_and(|rest| rest.starts_with(['_', '-', '.']));
@@ -108,9 +110,9 @@ pub(super) fn keys(settings: &StoreSettings) -> Result<(Vec<Recipient>, Vec<Priv
 
 /// The words of a setting. Lines that begin with # are comments, as in the files of `age-keygen`.
 fn words_of<'a>(settings: &'a StoreSettings, name: &str) -> impl Iterator<Item = &'a str> {
-    let lines = settings.get(name).map_or("", |value| unquoted(value)).split(['\n', '\r']).map(str::trim);
+    let lines = settings.get(name).map_or("", |value| strip_quotes(value)).split(['\n', '\r']).map(str::trim);
     let words = lines.filter(|line| !line.starts_with('#')).flat_map(|line| line.split([' ', '\t', ',']));
-    words.map(unquoted).filter(|word| !word.is_empty())
+    words.map(strip_quotes).filter(|word| !word.is_empty())
 }
 
 #[cfg(test)]
@@ -152,10 +154,11 @@ mod tests {
     fn a_name_that_looks_like_encryption_and_is_none_is_refused() {
         for name in ["age_recipient", "age_recipients.txt", "age-recipients", "age.key"] {
             assert!(
-                keys(&one(name, "age1x")).is_err_and(|error| error.to_string().contains("is not known")),
+                encryption_keys(&one(name, "age1x"))
+                    .is_err_and(|error| error.to_string().contains("is not known")),
                 "{name}"
             );
         }
-        assert!(keys(&one("agent", "x")).is_ok());
+        assert!(encryption_keys(&one("agent", "x")).is_ok());
     }
 }

@@ -7,7 +7,7 @@ use quorate_api::quantity::{format_bytes, parse_bytes};
 use quorate_plan::desired::{mebibytes, volume_for};
 use serde_json::{Map, Value, json};
 
-use super::settings::{Flags, etcd};
+use super::settings::{Flags, etcd_container};
 use super::source::{Report, Source, Verdict};
 
 /// Flags that mean the same for any member, also with the prefix `experimental-`.
@@ -23,27 +23,27 @@ const REPLACED: &str = "advertise-client-urls auth-token auto-compaction-mode au
     listen-peer-urls log-level name peer-auto-tls peer-cert-file peer-client-cert-auth peer-key-file peer-trusted-ca-file quota-backend-bytes \
     trusted-ca-file cluster-domain disaster-recovery on-k8s root-password root-password-file start-from-snapshot";
 
-fn has(list: &str, flag: &str) -> bool {
+fn has_flag(list: &str, flag: &str) -> bool {
     list.split(' ').any(|one| one == flag)
 }
 
 /// An object of the fields that have a value.
-pub(super) fn fields<const N: usize>(all: [(&str, Value); N]) -> Map<String, Value> {
+pub(super) fn present_fields<const N: usize>(all: [(&str, Value); N]) -> Map<String, Value> {
     let is_set = |value: &Value| !value.is_null() && *value != json!({}) && *value != json!([]);
     all.into_iter().filter(|(_, value)| is_set(value)).map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-pub(super) fn carried(source: &Source, quota: u64, report: &mut Report) -> Map<String, Value> {
+pub(super) fn carried_over_settings(source: &Source, quota: u64, report: &mut Report) -> Map<String, Value> {
     let (flags, pod) = (source.settings.flags(), &source.pod);
     let mut warn = |line: String| report.push((Verdict::Warn, line));
-    let compaction = compaction(&flags);
+    let compaction = compaction_spec(&flags);
     if compaction.get("mode").is_some_and(|mode| mode == "Disabled") {
         warn("No compaction flag was found, so spec.compaction is Disabled, and history grows until the quota is full. Remove that field unless a client compacts, as kube-apiserver does.".to_owned());
     }
     let (copied, others): (BTreeMap<_, _>, BTreeMap<_, _>) = flags.iter().partition(|(flag, value)| {
-        has(COPIED, flag.trim_start_matches("experimental-")) && !value.contains("$(")
+        has_flag(COPIED, flag.trim_start_matches("experimental-")) && !value.contains("$(")
     });
-    let lost = others.keys().filter(|flag| !has(REPLACED, flag)).map(|flag| format!("--{flag}"));
+    let lost = others.keys().filter(|flag| !has_flag(REPLACED, flag)).map(|flag| format!("--{flag}"));
     let lost: Vec<String> = lost.chain(lost_of_pod(pod)).collect();
     if !lost.is_empty() {
         warn(format!(
@@ -73,11 +73,11 @@ pub(super) fn carried(source: &Source, quota: u64, report: &mut Report) -> Map<S
     let level = ["Debug", "Warn", "Error"]
         .into_iter()
         .find(|level| flags.get("log-level") == Some(&level.to_lowercase()));
-    let resources = etcd(pod).and_then(|container| container.resources.clone()).unwrap_or_default();
-    fields([
+    let resources = etcd_container(pod).and_then(|container| container.resources.clone()).unwrap_or_default();
+    present_fields([
         (
             "storage",
-            fields([
+            present_fields([
                 ("size", json!(mebibytes(old.max(needed)))),
                 ("storageClassName", json!(source.claim.storage_class_name)),
             ])
@@ -88,10 +88,11 @@ pub(super) fn carried(source: &Source, quota: u64, report: &mut Report) -> Map<S
         ("extraArgs", json!(copied)),
         (
             "resources",
-            fields([("requests", json!(resources.requests)), ("limits", json!(resources.limits))]).into(),
+            present_fields([("requests", json!(resources.requests)), ("limits", json!(resources.limits))])
+                .into(),
         ),
-        ("placement", placement(pod).into()),
-        ("podTemplate", fields([("priorityClassName", json!(pod.priority_class_name))]).into()),
+        ("placement", placement_spec(pod).into()),
+        ("podTemplate", present_fields([("priorityClassName", json!(pod.priority_class_name))]).into()),
     ])
 }
 
@@ -99,20 +100,20 @@ const NODE: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The topology keys of the Pod's required anti-affinity.
-fn apart(pod: &PodSpec) -> impl Iterator<Item = &str> {
+fn anti_affinity_keys(pod: &PodSpec) -> impl Iterator<Item = &str> {
     let required = pod.affinity.iter().filter_map(|all| {
         all.pod_anti_affinity.as_ref()?.required_during_scheduling_ignored_during_execution.as_ref()
     });
     required.flatten().map(|term| term.topology_key.as_str())
 }
 
-fn placement(pod: &PodSpec) -> Map<String, Value> {
-    let required = |key: &str| json!(apart(pod).any(|one| one == key).then_some("Required"));
+fn placement_spec(pod: &PodSpec) -> Map<String, Value> {
+    let required = |key: &str| json!(anti_affinity_keys(pod).any(|one| one == key).then_some("Required"));
     let nodes = pod.affinity.as_ref().and_then(|all| all.node_affinity.as_ref());
-    fields([
+    present_fields([
         ("nodeSelector", json!(pod.node_selector)),
         ("tolerations", json!(pod.tolerations)),
-        ("affinity", fields([("nodeAffinity", json!(nodes))]).into()),
+        ("affinity", present_fields([("nodeAffinity", json!(nodes))]).into()),
         ("spread", required(NODE)),
         ("zones", required(ZONE)),
     ])
@@ -127,7 +128,7 @@ fn lost_of_pod(pod: &PodSpec) -> Vec<String> {
         .is_some_and(|rules| json!(rules) != json!({}));
     let found = [
         (has_pod_affinity, "podAffinity"),
-        (apart(pod).any(|key| ![NODE, ZONE].contains(&key)), "podAntiAffinity"),
+        (anti_affinity_keys(pod).any(|key| ![NODE, ZONE].contains(&key)), "podAntiAffinity"),
         (
             pod.topology_spread_constraints.as_ref().is_some_and(|all| !all.is_empty()),
             "topologySpreadConstraints",
@@ -136,7 +137,7 @@ fn lost_of_pod(pod: &PodSpec) -> Vec<String> {
         (pod.runtime_class_name.is_some(), "runtimeClassName"),
         (pod.host_network == Some(true), "hostNetwork"),
     ];
-    let own = etcd(pod).map(|container| &container.name);
+    let own = etcd_container(pod).map(|container| &container.name);
     let others = pod
         .containers
         .iter()
@@ -147,7 +148,7 @@ fn lost_of_pod(pod: &PodSpec) -> Vec<String> {
 }
 
 /// etcd compacts nothing by default, and takes a bare number for hours.
-fn compaction(flags: &Flags) -> Value {
+fn compaction_spec(flags: &Flags) -> Value {
     let by_revision = flags.get("auto-compaction-mode").is_some_and(|mode| mode == "revision");
     match flags.get("auto-compaction-retention").filter(|retention| *retention != "0") {
         None => json!({"mode": "Disabled"}),
@@ -185,7 +186,7 @@ mod tests {
             "extraArgs": {"experimental-watch-progress-notify-interval": "5s"}, "resources": {"limits": {"memory": "1Gi"}},
             "placement": {"nodeSelector": {"disk": "fast"}, "tolerations": [{"key": "db"}], "spread": "Required"}, "podTemplate": {"priorityClassName": "high"},
         });
-        assert_eq!(json!(carried(&source, 8 << 30, &mut report)), wanted);
+        assert_eq!(json!(carried_over_settings(&source, 8 << 30, &mut report)), wanted);
         let lines: Vec<&str> =
             report.iter().map(|(_, line)| line.split([':', '.']).nth(1).unwrap()).collect();
         assert_eq!(lines[0], " --enable-pprof, --max-txn-ops, podAntiAffinity, the container exporter");

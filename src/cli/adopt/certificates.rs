@@ -5,7 +5,7 @@ use quorate_plan::observed::guests::PodName;
 
 use super::settings::Key;
 use super::source::Source;
-use crate::terminal::quoted;
+use crate::terminal::shell_quote;
 
 pub(super) struct Secrets<'a> {
     /// kubectl with its flags.
@@ -16,7 +16,12 @@ pub(super) struct Secrets<'a> {
 impl Secrets<'_> {
     pub(super) fn read(&self, Key { secret, key }: &Key) -> String {
         let template = format!("{{{{index .data \"{key}\" | base64decode}}}}");
-        format!("{} get secret {} -o go-template={}", self.kubectl, quoted(secret), quoted(&template))
+        format!(
+            "{} get secret {} -o go-template={}",
+            self.kubectl,
+            shell_quote(secret),
+            shell_quote(&template)
+        )
     }
 
     /// It is applied, so that the command can be repeated for a second attempt.
@@ -63,7 +68,7 @@ impl Secrets<'_> {
             .chain(["localhost".to_owned()]);
         let one = |(suffix, subject, names): (&str, &str, Vec<String>)| {
             let file = format!("{}-{suffix}-new", self.cluster);
-            let names = quoted(&format!("subjectAltName=DNS:{}", names.join(",DNS:")));
+            let names = shell_quote(&format!("subjectAltName=DNS:{}", names.join(",DNS:")));
             format!(
                 "{} > {file}-ca.crt && {} | openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -subj /CN={subject} -CA {file}-ca.crt -CAkey /dev/stdin \
                  -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth -addext {names} -keyout {file}.key -out {file}.crt && {} && rm {file}.key {file}.crt {file}-ca.crt",

@@ -11,23 +11,23 @@ use quorate_api::condition::{HANDOVER, STALLED, is_true};
 use quorate_api::handover::{Goal, GuestStatus, HandoverStatus};
 use quorate_api::reason::Reason;
 use quorate_plan::names;
-use quorate_plan::observed::alias::selects;
+use quorate_plan::observed::alias::selects_stateful_set;
 use quorate_plan::observed::guests::PodName;
 
 use super::release::Release;
 use super::source::Arguments;
-use super::steps::{Step, removal};
+use super::steps::{Step, removal_steps};
 use crate::connect::{Host, Options};
 use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::style::printable;
+use crate::style::strip_control_characters;
 use crate::terminal;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The apiserver's code for an object that was changed since it was read.
 const CONFLICT: u16 = 409;
 
-pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result<Exit> {
+pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyhow::Result<Exit> {
     let kubectl = format!("kubectl {}", arguments.connection.for_kubectl(host));
     let (mut shown, mut since, mut claims) = (<(String, Vec<Step>)>::default(), Instant::now(), Vec::new());
     while since.elapsed() < arguments.patience {
@@ -42,23 +42,30 @@ pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result
             .as_ref()
             .filter(|status| status.observed_generation == cluster.metadata.generation);
         let Some(status) = status else {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         };
         let old = old_sets(host, &cluster).await?;
         claims.extend(
             old.iter().flat_map(claim_prefixes).filter(|prefix| !claims.contains(prefix)).collect::<Vec<_>>(),
         );
-        let steps = next(host, &cluster, status, &old, &arguments.connection).await?;
+        let steps = next_steps(host, &cluster, status, &old, &arguments.connection).await?;
         let now = (
-            if steps.is_empty() { progress(host, &cluster, status, &old, &kubectl) } else { heading(&steps) },
+            if steps.is_empty() {
+                describe_progress(host, &cluster, status, &old, &kubectl)
+            } else {
+                steps_heading(&steps)
+            },
             steps,
         );
         if now != shown {
             since = Instant::now();
-            terminal::print(&format!("{}\n", printable(&now.0)))?;
+            terminal::print(&format!("{}\n", strip_control_characters(&now.0)))?;
             for step in &now.1 {
-                terminal::print(&format!("  {}\n", printable(&step.command(&kubectl, &arguments.name))))?;
+                terminal::print(&format!(
+                    "  {}\n",
+                    strip_control_characters(&step.command(&kubectl, &arguments.name))
+                ))?;
             }
             shown = now;
         }
@@ -73,14 +80,15 @@ pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result
             if is_given {
                 terminal::print(&after_give(&kubectl, &arguments.name, &old))?;
             } else {
-                leftovers(host, &kubectl, &claims).await?;
+                report_leftovers(host, &kubectl, &claims).await?;
             }
             return Ok(Exit::Done);
         }
         for step in shown.1.iter().filter(|_| arguments.run) {
             match step.run(host, &cluster).await {
                 Ok(false) => {
-                    leftovers(host, &kubectl, if status.handover.is_some() { &[] } else { &claims }).await?;
+                    report_leftovers(host, &kubectl, if status.handover.is_some() { &[] } else { &claims })
+                        .await?;
                     terminal::print_error("That step is left to you. Then run this command again.");
                     return Ok(Exit::Degraded);
                 }
@@ -88,7 +96,7 @@ pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result
                 Err(problem) => return Err(problem.into()),
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(Problem::Late(format!(
         "the handover has made no progress; see `kubectl quorate status {} -n {}`",
@@ -98,15 +106,16 @@ pub(super) async fn follow(host: &Host, arguments: &Arguments) -> anyhow::Result
 }
 
 /// What the operator is doing. It asks for a guest's stop until it has seen that, which the user need not read again.
-fn progress(
+fn describe_progress(
     host: &Host,
     cluster: &EtcdCluster,
     status: &EtcdClusterStatus,
     old: &[StatefulSet],
     kubectl: &str,
 ) -> String {
-    let is_stopped =
-        |guest: &&GuestStatus| old.iter().any(|set| ordinal(host, guest, set) == Some(replicas(set)));
+    let is_stopped = |guest: &&GuestStatus| {
+        old.iter().any(|set| guest_ordinal(host, guest, set) == Some(replica_count(set)))
+    };
     let guests = status.handover.iter().flat_map(|handover| &handover.guests);
     let is_taken = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Take);
     let is_all_well = is_taken
@@ -119,7 +128,7 @@ fn progress(
     {
         return format!("The guest {} stops, and is then removed from the member list.", guest.name);
     }
-    if let Some(set) = old.iter().find(|set| has_pods(set) && replicas(set) > 0)
+    if let Some(set) = old.iter().find(|set| has_pods(set) && replica_count(set) > 0)
         && status.reason == Some(Reason::OthersBehindAlias.to_string())
         && status.foreign_members.is_empty()
         && status.handover.is_none()
@@ -135,13 +144,13 @@ fn progress(
 }
 
 /// The number of a guest's Pod, if it is of this StatefulSet.
-fn ordinal(host: &Host, guest: &GuestStatus, set: &StatefulSet) -> Option<i32> {
+fn guest_ordinal(host: &Host, guest: &GuestStatus, set: &StatefulSet) -> Option<i32> {
     let name = PodName::of_url(guest.client_url.as_ref()?, &host.namespace)
         .filter(|name| name.namespace == host.namespace)?;
     name.pod.strip_prefix(&set.name_any())?.strip_prefix('-')?.parse().ok()
 }
 
-fn heading(steps: &[Step]) -> String {
+fn steps_heading(steps: &[Step]) -> String {
     match steps.first() {
         Some(Step::Take) => "Members run beside the guests. To go on:",
         Some(Step::Scale { replicas: 0, .. }) => {
@@ -174,15 +183,15 @@ async fn old_sets(host: &Host, cluster: &EtcdCluster) -> Result<Vec<StatefulSet>
         services.extend(host.objects::<Service>().find(&alias.service).await?);
     }
     let mut sets: Vec<StatefulSet> = host.objects().labelled("").await?;
-    sets.retain(|set| services.iter().any(|service| selects(service, set)));
+    sets.retain(|set| services.iter().any(|service| selects_stateful_set(service, set)));
     Ok(sets)
 }
 
-fn replicas(set: &StatefulSet) -> i32 {
+fn replica_count(set: &StatefulSet) -> i32 {
     set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)
 }
 
-async fn next(
+async fn next_steps(
     host: &Host,
     cluster: &EtcdCluster,
     status: &EtcdClusterStatus,
@@ -207,7 +216,8 @@ async fn next(
         (Some(Goal::Give), Some(handover)) => {
             let voters = cluster.spec.handover.as_ref().map_or(0, |handover| i32::from(handover.voters));
             let is_short = |set: &&StatefulSet| {
-                replicas(set) < voters && usize::try_from(replicas(set)) == Ok(handover.guests.len())
+                replica_count(set) < voters
+                    && usize::try_from(replica_count(set)) == Ok(handover.guests.len())
             };
             let set = old.iter().find(is_short).filter(|_| handover.guests.iter().all(|guest| guest.healthy));
             set.map(|set| return_of_guest(set, &format!("kubectl {}", options.for_kubectl(host))))
@@ -215,7 +225,7 @@ async fn next(
         }
         (Some(Goal::Try | Goal::Take), None) if !has_stage(status, Reason::HandedOver) => Vec::new(),
         (Some(Goal::Try | Goal::Take) | None, None) => match old.first() {
-            Some(set) => remove(host, options, set).await?,
+            Some(set) => steps_when_empty(host, options, set).await?,
             None => goal.map(|_| Step::Finish).into_iter().collect(),
         },
         (Some(Goal::Try) | None, Some(_)) | (Some(Goal::Give), None) => Vec::new(),
@@ -226,9 +236,9 @@ async fn next(
 /// left a roll-out that would then restart the others.
 fn stop_of_guest(host: &Host, handover: &HandoverStatus, set: &StatefulSet) -> Option<Vec<Step>> {
     let numbered =
-        handover.guests.iter().filter_map(|guest| Some((ordinal(host, guest, set)?, &guest.member_id)));
+        handover.guests.iter().filter_map(|guest| Some((guest_ordinal(host, guest, set)?, &guest.member_id)));
     let (last, id) = numbered.max()?;
-    if handover.stop.as_ref() != Some(id) || last >= replicas(set) {
+    if handover.stop.as_ref() != Some(id) || last >= replica_count(set) {
         return None;
     }
     let has_update = set.status.as_ref().is_some_and(|status| {
@@ -244,11 +254,11 @@ fn is_held(set: &StatefulSet) -> bool {
 }
 
 /// No step while the StatefulSet has Pods: they are no members, so they may be another etcd with clients of its own.
-async fn remove(host: &Host, options: &Options, set: &StatefulSet) -> Result<Vec<Step>, Problem> {
+async fn steps_when_empty(host: &Host, options: &Options, set: &StatefulSet) -> Result<Vec<Step>, Problem> {
     if has_pods(set) || set.metadata.deletion_timestamp.is_some() {
         return Ok(Vec::new());
     }
-    removal(host, options, set, Release::read(host, set).await?.as_ref()).await
+    removal_steps(host, options, set, Release::read(host, set).await?.as_ref()).await
 }
 
 fn has_pods(set: &StatefulSet) -> bool {
@@ -258,7 +268,7 @@ fn has_pods(set: &StatefulSet) -> bool {
 /// The start scripts of some charts neither discard the data of a removed member, nor join while the cluster state is `new`. Without
 /// `OnDelete` the new variable would restart the remaining guests.
 fn return_of_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
-    let (name, ordinal) = (set.name_any(), replicas(set));
+    let (name, ordinal) = (set.name_any(), replica_count(set));
     let state = [
         Step::HoldUpdates(name.clone()).command(kubectl, ""),
         format!("{kubectl} set env sts {name} ETCD_INITIAL_CLUSTER_STATE=existing"),
@@ -291,7 +301,7 @@ fn claim_prefixes(set: &StatefulSet) -> Vec<String> {
     templates.map(|claim| format!("{}-{}-", claim.name_any(), set.name_any())).collect()
 }
 
-async fn leftovers(host: &Host, kubectl: &str, prefixes: &[String]) -> anyhow::Result<()> {
+async fn report_leftovers(host: &Host, kubectl: &str, prefixes: &[String]) -> anyhow::Result<()> {
     let is_old = |name: &String| {
         prefixes
             .iter()

@@ -8,19 +8,19 @@ use quorate_plan::desired::mebibytes;
 use quorate_plan::observed::guests::{Guests, client_url};
 use serde_json::{Value, json};
 
-use super::carried::{carried, fields};
+use super::carried::{carried_over_settings, present_fields};
 use super::certificates::Secrets;
 use super::source::{Arguments, Report, Source, Verdict};
 use crate::connect::Host;
 use crate::problem::Problem;
-use crate::terminal::quoted;
+use crate::terminal::shell_quote;
 
 pub(super) struct Proposal {
     pub(super) manifest: Value,
     pub(super) next: Vec<String>,
 }
 
-pub(super) fn propose(
+pub(super) fn propose_manifest(
     arguments: &Arguments,
     host: &Host,
     source: &Source,
@@ -58,20 +58,20 @@ pub(super) fn propose(
         .members
         .iter()
         .flat_map(|member| &member.peer_urls)
-        .map(|url| pattern(url, &source.pods))
+        .map(|url| peer_url_pattern(url, &source.pods))
         .collect();
     let auto_tls = flags.get("peer-auto-tls").is_some_and(|value| value == "true");
-    let mut handover = fields([
+    let mut handover = present_fields([
         ("goal", json!("Try")),
         ("clusterID", json!(entry.cluster_id.to_string())),
-        ("endpoints", json!(endpoints(source, &quorum.members))),
+        ("endpoints", json!(guest_endpoints(source, &quorum.members))),
         ("peers", json!(peers)),
         ("voters", json!(voters)),
         ("autoTLS", json!(auto_tls.then_some(true))),
     ]);
     if let Some(login) = &access.login {
         handover.insert("authSecretRef".to_owned(), json!({"name": format!("{name}-guests")}));
-        let user = format!("--from-literal=username={}", quoted(&login.user));
+        let user = format!("--from-literal=username={}", shell_quote(&login.user));
         next.push(match (&arguments.endpoints.password_file, &source.settings.password()) {
             (None, Some(key)) => format!(
                 "{} | {}",
@@ -82,7 +82,7 @@ pub(super) fn propose(
                 "guests",
                 &format!(
                     "{user} --from-file=password={}",
-                    quoted(&file.clone().unwrap_or_default().to_string_lossy())
+                    shell_quote(&file.clone().unwrap_or_default().to_string_lossy())
                 ),
             ),
         });
@@ -93,21 +93,21 @@ pub(super) fn propose(
         .into_iter()
         .filter_map(|(is, who)| is.then_some(who))
         .collect();
-    let mut tls = fields([("plain", json!((!plain.is_empty()).then_some(&plain)))]);
+    let mut tls = present_fields([("plain", json!((!plain.is_empty()).then_some(&plain)))]);
     if plain.len() < 2 {
         let names = ["server", "peer", "operator"].map(|of| (of, json!(format!("{name}-{of}"))));
-        tls.extend(fields([("mode", json!("Secrets")), ("secrets", fields(names).into())]));
+        tls.extend(present_fields([("mode", json!("Secrets")), ("secrets", present_fields(names).into())]));
         match secrets.issue(source, namespace) {
             Some(commands) => next.extend(commands),
             None => report.push((Verdict::Warn, format!("The key of the etcd's CA was not found. Before you apply the manifest, create the Secrets {name}-server, {name}-peer and {name}-operator with certificates of that CA, as the manual's page on TLS says. The server's also needs the names that clients use."))),
         }
     }
 
-    let mut auth = fields([("enabled", json!(inspection.auth))]);
+    let mut auth = present_fields([("enabled", json!(inspection.auth))]);
     let flag = flags.get("auth-token").filter(|flag| flag.starts_with("jwt"));
     if flag.is_some() || inspection.tokens == Some(Tokens::Signed) {
         let option = |name: &str| flag?.split(',').find_map(|option| option.strip_prefix(name));
-        let jwt = fields([
+        let jwt = present_fields([
             ("secretRef", json!({"name": format!("{name}-jwt")})),
             ("signMethod", json!(option("sign-method="))),
             ("ttl", json!(option("ttl="))),
@@ -132,7 +132,7 @@ pub(super) fn propose(
         .services
         .iter()
         .map(|(service, hostnames)| {
-            fields([
+            present_fields([
                 ("service", json!(service)),
                 ("hostnames", json!((!hostnames.is_empty()).then_some(hostnames))),
             ])
@@ -143,7 +143,7 @@ pub(super) fn propose(
         report.push((Verdict::Warn, "No Service is kept. Give the clients the new members' address before you stop the last old one, or add access.aliases.".to_owned()));
     }
     let minor = entry.version.rsplit_once('.').map_or("", |(minor, _)| minor);
-    let mut spec = fields([
+    let mut spec = present_fields([
         ("version", json!(if ["3.6", "3.7"].contains(&minor) { minor } else { "3.5" })),
         ("replicas", json!((voters | 1).clamp(3, 7))),
         ("quotaBackend", json!(mebibytes(quota))),
@@ -152,7 +152,7 @@ pub(super) fn propose(
         ("auth", auth.into()),
         ("access", json!((!aliases.is_empty()).then(|| json!({"aliases": aliases})))),
     ]);
-    spec.extend(carried(source, quota, report));
+    spec.extend(carried_over_settings(source, quota, report));
     next.push(format!(
         "Save a snapshot, and apply the manifest. Then: kubectl quorate adopt {name} {} --follow",
         arguments.connection.arguments(host)
@@ -162,13 +162,13 @@ pub(super) fn propose(
 }
 
 /// With TLS only the names that the members advertise are known to be in their certificates.
-fn endpoints(source: &Source, members: &[ListedMember]) -> Vec<String> {
+fn guest_endpoints(source: &Source, members: &[ListedMember]) -> Vec<String> {
     let advertised = members.iter().filter_map(client_url).take(9);
     if source.endpoints.is_empty() { advertised.collect() } else { source.endpoints.clone() }
 }
 
 /// A peer URL with `*` for the name of its Pod.
-fn pattern(url: &str, pods: &[String]) -> String {
+fn peer_url_pattern(url: &str, pods: &[String]) -> String {
     let pod = pods.iter().map(|pod| format!("//{pod}.")).find(|pod| url.contains(pod));
     pod.map_or_else(|| url.to_owned(), |pod| url.replacen(&pod, "//*.", 1))
 }

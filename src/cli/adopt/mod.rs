@@ -39,8 +39,8 @@ use crate::connect::Host;
 use crate::ctl::Forward;
 use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::reach::{credential_file, login};
-use crate::style::printable;
+use crate::reach::{credential_file, read_login};
+use crate::style::strip_control_characters;
 use crate::terminal;
 
 /// The apiserver's code for an object that breaks a rule.
@@ -49,7 +49,7 @@ const INVALID: u16 = 422;
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let (host, mut report) = (arguments.connection.open().await?, Report::new());
     if arguments.follow {
-        return follow::follow(&host, &arguments).await;
+        return follow::follow_handover(&host, &arguments).await;
     }
     // Without Quorate, or without the permission, there is no answer.
     let existing = host.objects::<EtcdCluster>().find(&arguments.name).await.ok().flatten();
@@ -68,9 +68,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                 "WARN     --cacert, --cert and --key are only used with --endpoints. For a StatefulSet, give --tls-secret.",
             );
         }
-        let source = statefulset::read(&host, &arguments, &mut report).await?;
+        let source = statefulset::read_source(&host, &arguments, &mut report).await?;
         let identity = match &arguments.tls_secret {
-            Some(secret) => Some(statefulset::identity(&host, &source, secret).await?),
+            Some(secret) => Some(statefulset::read_identity(&host, &source, secret).await?),
             None => None,
         };
         (source, identity)
@@ -83,13 +83,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     };
     let password = match (&arguments.endpoints.password_file, &source.settings.password()) {
         (Some(file), _) => Some(credential_file(file, text)?),
-        (None, Some(key)) => Some(statefulset::password(&host, key).await?),
+        (None, Some(key)) => Some(statefulset::read_password(&host, key).await?),
         (None, None) => None,
     };
     let login =
-        password.map(|password| login(arguments.endpoints.user.as_deref().unwrap_or("root"), &password));
-    let guests = visit(&host, &mut source, identity, login).await?;
-    let proposal = manifest::propose(&arguments, &host, &source, &guests, &mut report)?;
+        password.map(|password| read_login(arguments.endpoints.user.as_deref().unwrap_or("root"), &password));
+    let guests = inspect_guests(&host, &mut source, identity, login).await?;
+    let proposal = manifest::propose_manifest(&arguments, &host, &source, &guests, &mut report)?;
     let cluster: EtcdCluster = serde_json::from_value(proposal.manifest.clone())
         .context("the etcd's settings make no valid EtcdCluster")?;
     match Desired::of(&cluster, &Installation::of("")) {
@@ -100,7 +100,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         ),
         Err(invalid) => report.push((Verdict::Refused, format!("{invalid}."))),
     }
-    report.extend(admission(&host, &cluster).await);
+    report.extend(dry_run_manifest(&host, &cluster).await);
     report.sort_by_key(|(verdict, _)| *verdict);
     for (verdict, line) in &report {
         let word = match verdict {
@@ -108,7 +108,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             Verdict::Warn => "WARN",
             Verdict::Refused => "REFUSED",
         };
-        terminal::print_error(&format!("{word:8} {}", printable(line)));
+        terminal::print_error(&format!("{word:8} {}", strip_control_characters(line)));
     }
     if report.iter().any(|(verdict, _)| *verdict == Verdict::Refused) {
         return Ok(Exit::Unavailable);
@@ -116,13 +116,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     terminal::print(&serde_saphyr::to_string(&proposal.manifest)?)?;
     terminal::print_error(&format!(
         "\nNothing was changed. Next:\n  {}",
-        proposal.next.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n  ")
+        proposal.next.iter().map(|line| strip_control_characters(line)).collect::<Vec<_>>().join("\n  ")
     ));
     Ok(Exit::Done)
 }
 
 /// What the apiserver says about the manifest in a dry run. Without Quorate, or without the permission, there is no answer.
-async fn admission(host: &Host, cluster: &EtcdCluster) -> Option<(Verdict, String)> {
+async fn dry_run_manifest(host: &Host, cluster: &EtcdCluster) -> Option<(Verdict, String)> {
     let (clusters, dry_run) =
         (host.objects::<EtcdCluster>(), PostParams { dry_run: true, ..PostParams::default() });
     let answer = clusters.send("create", None, clusters.api.create(&dry_run, cluster)).await;
@@ -131,7 +131,7 @@ async fn admission(host: &Host, cluster: &EtcdCluster) -> Option<(Verdict, Strin
 }
 
 /// Asks the etcd what the operator would ask it, and for its arguments.
-async fn visit(
+async fn inspect_guests(
     host: &Host,
     source: &mut Source,
     identity: Option<ClientIdentity>,
@@ -208,7 +208,7 @@ async fn visit(
         routes.insert(member.id, route);
     }
     let is_small = !entry.is_large();
-    let keys = if is_small { keys(&etcd, routes, &asked, entry.revision).await } else { None };
+    let keys = if is_small { hash_guest_keys(&etcd, routes, &asked, entry.revision).await } else { None };
     Ok(Guests {
         asked,
         entry: Some(Ok(entry)),
@@ -219,7 +219,7 @@ async fn visit(
     })
 }
 
-async fn keys(
+async fn hash_guest_keys(
     etcd: &Dialled,
     routes: BTreeMap<MemberId, Route>,
     asked: &BTreeMap<MemberId, AskedGuest>,

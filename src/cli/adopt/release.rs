@@ -13,7 +13,7 @@ use crate::connect::Host;
 use crate::problem::Problem;
 
 /// Helm's record of a release has less, even unpacked.
-const LARGEST: u64 = 64 << 20;
+const MAX_RELEASE_BYTES: u64 = 64 << 20;
 
 pub(super) struct Release {
     pub(super) name: String,
@@ -52,12 +52,12 @@ struct Hook {
     events: Option<Vec<String>>,
 }
 
-pub(super) fn name(set: &StatefulSet) -> Option<&String> {
+pub(super) fn release_name(set: &StatefulSet) -> Option<&String> {
     set.annotations().get("meta.helm.sh/release-name")
 }
 
 /// The labels of the Secrets in which Helm keeps a release.
-pub(super) fn labels(release: &str) -> String {
+pub(super) fn release_selector(release: &str) -> String {
     format!("owner=helm,name={release}")
 }
 
@@ -65,8 +65,8 @@ impl Release {
     /// The deployed revision, or else the newest that has the StatefulSet. A Secret has one as JSON, packed by gzip, in base64.
     /// `None` if Helm has no record; an error if it may have one that cannot be read.
     pub(super) async fn read(host: &Host, set: &StatefulSet) -> Result<Option<Self>, Problem> {
-        let Some(release) = name(set) else { return Ok(None) };
-        let mut revisions = host.objects::<Secret>().labelled(&labels(release)).await?;
+        let Some(release) = release_name(set) else { return Ok(None) };
+        let mut revisions = host.objects::<Secret>().labelled(&release_selector(release)).await?;
         let namespace = set.annotations().get("meta.helm.sh/release-namespace");
         if revisions.is_empty() && namespace.is_none_or(|namespace| *namespace == host.namespace) {
             return Ok(None);
@@ -82,8 +82,9 @@ impl Release {
             let ByteString(packed) =
                 serde_json::from_value(String::from_utf8(secret.data?.remove("release")?.0).ok()?.into())
                     .ok()?;
-            let unpacked =
-                std::io::BufReader::new(flate2::read::GzDecoder::new(packed.as_slice()).take(LARGEST));
+            let unpacked = std::io::BufReader::new(
+                flate2::read::GzDecoder::new(packed.as_slice()).take(MAX_RELEASE_BYTES),
+            );
             Self::of(release, &serde_json::from_reader(unpacked).ok()?, &set.name_any())
         });
         found.map(Some).ok_or_else(|| {

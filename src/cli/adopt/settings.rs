@@ -41,14 +41,14 @@ pub(super) fn named_etcd(pod: &PodSpec) -> Option<&Container> {
 }
 
 /// The container that runs etcd: by its name, or else the first.
-pub(super) fn etcd(pod: &PodSpec) -> Option<&Container> {
+pub(super) fn etcd_container(pod: &PodSpec) -> Option<&Container> {
     named_etcd(pod).or(pod.containers.first())
 }
 
 impl Settings {
     pub(super) async fn read(host: &Host, pod: &Pod) -> Self {
         let (mut settings, spec) = (Self::default(), pod.spec.clone().unwrap_or_default());
-        let Some(container) = etcd(&spec) else { return settings };
+        let Some(container) = etcd_container(&spec) else { return settings };
         for from in container.env_from.iter().flatten() {
             let name = |key: &str| format!("{}{key}", from.prefix.as_deref().unwrap_or_default());
             if let Some(map) = &from.config_map_ref {
@@ -71,7 +71,7 @@ impl Settings {
             settings.unread.push("the variables that the start script exports".to_owned());
         }
         if !settings.is_script {
-            settings.arguments = arguments(&words);
+            settings.arguments = parse_arguments(&words);
         }
         settings
     }
@@ -162,12 +162,13 @@ impl Settings {
 
     /// Takes the arguments of the running process in place of the container's.
     pub(super) fn ran_with(&mut self, words: &[String]) {
-        (self.arguments, self.is_script) = (arguments(words), false);
+        (self.arguments, self.is_script) = (parse_arguments(words), false);
     }
 
     fn prefixed(&self, prefix: &str) -> Flags {
         let set = self.variables.iter().filter(|(_, value)| !value.is_empty());
-        set.filter_map(|(name, value)| Some((flag(name.strip_prefix(prefix)?), value.clone()))).collect()
+        set.filter_map(|(name, value)| Some((flag_for_variable(name.strip_prefix(prefix)?), value.clone())))
+            .collect()
     }
 
     /// The path of the configuration file, and its flags if it can be read.
@@ -224,12 +225,12 @@ impl Settings {
     }
 }
 
-fn flag(variable: &str) -> String {
+fn flag_for_variable(variable: &str) -> String {
     variable.to_lowercase().replace('_', "-")
 }
 
 /// Go takes one dash or two, and a value after `=` or in the next word. etcd has no other arguments, so a flag without a value is true.
-fn arguments(words: &[String]) -> Flags {
+fn parse_arguments(words: &[String]) -> Flags {
     let is_flag =
         |word: &str| word.starts_with('-') && word.trim_start_matches('-').starts_with(char::is_alphabetic);
     let (mut words, mut flags) = (words.iter().peekable(), Flags::new());

@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "follow", conflicts_with_all = ["release", "statefulset", "endpoints"])]
     pub(super) run: bool,
     /// How long to follow without any progress, such as 30m.
-    #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = connect::positive, conflicts_with_all = ["release", "statefulset", "endpoints"])]
+    #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = connect::parse_positive_duration, conflicts_with_all = ["release", "statefulset", "endpoints"])]
     pub(super) patience: Duration,
     #[command(flatten)]
     pub(super) connection: connect::Options,

@@ -8,22 +8,22 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 use quorate_etcd::address::{ClientIdentity, own_client_url};
-use quorate_plan::observed::alias::{AliasState, selects};
+use quorate_plan::observed::alias::{AliasState, selects_stateful_set};
 use serde_json::{Value, json};
 
 use super::release::{self, Release};
 use super::settings::{Key, Settings, named_etcd};
 use super::source::{Arguments, Report, Source, Verdict};
-use super::steps::{Step, removal};
+use super::steps::{Step, removal_steps};
 use crate::connect::{Host, Options};
 use crate::problem::Problem;
 
-async fn value(host: &Host, Key { secret, key }: &Key) -> Result<Option<Vec<u8>>, Problem> {
+async fn resolve_value(host: &Host, Key { secret, key }: &Key) -> Result<Option<Vec<u8>>, Problem> {
     Ok(host.objects::<Secret>().get(secret).await?.data.unwrap_or_default().remove(key).map(|value| value.0))
 }
 
-pub(super) async fn password(host: &Host, key: &Key) -> Result<String, Problem> {
-    value(host, key).await?.and_then(|value| String::from_utf8(value).ok()).ok_or_else(|| {
+pub(super) async fn read_password(host: &Host, key: &Key) -> Result<String, Problem> {
+    resolve_value(host, key).await?.and_then(|value| String::from_utf8(value).ok()).ok_or_else(|| {
         Problem::Other(format!(
             "the Secret {} has no text under {}; give --password-file",
             key.secret, key.key
@@ -31,13 +31,19 @@ pub(super) async fn password(host: &Host, key: &Key) -> Result<String, Problem> 
     })
 }
 
-pub(super) async fn identity(host: &Host, source: &Source, secret: &str) -> Result<ClientIdentity, Problem> {
+pub(super) async fn read_identity(
+    host: &Host,
+    source: &Source,
+    secret: &str,
+) -> Result<ClientIdentity, Problem> {
     let field = async |key: &str, otherwise: Option<Key>| {
-        let found =
-            match (value(host, &Key { secret: secret.to_owned(), key: key.to_owned() }).await?, otherwise) {
-                (None, Some(other)) => value(host, &other).await?,
-                (found, _) => found,
-            };
+        let found = match (
+            resolve_value(host, &Key { secret: secret.to_owned(), key: key.to_owned() }).await?,
+            otherwise,
+        ) {
+            (None, Some(other)) => resolve_value(host, &other).await?,
+            (found, _) => found,
+        };
         found.ok_or_else(|| {
             Problem::Other(format!(
                 "the Secret {secret} has no {key}; name one with ca.crt, tls.crt and tls.key"
@@ -52,11 +58,11 @@ pub(super) async fn identity(host: &Host, source: &Source, secret: &str) -> Resu
     })
 }
 
-async fn find(host: &Host, arguments: &Arguments) -> Result<StatefulSet, Problem> {
+async fn find_stateful_set(host: &Host, arguments: &Arguments) -> Result<StatefulSet, Problem> {
     let all: Vec<StatefulSet> = host.objects().labelled("").await?;
     let is_meant = |set: &&StatefulSet| match &arguments.release {
         Some(wanted) => {
-            release::name(set) == Some(wanted)
+            release::release_name(set) == Some(wanted)
                 && set.spec.as_ref().and_then(|spec| named_etcd(spec.template.spec.as_ref()?)).is_some()
         }
         None => set.metadata.name == arguments.statefulset,
@@ -64,7 +70,9 @@ async fn find(host: &Host, arguments: &Arguments) -> Result<StatefulSet, Problem
     let [set] = all.iter().filter(is_meant).collect::<Vec<_>>()[..] else {
         let name = |set: &StatefulSet| {
             set.name_any()
-                + &release::name(set).map(|release| format!(" (release {release})")).unwrap_or_default()
+                + &release::release_name(set)
+                    .map(|release| format!(" (release {release})"))
+                    .unwrap_or_default()
         };
         let (names, namespace) = (all.iter().map(name).collect::<Vec<_>>().join(", "), &host.namespace);
         let wanted =
@@ -80,8 +88,12 @@ async fn find(host: &Host, arguments: &Arguments) -> Result<StatefulSet, Problem
     Ok(set.clone())
 }
 
-pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report) -> anyhow::Result<Source> {
-    let set = find(host, arguments).await?;
+pub(super) async fn read_source(
+    host: &Host,
+    arguments: &Arguments,
+    report: &mut Report,
+) -> anyhow::Result<Source> {
+    let set = find_stateful_set(host, arguments).await?;
     let (name, spec) = (set.name_any(), set.spec.clone().unwrap_or_default());
     let pods: Vec<String> =
         (0..spec.replicas.unwrap_or(1).min(9)).map(|ordinal| format!("{name}-{ordinal}")).collect();
@@ -119,7 +131,7 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
     };
     for service in host.objects::<Service>().labelled("").await? {
         let state = AliasState::of(Some(&service), &[]);
-        if selects(&service, &set) && state.ports.is_some_and(|ports| !ports.is_empty()) {
+        if selects_stateful_set(&service, &set) && state.ports.is_some_and(|ports| !ports.is_empty()) {
             let has_names = service.metadata.name == spec.service_name;
             if has_names && !state.is_headless {
                 report.push((Verdict::Warn, format!("The Service {} is not headless, so its Pods' names cannot lead to the members. Give the clients the Service's name first.", service.name_any())));
@@ -135,8 +147,8 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
     source
         .endpoints
         .extend(service.map(|(service, _)| format!("{scheme}://{service}.{}.svc:2379", host.namespace)));
-    hazards(host, &set, &source, report).await;
-    if let Some(name) = release::name(&set) {
+    report_hazards(host, &set, &source, report).await;
+    if let Some(name) = release::release_name(&set) {
         match Release::read(host, &set).await {
             Ok(Some(release)) => {
                 of_release(host, &arguments.connection, &set, &source, &release, report).await;
@@ -151,7 +163,7 @@ pub(super) async fn read(host: &Host, arguments: &Arguments, report: &mut Report
 }
 
 /// What would work against the handover.
-async fn hazards(host: &Host, set: &StatefulSet, source: &Source, report: &mut Report) {
+async fn report_hazards(host: &Host, set: &StatefulSet, source: &Source, report: &mut Report) {
     let mut add = |verdict, line: String| report.push((verdict, line));
     if let Some(owner) = set.owner_references().first() {
         add(
@@ -229,14 +241,17 @@ async fn of_release(
     let mut pods: Vec<Pod> = host.objects().labelled("").await.unwrap_or_default();
     pods.retain(|pod| !source.pods.contains(&pod.name_any()));
     let object = |(kind, name): &(String, String)| {
-        let users: BTreeSet<String> =
-            pods.iter().filter(|pod| refers(&json!(pod.spec), kind, name)).map(workload).collect();
+        let users: BTreeSet<String> = pods
+            .iter()
+            .filter(|pod| refers_to_object(&json!(pod.spec), kind, name))
+            .map(workload_name)
+            .collect();
         let users = Vec::from_iter(users).join(" and ");
         if users.is_empty() { format!("{kind} {name}") } else { format!("{kind} {name} (used by {users})") }
     };
     let hooks = release.hooks("delete").into_iter().map(|hook| format!("whatever the hook {hook} deletes"));
     let removed = release.objects.iter().map(object).chain(hooks).collect::<Vec<_>>().join(", ");
-    let last = removal(host, options, set, Some(release)).await.unwrap_or_default().pop();
+    let last = removal_steps(host, options, set, Some(release)).await.unwrap_or_default().pop();
     report.push((Verdict::Warn, match last {
         Some(Step::Manual(command)) => format!(
             "etcd is a part of the release {name}, whose next upgrade would start it again. Turning it off removes: {removed}. --follow keeps the Services and Secrets, and then the last step is: {command}"
@@ -246,19 +261,19 @@ async fn of_release(
 }
 
 /// The name of a Pod's owner, or its own.
-fn workload(pod: &Pod) -> String {
+fn workload_name(pod: &Pod) -> String {
     pod.owner_references().first().map_or_else(|| pod.name_any(), |owner| owner.name.clone())
 }
 
 /// Whether a part of a Pod's spec names a Secret or ConfigMap, or has a Service's name as a host.
-fn refers(spec: &Value, kind: &str, name: &str) -> bool {
+fn refers_to_object(spec: &Value, kind: &str, name: &str) -> bool {
     match spec {
         Value::Object(fields) => fields.iter().any(|(field, value)| {
             let names = |key: &str| value.get(key).is_some_and(|found| found == name);
             field.to_lowercase().starts_with(&kind.to_lowercase()) && (names("name") || names("secretName"))
-                || refers(value, kind, name)
+                || refers_to_object(value, kind, name)
         }),
-        Value::Array(all) => all.iter().any(|value| refers(value, kind, name)),
+        Value::Array(all) => all.iter().any(|value| refers_to_object(value, kind, name)),
         Value::String(text) => {
             kind == "Service"
                 && text.contains(":2379")

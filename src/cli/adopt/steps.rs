@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Resource, ResourceExt as _};
 use quorate_api::EtcdCluster;
-use quorate_plan::observed::alias::{AliasState, selects};
+use quorate_plan::observed::alias::{AliasState, selects_stateful_set};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use super::release::{self, Release};
 use super::settings::Settings;
 use crate::connect::{Host, Objects, Options};
 use crate::problem::Problem;
-use crate::terminal::quoted;
+use crate::terminal::shell_quote;
 
 const KEEP: (&str, &str) = ("helm.sh/resource-policy", "keep");
 
@@ -38,7 +38,7 @@ pub(super) enum Step {
 }
 
 /// The steps after which a StatefulSet without Pods cannot return.
-pub(super) async fn removal(
+pub(super) async fn removal_steps(
     host: &Host,
     options: &Options,
     set: &StatefulSet,
@@ -74,18 +74,18 @@ pub(super) async fn removal(
     let upgrade = format!(
         "helm {} upgrade {} \"$CHART\" --version {} --reuse-values",
         options.for_helm(host),
-        quoted(&release.name),
-        quoted(&release.chart.version)
+        shell_quote(&release.name),
+        shell_quote(&release.chart.version)
     );
-    let chart = quoted(&release.chart.name);
+    let chart = shell_quote(&release.chart.name);
     let command = match &application.condition {
         Some(condition) if !external.is_empty() => format!(
             "{upgrade} --set {}  # CHART: where you got {chart}",
-            quoted(&format!("{condition}=false{external}"))
+            shell_quote(&format!("{condition}=false{external}"))
         ),
         Some(condition) => format!(
             "{upgrade} --set {}  # CHART: where you got {chart}; add its values for an external etcd at {address}",
-            quoted(&format!("{condition}=false"))
+            shell_quote(&format!("{condition}=false"))
         ),
         None => format!(
             "{upgrade}  # CHART: where you got {chart}; add its values that turn etcd off, and for an external one at {address}"
@@ -104,7 +104,7 @@ async fn client_address(host: &Host, set: &StatefulSet) -> Result<String, Proble
         let port = ports.find(|port| port.name.as_deref().unwrap_or_default() == name)?.port;
         Some((state.is_headless, format!("{}.{}.svc:{port}", service.name_any(), host.namespace)))
     };
-    let best = services.iter().filter(|service| selects(service, set)).filter_map(address).min();
+    let best = services.iter().filter(|service| selects_stateful_set(service, set)).filter_map(address).min();
     Ok(best.map_or_else(|| "the members' Service".to_owned(), |(_, address)| address))
 }
 
@@ -127,7 +127,7 @@ impl Step {
     /// `kubectl` has its flags.
     pub(super) fn command(&self, kubectl: &str, cluster: &str) -> String {
         let keep = |kind, name| {
-            format!("{kubectl} annotate {kind} {} --overwrite {}={}", quoted(name), KEEP.0, KEEP.1)
+            format!("{kubectl} annotate {kind} {} --overwrite {}={}", shell_quote(name), KEEP.0, KEEP.1)
         };
         match self {
             Self::Take | Self::Finish => {
@@ -138,7 +138,7 @@ impl Step {
             Self::KeepService(name) => keep("service", name),
             Self::KeepSecret(name) => keep("secret", name),
             Self::ForgetRelease(name) => {
-                format!("{kubectl} delete secret -l {}", quoted(&release::labels(name)))
+                format!("{kubectl} delete secret -l {}", shell_quote(&release::release_selector(name)))
             }
             Self::DeleteStatefulSet(name) => format!("{kubectl} delete sts {name}"),
             Self::Manual(command) => command.clone(),
@@ -151,20 +151,20 @@ impl Step {
             Self::Take | Self::Finish => {
                 let spec = self.patch().get("spec").cloned();
                 let edit = json!({"metadata": {"resourceVersion": cluster.resource_version()}, "spec": spec});
-                patch(host.objects::<EtcdCluster>(), &cluster.name_any(), edit).await?;
+                patch_object(host.objects::<EtcdCluster>(), &cluster.name_any(), edit).await?;
             }
             Self::Scale { set, .. } | Self::HoldUpdates(set) => {
-                patch(host.objects::<StatefulSet>(), set, self.patch()).await?;
+                patch_object(host.objects::<StatefulSet>(), set, self.patch()).await?;
             }
-            Self::KeepService(name) => patch(host.objects::<Service>(), name, self.patch()).await?,
-            Self::KeepSecret(name) => patch(host.objects::<Secret>(), name, self.patch()).await?,
+            Self::KeepService(name) => patch_object(host.objects::<Service>(), name, self.patch()).await?,
+            Self::KeepSecret(name) => patch_object(host.objects::<Secret>(), name, self.patch()).await?,
             Self::ForgetRelease(name) => {
-                for revision in host.objects::<Secret>().labelled(&release::labels(name)).await? {
-                    delete(host.objects(), &revision).await?;
+                for revision in host.objects::<Secret>().labelled(&release::release_selector(name)).await? {
+                    delete_object(host.objects(), &revision).await?;
                 }
             }
             Self::DeleteStatefulSet(name) => {
-                delete(host.objects(), &host.objects::<StatefulSet>().get(name).await?).await?;
+                delete_object(host.objects(), &host.objects::<StatefulSet>().get(name).await?).await?;
             }
             Self::Manual(_) => return Ok(false),
         }
@@ -172,7 +172,7 @@ impl Step {
     }
 }
 
-async fn patch<K: Clone + std::fmt::Debug + DeserializeOwned>(
+async fn patch_object<K: Clone + std::fmt::Debug + DeserializeOwned>(
     objects: Objects<'_, K>,
     name: &str,
     edit: Value,
@@ -185,7 +185,7 @@ async fn patch<K: Clone + std::fmt::Debug + DeserializeOwned>(
         .map(drop)
 }
 
-async fn delete<K: Resource + Clone + std::fmt::Debug + DeserializeOwned>(
+async fn delete_object<K: Resource + Clone + std::fmt::Debug + DeserializeOwned>(
     objects: Objects<'_, K>,
     object: &K,
 ) -> Result<(), Problem> {

@@ -20,15 +20,15 @@ use quorate_report::grouped;
 use serde_json::json;
 
 use super::location::Where;
-use super::state::{describe, describe_choice, later, refused};
-use super::time::utc;
+use super::state::{describe_choice, describe_later_state, describe_state, explain_refusal};
+use super::time::format_utc;
 use super::when::{ForCluster, When};
 use crate::exit::Exit;
-use crate::problem::sentences;
+use crate::problem::to_sentences;
 use crate::terminal;
 
 /// A message names so many other clusters.
-const NAMED: usize = 5;
+const MAX_NAMED_CLUSTERS: usize = 5;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Fetch {
@@ -45,7 +45,7 @@ pub(super) struct Fetch {
     #[arg(long)]
     from_changes: bool,
     /// Refuse a snapshot that this version of etcd cannot open, such as 3.6.
-    #[arg(long = "for", value_name = "VERSION", value_parser = minor)]
+    #[arg(long = "for", value_name = "VERSION", value_parser = parse_minor)]
     version: Option<Minor>,
     /// Leave out all leases and their keys, such as locks and elections.
     #[arg(long)]
@@ -87,7 +87,7 @@ struct Member {
 }
 
 /// The minor version of "3.6" or "3.6.16".
-fn minor(text: &str) -> Result<Minor, String> {
+fn parse_minor(text: &str) -> Result<Minor, String> {
     let unknown = || InvalidVersion::Unknown(text.to_owned()).to_string();
     Minor::named(text).or_else(|| Minor::of(text)).ok_or_else(unknown)
 }
@@ -101,7 +101,7 @@ pub(super) async fn execute(arguments: Fetch) -> anyhow::Result<Exit> {
     }
     let done = arguments.run().await;
     if let Some(path) = std::env::var_os(REPORT_VARIABLE).map(PathBuf::from) {
-        let text = done.as_ref().map_or_else(sentences, |(_, report)| json!(report).to_string());
+        let text = done.as_ref().map_or_else(to_sentences, |(_, report)| json!(report).to_string());
         let written =
             std::fs::write(&path, text).with_context(|| format!("could not write {}", path.display()));
         written.or_else(|error| if done.is_ok() { Err(error) } else { Ok(()) })?;
@@ -131,7 +131,7 @@ impl Fetch {
             let contents = match &choice {
                 Err(Refusal::OnlyOthers { wanted, others }) => format!(
                     "The store has no backup of {wanted}, so the cluster starts empty. For those of {}, set startFrom.cluster in a new EtcdCluster.",
-                    others.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ")
+                    others.iter().take(MAX_NAMED_CLUSTERS).cloned().collect::<Vec<_>>().join(", ")
                 ),
                 _ => format!(
                     "The store has no backup, so the cluster starts empty. If {} should have one, see kubectl quorate explain StartedEmpty.",
@@ -140,11 +140,11 @@ impl Fetch {
             };
             return Ok((from.here(), FetchReport { contents, ..FetchReport::default() }));
         }
-        let choice = choice.map_err(|refusal| refused(from, &catalog, request, refusal))?;
+        let choice = choice.map_err(|refusal| explain_refusal(from, &catalog, request, refusal))?;
         if let Some(later) = used_before(&catalog, request, &choice).filter(|_| new_cluster) {
             anyhow::bail!(
                 "a cluster has started from this choice before, and the store has newer data of the cluster ID {id}, until {} UTC. For those, keep only store in spec.startFrom, and add orEmpty: true. To leave them behind, set spec.startFrom.givesUp to {id}",
-                utc(later.last_seen()),
+                format_utc(later.last_seen()),
                 id = later.id
             );
         }
@@ -153,7 +153,7 @@ impl Fetch {
         let also = before.map(|before| format!(", also made from {before} and the changes"));
         let what = describe_choice(from, &choice, request) + &also.unwrap_or_default();
         let written = job.write(&catalog, &choice, &what).await.map_err(with_remedy)?;
-        let (snapshot, mut notes) = (written.snapshot(), origin(&catalog, &choice, request));
+        let (snapshot, mut notes) = (written.snapshot(), describe_origin(&catalog, &choice, request));
         let unchecked = "It has no checksum, and may lack its member's last writes.";
         notes.extend((!written.has_checksum).then(|| unchecked.to_owned()));
         notes.extend(self.differences(&written.base, snapshot));
@@ -174,7 +174,7 @@ impl Fetch {
             parent: choice.cluster_id.map(|cluster_id| Parent { cluster_id, revision }),
             file: Some(choice.file),
             revision: choice.revision,
-            contents: describe(snapshot),
+            contents: describe_state(snapshot),
             notes,
         };
         Ok((what, report))
@@ -242,9 +242,9 @@ fn with_remedy(error: JobError) -> anyhow::Error {
 }
 
 /// Where a state comes from.
-fn origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec<String> {
+fn describe_origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec<String> {
     let Some((_, backup)) = catalog.holder(&choice.file) else { return Vec::new() };
-    let time = choice.time.map(|time| format!(" at {} UTC", utc(time))).unwrap_or_default();
+    let time = choice.time.map(|time| format!(" at {} UTC", format_utc(time))).unwrap_or_default();
     let encrypted = match backup.manifest.as_ref().and_then(|manifest| manifest.encrypted) {
         Some(true) => " Its backup is encrypted.",
         Some(false) => " Its backup is not encrypted.",
@@ -256,5 +256,5 @@ fn origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec<String> 
     let other = passed_over(catalog, request, choice).map(|other| {
         format!("That cluster began empty. For the data from before it, name the cluster ID {}.", other.id)
     });
-    [Some(state), other, later(choice, request)].into_iter().flatten().collect()
+    [Some(state), other, describe_later_state(choice, request)].into_iter().flatten().collect()
 }

@@ -19,13 +19,13 @@ use quorate_operator::listen::listen;
 use quorate_plan::backup::manifests::LONGEST_LAG;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::location::named;
+use super::location::cluster_and_place;
 use super::save::Writer;
 use crate::exit::Exit;
-use crate::problem::{Problem, sentences};
+use crate::problem::{Problem, to_sentences};
 use crate::reach::Target;
 use crate::terminal;
-use crate::terminal::progress;
+use crate::terminal::progress_callback;
 
 /// After SIGTERM the last changes may take so long to reach the store.
 const LAST_WRITE: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ pub(super) struct Follow {
 /// Keeps all changes.
 pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     let Follow { what, listen: address, writer, target } = arguments;
-    let (name, path) = named(what, &target)?;
+    let (name, path) = cluster_and_place(what, &target)?;
     if writer.access.open(&path)?.name.is_some() {
         return Err(Problem::Usage(format!("{} is no directory that exists", path.display())).into());
     }
@@ -72,9 +72,13 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
         *opened = Some((settings, Arc::clone(&store)));
         Ok(store)
     };
-    let job =
-        FollowJob { settings: &writer.settings(name.as_ref()), store, progress, kept_until: &kept_until };
-    let on_failure = |error: &anyhow::Error| terminal::print_error(&sentences(error));
+    let job = FollowJob {
+        settings: &writer.settings(name.as_ref()),
+        store,
+        progress: progress_callback,
+        kept_until: &kept_until,
+    };
+    let on_failure = |error: &anyhow::Error| terminal::print_error(&to_sentences(error));
     tokio::select! {
         ended = job.run(async || target.open(name.as_deref()).await, on_failure, &stop) => ended.map(|()| Exit::Done),
         () = stop.clone().then(|()| tokio::time::sleep(LAST_WRITE)) => Ok(Exit::Done),

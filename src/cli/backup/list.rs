@@ -10,74 +10,75 @@ use quorate_report::backup::manifest::Window;
 use quorate_report::grouped;
 use serde_json::{Value, json};
 
-use super::state::{UNDER_ALARM, describe, nothing};
-use super::time::utc;
+use super::state::{UNDER_ALARM, describe_state, empty_store_error};
+use super::time::format_utc;
 use super::timeline;
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::innermost;
-use crate::style::{Cell, Ink, printable, table};
+use crate::problem::innermost_message;
+use crate::style::{Cell, Ink, format_table, strip_control_characters};
 use crate::terminal;
 
 const IN_A_TIE: &str = "was made while the members' data differed, and is restored only by its name";
 
 /// The whole store, if it has a snapshot.
-async fn catalog(place: &Location) -> anyhow::Result<Catalog> {
+async fn read_catalog(place: &Location) -> anyhow::Result<Catalog> {
     let catalog = Catalog::read(&place.store, |_| true).await?;
     let is_empty = catalog.foreign.is_empty() && catalog.timelines.iter().all(|one| one.backups.is_empty());
-    if is_empty { Err(nothing(place)) } else { Ok(catalog) }
+    if is_empty { Err(empty_store_error(place)) } else { Ok(catalog) }
 }
 
 /// Shows what is kept, the newest first.
-pub(super) async fn list(place: &Location, output: Output) -> anyhow::Result<Exit> {
-    let catalog = catalog(place).await?;
+pub(super) async fn list_backups(place: &Location, output: Output) -> anyhow::Result<Exit> {
+    let catalog = read_catalog(place).await?;
     if output.is_json() {
-        return output.json(&listing(&catalog)).map(|()| Exit::Done);
+        return output.json(&listing_as_json(&catalog)).map(|()| Exit::Done);
     }
     let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups);
-    let mut rows: Vec<_> = backups.clone().map(row).chain(catalog.foreign.iter().map(foreign_row)).collect();
+    let mut rows: Vec<_> =
+        backups.clone().map(backup_row).chain(catalog.foreign.iter().map(foreign_row)).collect();
     rows.sort_by_key(|(made, _)| std::cmp::Reverse(*made));
     let head = ["TIME (UTC)", "REVISION", "KEYS", "SIZE", "VERIFIED", "ENCRYPTED", "FILE"];
     let head: Vec<Cell> = head.map(|name| (name.to_owned(), Ink::Heading)).into();
     let rows: Vec<Vec<Cell>> = [head].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
     let style = terminal::fitting_style();
-    terminal::print(&table(&rows, &style))?;
+    terminal::print(&format_table(&rows, &style))?;
     let alarms = backups.clone().filter(|backup| corrupt_alarm(backup) == Some(true));
     let ties = backups.filter(|backup| backup.is_from_tie()).map(|backup| (backup, IN_A_TIE));
     for (backup, doubt) in alarms.map(|backup| (backup, UNDER_ALARM)).chain(ties) {
-        let warning = format!("{} {doubt}.", printable(&backup.file));
+        let warning = format!("{} {doubt}.", strip_control_characters(&backup.file));
         terminal::print(&format!("{}\n", style.paint(&style.wrap(&warning, 0), Ink::Warning)))?;
     }
     for unread in &catalog.unread {
-        let warning = printable(&format!(
+        let warning = strip_control_characters(&format!(
             "{} cannot be read: {}.",
             unread.file,
-            innermost(&unread.error).trim_end_matches('.')
+            innermost_message(&unread.error).trim_end_matches('.')
         ));
         terminal::print(&format!("{}\n", style.paint(&style.wrap(&warning, 0), Ink::Warning)))?;
     }
     for one in catalog.timelines.iter().filter(|one| one.is_followed() && !one.backups.is_empty()) {
-        terminal::print(&style.wrap_lines(&timeline::describe(one, &style)))?;
+        terminal::print(&style.wrap_lines(&timeline::describe_timeline(one, &style)))?;
     }
     Ok(Exit::Done)
 }
 
 /// Checks the named snapshot, or all snapshots and the changes between them.
-pub(super) async fn check(place: &Location) -> anyhow::Result<Exit> {
+pub(super) async fn check_backups(place: &Location) -> anyhow::Result<Exit> {
     if let Some(name) = &place.name {
         let snapshot = place.open(name).await?;
-        terminal::print(&format!("{}: whole. {}\n", place.store.place(name), describe(&snapshot)))?;
+        terminal::print(&format!("{}: whole. {}\n", place.store.place(name), describe_state(&snapshot)))?;
         return Ok(Exit::Done);
     }
-    let (catalog, mut results) = (catalog(place).await?, Vec::new());
+    let (catalog, mut results) = (read_catalog(place).await?, Vec::new());
     let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups).map(|backup| &backup.file);
     for name in catalog.foreign.iter().map(|file| &file.name).chain(backups).rev() {
         let found = place.open(name).await;
         results.push(found.is_ok());
         let found = match found {
-            Ok(snapshot) => format!("whole. {}", describe(&snapshot)),
-            Err(error) if error.is_unread() => format!("not checked: {}.", innermost(&error)),
-            Err(error) => format!("DAMAGED: {}.", innermost(&error)),
+            Ok(snapshot) => format!("whole. {}", describe_state(&snapshot)),
+            Err(error) if error.is_unread() => format!("not checked: {}.", innermost_message(&error)),
+            Err(error) => format!("DAMAGED: {}.", innermost_message(&error)),
         };
         terminal::print(&format!("{}: {found}\n", place.store.place(name)))?;
     }
@@ -96,8 +97,8 @@ pub(super) async fn check(place: &Location) -> anyhow::Result<Exit> {
             let found = match found {
                 Ok(true) => "the changes between them are whole".to_owned(),
                 Ok(false) => wrong.to_owned(),
-                Err(error) if error.is_unread() => format!("not checked: {}", innermost(&error)),
-                Err(error) => format!("{wrong}: {}", innermost(&error)),
+                Err(error) if error.is_unread() => format!("not checked: {}", innermost_message(&error)),
+                Err(error) => format!("{wrong}: {}", innermost_message(&error)),
             };
             terminal::print(&format!("{} to {}: {found}.\n", place.store.place(&before.file), after.file))?;
         }
@@ -110,7 +111,7 @@ pub(super) async fn check(place: &Location) -> anyhow::Result<Exit> {
 }
 
 /// The same as the table and the bars, for scripts.
-fn listing(catalog: &Catalog) -> Value {
+fn listing_as_json(catalog: &Catalog) -> Value {
     let time = |at: i64| Timestamp::from_millisecond(at).ok().map(|at| at.to_string());
     let timeline = |timeline: &Timeline| {
         let backups = timeline.backups.iter().rev().map(|backup| {
@@ -143,7 +144,7 @@ fn corrupt_alarm(backup: &Backup) -> Option<bool> {
     backup.manifest.as_ref()?.corrupt_alarm
 }
 
-fn row(backup: &Backup) -> (i64, Vec<Cell>) {
+fn backup_row(backup: &Backup) -> (i64, Vec<Cell>) {
     let about = backup.manifest.as_ref();
     let number = |number: Option<i64>| number.map_or_else(|| "?".to_owned(), grouped);
     let keys = number(about.and_then(|about| i64::try_from(about.keys).ok()));
@@ -151,17 +152,18 @@ fn row(backup: &Backup) -> (i64, Vec<Cell>) {
     let encrypted = about.and_then(|about| about.encrypted).map_or("?", |is| if is { "yes" } else { "no" });
     let revision = number(backup.revision());
     let known = [(revision.as_str(), Ink::Plain), (&keys, Ink::Plain), proven, (encrypted, Ink::Plain)];
-    cells(backup.made, backup.bytes, &backup.file, known)
+    row_cells(backup.made, backup.bytes, &backup.file, known)
 }
 
 /// The name of another tool's snapshot does not say its time.
 fn foreign_row(file: &Kept) -> (i64, Vec<Cell>) {
     let changed = Timestamp::try_from(file.changed).unwrap_or_default().as_millisecond();
-    cells(changed, file.bytes, &file.name, [("?", Ink::Plain); 4])
+    row_cells(changed, file.bytes, &file.name, [("?", Ink::Plain); 4])
 }
 
-fn cells(made: i64, bytes: u64, name: &str, known: [(&str, Ink); 4]) -> (i64, Vec<Cell>) {
+fn row_cells(made: i64, bytes: u64, name: &str, known: [(&str, Ink); 4]) -> (i64, Vec<Cell>) {
     let [revision, keys, proven, encrypted] = known.map(|(text, ink)| (text.to_owned(), ink));
-    let [time, size, name] = [utc(made), format_bytes(bytes), printable(name)].map(|text| (text, Ink::Plain));
+    let [time, size, name] = [format_utc(made), format_bytes(bytes), strip_control_characters(name)]
+        .map(|text| (text, Ink::Plain));
     (made, vec![time, revision, keys, size, proven, encrypted, name])
 }

@@ -10,7 +10,7 @@ use quorate_etcd::credential_files::text;
 
 use crate::problem::Problem;
 use crate::reach::{Target, credential_file};
-use crate::terminal::progress;
+use crate::terminal::progress_callback;
 
 /// With these the names of environment variables for buckets and for encryption begin.
 const KNOWN: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "AGE_"];
@@ -47,7 +47,7 @@ impl StoreOptions {
             let directory = place.parent().unwrap_or(Path::new("")).to_string_lossy();
             (Store::open(&directory, &settings)?, Some(name.to_owned()))
         };
-        Ok(Location { store, name, progress })
+        Ok(Location { store, name, progress: progress_callback })
     }
 
     /// The settings as they are now. The kubelet replaces the files of a Secret that was edited.
@@ -94,10 +94,13 @@ impl Where {
 }
 
 /// The name of an EtcdCluster, if one is given, and the place.
-pub(super) fn named(mut what: Vec<PathBuf>, target: &Target) -> anyhow::Result<(Option<String>, PathBuf)> {
+pub(super) fn cluster_and_place(
+    mut what: Vec<PathBuf>,
+    target: &Target,
+) -> anyhow::Result<(Option<String>, PathBuf)> {
     let path = what.pop().unwrap_or_default();
     let name = what.pop().and_then(|name| name.into_os_string().into_string().ok());
-    let name = name.as_deref().map(crate::object_name::cluster).transpose().map_err(Problem::Usage)?;
+    let name = name.as_deref().map(crate::object_name::parse_cluster).transpose().map_err(Problem::Usage)?;
     if let Some(more) = what.pop() {
         let what = format!("{} is one argument too many: NAME and FILE are enough", more.display());
         return Err(Problem::Usage(what).into());

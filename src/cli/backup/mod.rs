@@ -17,7 +17,7 @@ use schedule::ClusterName;
 use crate::exit::{EXIT_CODES, Exit};
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::restore::upload::{Receive, receive};
+use crate::restore::upload::{Receive, receive_file};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -59,10 +59,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.command {
         Command::Now(cluster) => cluster.save().await,
         Command::Save(arguments) => save::execute(*arguments).await,
-        Command::Check(place) => list::check(&place.open()?).await,
+        Command::Check(place) => list::check_backups(&place.open()?).await,
         Command::Follow(arguments) => follow::execute(*arguments).await,
         Command::Fetch(arguments) => fetch::execute(*arguments).await,
-        Command::Receive(arguments) => receive(arguments).await,
+        Command::Receive(arguments) => receive_file(arguments).await,
         Command::List { place, output } => {
             let place = place.open()?;
             if let Some(name) = &place.name {
@@ -71,7 +71,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                 );
                 return Err(Problem::Usage(message).into());
             }
-            list::list(&place, output).await
+            list::list_backups(&place, output).await
         }
     }
 }

@@ -12,10 +12,10 @@ use quorate_client::reached::Reached;
 use quorate_report::backup::manifest::SaveReport;
 use serde_json::json;
 
-use super::location::{StoreOptions, named};
+use super::location::{StoreOptions, cluster_and_place};
 use super::state::describe_contents;
 use crate::exit::Exit;
-use crate::problem::{Problem, sentences};
+use crate::problem::{Problem, to_sentences};
 use crate::reach::Target;
 use crate::terminal;
 
@@ -107,11 +107,19 @@ impl Writer {
         let (schedule, restored) = (self.schedule.clone(), self.restored.clone());
         let cluster = name.unwrap_or(&self.series).clone();
         let namespace = self.for_namespace.clone();
-        Settings { cluster, namespace, schedule, compress: self.compress, restored, tie: self.tie, report }
+        Settings {
+            cluster,
+            namespace,
+            schedule,
+            compress: self.compress,
+            restored,
+            tie: self.tie,
+            report: print_event,
+        }
     }
 }
 
-fn report(event: Event<'_>) {
+fn print_event(event: Event<'_>) {
     let line = match event {
         Event::Saved { file, member, manifest: about } => {
             let contents =
@@ -120,7 +128,7 @@ fn report(event: Event<'_>) {
             format!("{file}: saved from {member}. {contents} {encrypted}. {}\n", about.proof)
         }
         Event::Deleted(file) => format!("{file}: deleted.\n"),
-        Event::NotDeleted(error) => return terminal::print_error(&sentences(&error.into())),
+        Event::NotDeleted(error) => return terminal::print_error(&to_sentences(&error.into())),
         Event::Unreadable(why) => {
             let why = why.trim_end_matches('.');
             return terminal::print_error(&format!(
@@ -144,7 +152,7 @@ pub(crate) async fn save_verified(
     file: &str,
 ) -> anyhow::Result<()> {
     let store = Store::folder(directory.to_owned());
-    let place = &Location { store, name: Some(file.to_owned()), progress: terminal::progress };
+    let place = &Location { store, name: Some(file.to_owned()), progress: terminal::progress_callback };
     let settings = &Settings {
         cluster: cluster.to_owned(),
         namespace: None,
@@ -152,7 +160,7 @@ pub(crate) async fn save_verified(
         compress: false,
         restored: None,
         tie: false,
-        report,
+        report: print_event,
     };
     let (_, about) = SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;
     anyhow::ensure!(
@@ -164,7 +172,7 @@ pub(crate) async fn save_verified(
 
 pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
     let Save { what, keep, lasting, report, writer, target } = arguments;
-    let (name, path) = named(what, &target)?;
+    let (name, path) = cluster_and_place(what, &target)?;
     let (mut place, retention) = (writer.access.open(&path)?, keep.retention());
     place.store = place.store.compressing(writer.compress);
     if retention.is_some() && place.name.is_some() {

@@ -25,14 +25,14 @@ use crate::connect::{Host, Options};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::reach::hibernated;
-use crate::restore::pod::{CommandPod, end, phase};
+use crate::reach::hibernated_problem;
+use crate::restore::pod::{CommandPod, pod_phase, terminated_state};
 use crate::{clusters, status, terminal};
 
 /// The Pod may wait so long for a node, its volume and its image.
-const PATIENCE: Duration = quorate_plan::observed::member_pod::STARTING.unsigned_abs();
+const POD_START_TIMEOUT: Duration = quorate_plan::observed::member_pod::STARTING.unsigned_abs();
 const STATUS_PATIENCE: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Which schedule's store is meant.
 #[derive(clap::Args, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct ScheduleChoice {
 #[derive(clap::Args, Debug)]
 pub(crate) struct ClusterName {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     name: String,
     #[command(flatten)]
     choice: ScheduleChoice,
@@ -72,7 +72,7 @@ impl ClusterName {
     /// Shows what is kept. The EtcdCluster may be gone.
     pub(crate) async fn list(self, output: Output) -> anyhow::Result<Exit> {
         let host = self.connection.open().await?;
-        let all = status::backups::schedules(&host, &self.name).await?;
+        let all = status::backups::list_schedules(&host, &self.name).await?;
         // A missing permission to list them hides no schedule.
         let single = status::backups::single_backups(&host, &self.name).await.unwrap_or_default();
         let (mut exit, mut listed) = (Exit::Done, String::new());
@@ -120,7 +120,7 @@ impl ClusterName {
         let tie = tie_flag(&cluster);
         let mut flags = vec![format!("--name={}", self.name), "--report=/dev/termination-log".to_owned()];
         flags.extend(endpoints(&schedule.task, &cluster).into_iter().chain(tie.clone()));
-        let print = |line: &str| terminal::print(&terminal::fit(line));
+        let print = |line: &str| terminal::print(&terminal::wrap_to_terminal(line));
         let exit = schedule.run(&["backup", "save"], flags, Role::Backup, print).await?;
         Ok(if tie.is_some() && matches!(exit, Exit::Program(0)) { Exit::Degraded } else { exit })
     }
@@ -129,7 +129,7 @@ impl ClusterName {
 impl ScheduleChoice {
     pub(crate) async fn find(&self, connection: &Options, cluster: &str) -> anyhow::Result<Schedule> {
         let host = connection.open().await?;
-        let all = status::backups::schedules(&host, cluster).await?;
+        let all = status::backups::list_schedules(&host, cluster).await?;
         Ok(Schedule { task: self.among(&all, &host, cluster)?.task(), host })
     }
 
@@ -193,9 +193,10 @@ impl Schedule {
     }
 
     async fn running_cluster(&self) -> anyhow::Result<EtcdCluster> {
-        let cluster = clusters::understand(&clusters::get(&self.host, &self.task.cluster).await?)?;
+        let cluster =
+            clusters::parse_cluster(&clusters::read_untyped(&self.host, &self.task.cluster).await?)?;
         if cluster.spec.state == ClusterState::Hibernated {
-            return Err(hibernated(&self.task.cluster).into());
+            return Err(hibernated_problem(&self.task.cluster).into());
         }
         Ok(cluster)
     }
@@ -247,7 +248,7 @@ impl Schedule {
     async fn wait_for_status(&self, report: &str) {
         let file = serde_json::from_str::<Manifest>(report).ok().map(|made| made.file);
         let end = Instant::now() + STATUS_PATIENCE;
-        while let Ok(all) = status::backups::schedules(&self.host, &self.task.cluster).await
+        while let Ok(all) = status::backups::list_schedules(&self.host, &self.task.cluster).await
             && Instant::now() < end
         {
             if all
@@ -256,7 +257,7 @@ impl Schedule {
             {
                 return;
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -271,7 +272,7 @@ impl Schedule {
             let why = why.unwrap_or_else(|| "`kubectl get events` says why".to_owned());
             Problem::Late(format!("the Pod {name} does not {verb}: {why}"))
         };
-        pod.wait(PATIENCE, |pod| (phase(pod)? != "Pending").then_some(()))
+        pod.wait(POD_START_TIMEOUT, |pod| (pod_phase(pod)? != "Pending").then_some(()))
             .await?
             .map_err(|why| late("start", why))?;
         let (logs, all) = (
@@ -283,7 +284,7 @@ impl Schedule {
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {
             print(&format!("{line}\n"))?;
         }
-        let end = pod.wait(PATIENCE, end).await?.map_err(|why| late("end", why))?;
+        let end = pod.wait(POD_START_TIMEOUT, terminated_state).await?.map_err(|why| late("end", why))?;
         // Higher codes are signals, and the command has said nothing of them.
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());

@@ -2,13 +2,13 @@
 
 use quorate_api::quantity::format_bytes;
 use quorate_backup::catalog::Catalog;
-use quorate_backup::choose::{Choice, Refusal, Request, Target, timelines};
+use quorate_backup::choose::{Choice, Refusal, Request, Target, timelines_of_cluster};
 use quorate_backup::inspect::Snapshot;
 use quorate_backup::jobs::location::Location;
 use quorate_backup::rebuild::RebuildError;
 use quorate_backup::timeline::Stretch;
 
-use super::time::utc;
+use super::time::format_utc;
 use super::timeline::{KEPT, describe_window};
 use crate::output::Output;
 use crate::problem::Problem;
@@ -16,32 +16,32 @@ use crate::terminal;
 
 pub(super) const UNDER_ALARM: &str = "was taken under the alarm CORRUPT, so its data may be wrong";
 /// A refusal names so many ranges of revisions.
-const SHOWN: usize = 10;
+const MAX_NAMED_RANGES: usize = 10;
 
 /// The state that is meant.
-async fn choose(place: &Location, request: &Request) -> anyhow::Result<(Catalog, Choice)> {
+async fn choose_state(place: &Location, request: &Request) -> anyhow::Result<(Catalog, Choice)> {
     let (catalog, choice) = place.try_choose(request).await?;
-    let choice = choice.map_err(|refusal| refused(place, &catalog, request, refusal))?;
+    let choice = choice.map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
     Ok((catalog, choice))
 }
 
 /// The named file, or the newest backup.
-pub(crate) async fn newest(place: &Location, request: &Request) -> anyhow::Result<String> {
+pub(crate) async fn named_or_newest(place: &Location, request: &Request) -> anyhow::Result<String> {
     match &place.name {
         Some(name) => Ok(name.clone()),
-        None => Ok(choose(place, request).await?.1.file),
+        None => Ok(choose_state(place, request).await?.1.file),
     }
 }
 
 /// A refusal, with what can be had instead.
-pub(crate) fn refused(
+pub(crate) fn explain_refusal(
     place: &Location,
     catalog: &Catalog,
     request: &Request,
     refusal: Refusal,
 ) -> anyhow::Error {
     let kept = || {
-        let mut timelines = timelines(catalog, request).unwrap_or_default();
+        let mut timelines = timelines_of_cluster(catalog, request).unwrap_or_default();
         if let Refusal::SeveralIds(ids) = &refusal {
             timelines.retain(|timeline| ids.contains(&timeline.id));
         }
@@ -54,13 +54,13 @@ pub(crate) fn refused(
             };
             format!("{}{id}", describe_window(&stretch.window))
         };
-        let earlier = stretches.len().saturating_sub(SHOWN);
+        let earlier = stretches.len().saturating_sub(MAX_NAMED_RANGES);
         let shown: Vec<String> = stretches.iter().skip(earlier).map(described).collect();
         format!("{KEPT}: {}{}.", if earlier > 0 { "…, " } else { "" }, shown.join(", "))
     };
     let (here, kept) = (place.here(), kept());
     match refusal {
-        Refusal::Empty => nothing(place),
+        Refusal::Empty => empty_store_error(place),
         Refusal::Changes(error @ RebuildError::Unwatched(_)) => Problem::Other(error.to_string()).into(),
         Refusal::Changes(error) => error.into(),
         Refusal::NotKept(_) | Refusal::AfterEnd { .. } => Problem::Other(format!("{refusal}. {kept}")).into(),
@@ -75,12 +75,12 @@ pub(crate) fn refused(
 
 /// The snapshot of the state that is meant. Its file has no name any more. Beside JSON nothing is printed, because a Pod's
 /// log does not keep standard error apart.
-pub(crate) async fn snapshot(
+pub(crate) async fn fetch_snapshot(
     place: &Location,
     request: &Request,
     output: Output,
 ) -> anyhow::Result<(Snapshot, Choice)> {
-    let (_, choice) = choose(place, request).await?;
+    let (_, choice) = choose_state(place, request).await?;
     if choice.revision.is_some() && !output.is_json() {
         terminal::print(&format!("{}.\n", describe_choice(place, &choice, request)))?;
     } else if place.name.is_none() && request.file.is_none() && !output.is_json() {
@@ -94,7 +94,7 @@ pub(super) fn describe_choice(place: &Location, choice: &Choice, request: &Reque
     let file = place.store.place(&choice.file);
     let Some(revision) = choice.revision else { return file };
     let more = match request.target {
-        Target::Time(time) => format!(", as at {} UTC", utc(time)),
+        Target::Time(time) => format!(", as at {} UTC", format_utc(time)),
         Target::Latest => ", the last one that is kept".to_owned(),
         Target::Backup | Target::Revision(_) => String::new(),
     };
@@ -102,17 +102,17 @@ pub(super) fn describe_choice(place: &Location, choice: &Choice, request: &Reque
 }
 
 /// Says what a user who has named no state would miss.
-pub(super) fn later(choice: &Choice, request: &Request) -> Option<String> {
+pub(super) fn describe_later_state(choice: &Choice, request: &Request) -> Option<String> {
     let later = Some(choice.later).filter(|later| *later > 0 && request.target == Target::Backup)?;
     let revisions = if later == 1 { "revision is" } else { "revisions are" };
     Some(format!("{later} later {revisions} kept: ask for `latest` to get all."))
 }
 
-pub(super) fn nothing(place: &Location) -> anyhow::Error {
+pub(super) fn empty_store_error(place: &Location) -> anyhow::Error {
     Problem::Other(format!("{} has no snapshots", place.here())).into()
 }
 
-pub(super) fn describe(Snapshot { contents, bytes, metadata, .. }: &Snapshot) -> String {
+pub(super) fn describe_state(Snapshot { contents, bytes, metadata, .. }: &Snapshot) -> String {
     describe_contents(contents.revision, contents.keys(), *bytes, metadata.corrupt_alarm)
 }
 

@@ -5,12 +5,12 @@ use jiff::tz::{Offset, TimeZone};
 use jiff::{Span, Timestamp, Zoned};
 
 /// A time in UTC, from milliseconds since 1970.
-pub(crate) fn utc(at: i64) -> String {
+pub(crate) fn format_utc(at: i64) -> String {
     Timestamp::from_millisecond(at).unwrap_or_default().strftime("%F %T").to_string()
 }
 
 /// Reads a time before `now`, whose day and zone count unless the text names them. The result has the zone in which it was read.
-pub(super) fn past(text: &str, now: &Zoned) -> Result<Zoned, String> {
+pub(super) fn parse_past_time(text: &str, now: &Zoned) -> Result<Zoned, String> {
     let lower = text.trim().to_lowercase();
     let unknown = || {
         format!(
@@ -21,20 +21,20 @@ pub(super) fn past(text: &str, now: &Zoned) -> Result<Zoned, String> {
         let span = lower.parse::<Span>().ok().filter(|span| span.is_negative());
         return span.and_then(|span| now.checked_add(span).ok()).ok_or_else(unknown);
     }
-    let (day, rest) = day(&lower);
+    let (day, rest) = parse_day(&lower);
     let (clock, zone) = rest.split_at(rest.find(|one| !"0123456789:.".contains(one)).unwrap_or(rest.len()));
     let (half, zone) = ["am", "pm"]
         .into_iter()
         .find_map(|half| Some((Some(half), zone.trim().strip_prefix(half)?)))
         .unwrap_or((None, zone));
-    let zone = self::zone(zone.trim(), now).ok_or_else(unknown)?;
+    let zone = self::parse_zone(zone.trim(), now).ok_or_else(unknown)?;
     let today = now.with_time_zone(zone.clone()).date();
     let date = match day {
         Day::Today => today,
         Day::Yesterday => today.yesterday().map_err(|_| unknown())?,
         Day::Named(date) => date,
     };
-    let time = date.to_datetime(self::clock(clock, half).ok_or_else(unknown)?);
+    let time = date.to_datetime(self::parse_clock_time(clock, half).ok_or_else(unknown)?);
     let time = zone.to_ambiguous_zoned(time).unambiguous().map_err(|_| {
         format!("the clocks were changed around {text}: name the zone, as in 2026-12-24T14:03:00+01:00")
     })?;
@@ -60,7 +60,7 @@ enum Day {
 }
 
 /// The day with which a text begins, and the rest.
-fn day(text: &str) -> (Day, &str) {
+fn parse_day(text: &str) -> (Day, &str) {
     let named = text.split_at_checked(10).and_then(|(date, rest)| {
         Some((Day::Named(Date::strptime("%F", date).ok()?), rest.strip_prefix([' ', 't'])?))
     });
@@ -73,7 +73,7 @@ fn day(text: &str) -> (Day, &str) {
 }
 
 /// Reads `14:03`, `9:03:10.5`, or `2` or `2:20` with the half of the day.
-fn clock(text: &str, half: Option<&str>) -> Option<Time> {
+fn parse_clock_time(text: &str, half: Option<&str>) -> Option<Time> {
     let (hour, rest) = text.split_once(':').or(half.map(|_| (text, "00")))?;
     let hour = match (hour.parse::<u8>().ok()?, half) {
         (hour, None) => hour,
@@ -84,7 +84,7 @@ fn clock(text: &str, half: Option<&str>) -> Option<Time> {
 }
 
 /// Reads nothing, `z`, `utc`, `+01:00` or `utc+1`. Other abbreviations mean several zones.
-fn zone(text: &str, now: &Zoned) -> Option<TimeZone> {
+fn parse_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
     let offset = match text {
         "" => return Some(now.time_zone().clone()),
         "z" | "utc" | "gmt" => return Some(TimeZone::UTC),
@@ -108,7 +108,7 @@ mod tests {
     fn read(text: &str) -> String {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         let now = "2026-12-24T14:00:00Z".parse::<Timestamp>().unwrap().to_zoned(zone);
-        past(text, &now).map_or_else(|why| why, |time| time.timestamp().to_string())
+        parse_past_time(text, &now).map_or_else(|why| why, |time| time.timestamp().to_string())
     }
 
     #[test]

@@ -3,11 +3,11 @@
 use quorate_backup::timeline::{Stretch, Timeline};
 use quorate_report::backup::manifest::Window;
 
-use super::time::utc as time;
-use crate::style::{Ink, Style, printable};
+use super::time::format_utc as time;
+use crate::style::{Ink, Style, strip_control_characters};
 
 /// Width of the bar.
-const CELLS: i64 = 38;
+const BAR_WIDTH: i64 = 38;
 pub(super) const KEPT: &str = "Revisions that can be restored, and their times (UTC)";
 
 /// The revisions, and the first and last whole second that can be restored.
@@ -22,15 +22,18 @@ pub(super) fn describe_window(&Window { first, last, since, at }: &Window) -> St
 }
 
 /// Says what can be restored of a timeline.
-pub(super) fn describe(timeline: &Timeline, style: &Style) -> String {
+pub(super) fn describe_timeline(timeline: &Timeline, style: &Style) -> String {
     let stretches = timeline.stretches();
     let windows: Vec<Window> = stretches.iter().map(|stretch| stretch.window).collect();
     let parent = timeline
         .parent()
         .map(|parent| format!(", restored from revision {} of {}", parent.revision, parent.cluster_id));
-    let (cluster, id) = (&timeline.cluster, printable(&timeline.describe()));
-    let mut text =
-        format!("\n{KEPT}, of {cluster}-{id}{}:\n{}", parent.unwrap_or_default(), draw(&windows, style));
+    let (cluster, id) = (&timeline.cluster, strip_control_characters(&timeline.describe()));
+    let mut text = format!(
+        "\n{KEPT}, of {cluster}-{id}{}:\n{}",
+        parent.unwrap_or_default(),
+        draw_timeline(&windows, style)
+    );
     for (from, to) in stretches.iter().flat_map(Stretch::unwatched) {
         text.push_str(&format!("    only by revision from {} to {}\n", time(from), time(to + 999)));
     }
@@ -38,16 +41,17 @@ pub(super) fn describe(timeline: &Timeline, style: &Style) -> String {
 }
 
 /// A bar from the first moment to the last one, and a line for each of its parts.
-fn draw(windows: &[Window], style: &Style) -> String {
+fn draw_timeline(windows: &[Window], style: &Style) -> String {
     let (Some(first), Some(last)) = (windows.first(), windows.last()) else { return String::new() };
     let kept = style.paint(style.symbol("█", "#"), Ink::Good);
     let lost = style.paint(style.symbol("░", "-"), Ink::Warning);
     let gaps = || windows.iter().zip(windows.iter().skip(1));
-    let cell = |at: i64| ((at - first.since) * CELLS / (last.at - first.since).max(1)).min(CELLS - 1);
+    let cell = |at: i64| ((at - first.since) * BAR_WIDTH / (last.at - first.since).max(1)).min(BAR_WIDTH - 1);
     // Also the shortest gap gets a cell.
     let has_gap =
         |number| gaps().any(|(before, after)| (cell(before.at)..=cell(after.since)).contains(&number));
-    let bar: String = (0..CELLS).map(|number| if has_gap(number) { lost.as_str() } else { &kept }).collect();
+    let bar: String =
+        (0..BAR_WIDTH).map(|number| if has_gap(number) { lost.as_str() } else { &kept }).collect();
     let mut text = format!(
         "{} {bar} {}\n  {kept} {}\n",
         time(first.since.min(first.at)),
@@ -74,7 +78,7 @@ mod tests {
             .map(|(first, last, since, until)| Window { first, last, since: at(since), at: at(until) });
         let style = Style { color: false, ascii: true, width: None, now: Timestamp::UNIX_EPOCH };
         assert_eq!(
-            draw(&windows, &style),
+            draw_timeline(&windows, &style),
             "2026-09-21 14:13:20 #########-##########--------########## 2026-09-22 00:46:40
   # 1 to 500 (2026-09-21 14:13:20 to 2026-09-21 16:43:20)
   - none between 500 and 520

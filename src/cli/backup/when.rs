@@ -3,7 +3,7 @@
 use jiff::Zoned;
 use quorate_backup::choose::{Request, Target};
 
-use super::time::{past, utc};
+use super::time::{format_utc, parse_past_time};
 use crate::terminal;
 
 /// The value of `--at`.
@@ -17,11 +17,11 @@ enum At {
 #[derive(clap::Args, Debug)]
 pub(crate) struct When {
     /// The state at the end of this revision of etcd: a backup's revision, or any revision with continuous backups.
-    #[arg(long, value_name = "REVISION", value_parser = revision, conflicts_with = "at")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_revision, conflicts_with = "at")]
     pub(crate) revision: Option<i64>,
     /// "latest" for the last state that is kept. With continuous backups, also a time: 14:03 or "yesterday 14:03" in the time zone
     /// of this machine, "2026-12-24 14:03:00 UTC", or "10 minutes ago".
-    #[arg(long, value_name = "TIME", value_parser = at, allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", value_parser = parse_point_in_time, allow_hyphen_values = true)]
     at: Option<At>,
     /// File name of a backup, as `backups` shows it. With --at or --revision, the backup to which the changes are applied.
     #[arg(long, value_name = "FILE", value_parser = file_name)]
@@ -98,12 +98,12 @@ impl When {
         };
         terminal::print_error(&format!(
             "--at is read as {local}{} UTC.",
-            utc(time.timestamp().as_millisecond())
+            format_utc(time.timestamp().as_millisecond())
         ));
     }
 }
 
-fn at(text: &str) -> Result<At, String> {
+fn parse_point_in_time(text: &str) -> Result<At, String> {
     match text.trim().to_lowercase().as_str() {
         "latest" | "now" => Ok(At::Latest),
         // The library would take UTC in its place.
@@ -112,12 +112,12 @@ fn at(text: &str) -> Result<At, String> {
         {
             Err(format!("TZ={} names no time zone: use one such as Europe/Berlin", zone.display()))
         }
-        _ => past(text, &Zoned::now()).map(At::Time),
+        _ => parse_past_time(text, &Zoned::now()).map(At::Time),
     }
 }
 
 /// Reads a number, also with separators between groups of three digits.
-fn revision(text: &str) -> Result<i64, String> {
+fn parse_revision(text: &str) -> Result<i64, String> {
     let groups: Vec<&str> = text.trim().split([',', '.', '_', ' ', '\'', '\u{a0}', '\u{202f}']).collect();
     let is_grouped = groups.iter().skip(1).all(|group| group.len() == 3);
     let number = groups.concat().parse().ok().filter(|number| is_grouped && *number > 0);
@@ -138,10 +138,10 @@ mod tests {
     #[test]
     fn a_revision_is_read_as_it_is_printed() {
         for text in ["1000000015", "1,000,000,015", "1.000.000.015", "1 000 000 015", "1_000_000_015"] {
-            assert_eq!(revision(text), Ok(1_000_000_015), "{text}");
+            assert_eq!(parse_revision(text), Ok(1_000_000_015), "{text}");
         }
         for text in ["", "0", "-5", "1,5", "1e9", "99999999999999999999"] {
-            assert!(revision(text).is_err(), "{text}");
+            assert!(parse_revision(text).is_err(), "{text}");
         }
     }
 }

@@ -80,14 +80,19 @@ impl Host {
     {
         let client = || self.client.clone();
         let api = namespace.map_or_else(|| Api::all(client()), |name| Api::namespaced(client(), name));
-        Objects { host: self, api, resource: resource::<K>(), namespace }
+        Objects { host: self, api, resource: resource_name::<K>(), namespace }
     }
 
     /// Those of a kind without namespaces.
     pub(crate) fn global<K: Resource<Scope = ClusterResourceScope, DynamicType = ()>>(
         &self,
     ) -> Objects<'_, K> {
-        Objects { host: self, api: Api::all(self.client.clone()), resource: resource::<K>(), namespace: None }
+        Objects {
+            host: self,
+            api: Api::all(self.client.clone()),
+            resource: resource_name::<K>(),
+            namespace: None,
+        }
     }
 
     /// Objects that may have fields of another version. Their resource has no group, so that a definition which an older
@@ -105,7 +110,7 @@ impl Host {
     }
 }
 
-fn resource<K: Resource<DynamicType = ()>>() -> String {
+fn resource_name<K: Resource<DynamicType = ()>>() -> String {
     format!("{}.{}", K::plural(&()), K::group(&())).trim_end_matches('.').to_owned()
 }
 

@@ -24,14 +24,14 @@ impl Selection {
     pub(super) fn load(&self) -> Result<Config, Problem> {
         if let Some(file) = &self.file {
             let missing = || Problem::Usage(format!("the kubeconfig {} does not exist", file.display()));
-            return self.select(&read(file)?.ok_or_else(missing)?);
+            return self.select(&read_file(file)?.ok_or_else(missing)?);
         }
         let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
         if !listed.is_empty() {
             let missing = || Problem::Usage(format!("no file in KUBECONFIG exists: {}", listed.display()));
-            return self.select(&merge(std::env::split_paths(&listed))?.ok_or_else(missing)?);
+            return self.select(&merge_files(std::env::split_paths(&listed))?.ok_or_else(missing)?);
         }
-        if let Some(kubeconfig) = merge(std::env::home_dir().map(|home| home.join(".kube/config")))? {
+        if let Some(kubeconfig) = merge_files(std::env::home_dir().map(|home| home.join(".kube/config")))? {
             return self.select(&kubeconfig);
         }
         Config::incluster().ok().filter(|_| self.context.is_none()).ok_or_else(|| {
@@ -42,33 +42,40 @@ impl Selection {
     fn select(&self, kubeconfig: &Kubeconfig) -> Result<Config, Problem> {
         let name = self.context.as_ref().filter(|name| !name.is_empty());
         let Some(name) = name.or(kubeconfig.current_context.as_ref()) else {
-            return Err(lacks(
+            return Err(incomplete_problem(
                 "current context; give --context, or set one with `kubectl config use-context`",
             ));
         };
         let context = kubeconfig.contexts.iter().find(|one| one.name == *name);
         let Some(context) = context.and_then(|one| one.context.as_ref()) else {
-            return Err(lacks(&format!("context {name}; see `kubectl config get-contexts`")));
+            return Err(incomplete_problem(&format!("context {name}; see `kubectl config get-contexts`")));
         };
         let cluster = kubeconfig.clusters.iter().find(|one| one.name == context.cluster);
         let Some(cluster) = cluster.and_then(|one| one.cluster.as_ref()) else {
-            return Err(lacks(&format!("cluster {}, which its context {name} names", context.cluster)));
+            return Err(incomplete_problem(&format!(
+                "cluster {}, which its context {name} names",
+                context.cluster
+            )));
         };
         let user = kubeconfig.auth_infos.iter().find(|one| Some(&one.name) == context.user.as_ref());
         let mut user = user.and_then(|one| one.auth_info.clone()).unwrap_or_default();
 
-        let details = ExecAuthCluster::try_from(cluster).map_err(|error| unusable(&error))?;
-        let Some(server) = server(cluster) else {
-            return Err(lacks(&format!("valid URL as the server of its cluster {}", context.cluster)));
+        let details = ExecAuthCluster::try_from(cluster).map_err(|error| unusable_problem(&error))?;
+        let Some(server) = server_url(cluster) else {
+            return Err(incomplete_problem(&format!(
+                "valid URL as the server of its cluster {}",
+                context.cluster
+            )));
         };
         let mut config = Config::new(server);
         if let Some(namespace) = context.namespace.clone() {
             config.default_namespace = namespace;
         }
-        config.root_cert = details.certificate_authority_data.as_deref().map(certificates).transpose()?;
+        config.root_cert =
+            details.certificate_authority_data.as_deref().map(parse_certificates).transpose()?;
         config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or_default();
         config.tls_server_name.clone_from(&cluster.tls_server_name);
-        config.proxy_url = proxy::choose(&config.cluster_url, cluster.proxy_url.as_deref(), |name| {
+        config.proxy_url = proxy::choose_proxy(&config.cluster_url, cluster.proxy_url.as_deref(), |name| {
             std::env::var(name).ok()
         })?;
         if let Some(plugin) = user.exec.as_mut().filter(|plugin| plugin.provide_cluster_info) {
@@ -80,17 +87,17 @@ impl Selection {
 }
 
 /// The files that exist, of which the first wins; `None` if there is none.
-fn merge(files: impl IntoIterator<Item = PathBuf>) -> Result<Option<Kubeconfig>, Problem> {
+fn merge_files(files: impl IntoIterator<Item = PathBuf>) -> Result<Option<Kubeconfig>, Problem> {
     let mut merged: Option<Kubeconfig> = None;
     for file in files {
-        if let Some(next) = read(&file)? {
-            merged = Some(merged.unwrap_or_default().merge(next).map_err(|error| unusable(&error))?);
+        if let Some(next) = read_file(&file)? {
+            merged = Some(merged.unwrap_or_default().merge(next).map_err(|error| unusable_problem(&error))?);
         }
     }
     Ok(merged)
 }
 
-fn read(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
+fn read_file(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
     let name = file.display();
     match Kubeconfig::read_from(file) {
         Ok(kubeconfig) => Ok(Some(without_empty_values(kubeconfig))),
@@ -103,7 +110,7 @@ fn read(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
             let line = error.location().map(|at| format!(" in line {}", at.line())).unwrap_or_default();
             Err(Problem::Usage(format!("the kubeconfig {name} is invalid{line}; correct it")))
         }
-        Err(error) => Err(unusable(&error)),
+        Err(error) => Err(unusable_problem(&error)),
     }
 }
 
@@ -138,21 +145,25 @@ fn without_empty_values(mut kubeconfig: Kubeconfig) -> Kubeconfig {
     kubeconfig
 }
 
-fn server(cluster: &Cluster) -> Option<Uri> {
+fn server_url(cluster: &Cluster) -> Option<Uri> {
     let server = cluster.server.as_deref()?;
     let url = if server.contains("://") { server.to_owned() } else { format!("https://{server}") };
     url.parse().ok().filter(|url: &Uri| url.host().is_some_and(|host| !host.is_empty()))
 }
 
-fn certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
+fn parse_certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>, Problem> {
     let all: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().map(|one| one.to_vec()).collect();
-    if all.is_empty() { Err(lacks("PEM certificate in its certificate-authority")) } else { Ok(all) }
+    if all.is_empty() {
+        Err(incomplete_problem("PEM certificate in its certificate-authority"))
+    } else {
+        Ok(all)
+    }
 }
 
-fn lacks(what: &str) -> Problem {
+fn incomplete_problem(what: &str) -> Problem {
     Problem::Usage(format!("the kubeconfig has no {what}"))
 }
 
-fn unusable(error: &KubeconfigError) -> Problem {
+fn unusable_problem(error: &KubeconfigError) -> Problem {
     Problem::Usage(format!("the kubeconfig cannot be used: {error}"))
 }

@@ -28,7 +28,7 @@ use crate::problem::Problem;
 
 /// A person may have to log in with a browser.
 const DEADLINE: Duration = Duration::from_mins(10);
-const LONGEST_OUTPUT: u64 = 1 << 20;
+const MAX_OUTPUT: u64 = 1 << 20;
 
 enum Source {
     Plugin(Box<ExecConfig>),
@@ -48,8 +48,10 @@ struct Credentials {
 }
 
 /// A client that logs in now, and again when its credentials have expired.
-pub(super) async fn client(mut config: Config, selection: Selection) -> Result<Client, Problem> {
-    let Some(source) = Source::take(&mut config.auth_info, selection) else { return plain(config) };
+pub(super) async fn client_with_login(mut config: Config, selection: Selection) -> Result<Client, Problem> {
+    let Some(source) = Source::take(&mut config.auth_info, selection) else {
+        return client_without_login(config);
+    };
     let current = Mutex::new(source.log_in(&config).await?);
     let namespace = config.default_namespace.clone();
     let shared = Arc::new((source, config, current));
@@ -70,8 +72,8 @@ pub(super) async fn client(mut config: Config, selection: Selection) -> Result<C
     Ok(Client::new(tower::service_fn(send), namespace))
 }
 
-fn plain(config: Config) -> Result<Client, Problem> {
-    proxy::client(config).map_err(|error| {
+fn client_without_login(config: Config) -> Result<Client, Problem> {
+    proxy::client_with_proxy(config).map_err(|error| {
         if matches!(error, kube::Error::Auth(_)) {
             return Problem::NoCredentials;
         }
@@ -118,7 +120,7 @@ impl Source {
             user.client_certificate_data = Some(encode(certificate));
             user.client_key_data = Some(encode(key).into());
         }
-        Ok((plain(config)?, credentials.expiration_timestamp))
+        Ok((client_without_login(config)?, credentials.expiration_timestamp))
     }
 }
 
@@ -158,7 +160,7 @@ async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     let mut output = Vec::new();
     let ended = async {
         if let Some(stdout) = child.stdout.take() {
-            stdout.take(LONGEST_OUTPUT).read_to_end(&mut output).await?;
+            stdout.take(MAX_OUTPUT).read_to_end(&mut output).await?;
         }
         child.wait().await
     };
@@ -208,13 +210,13 @@ fn stored_id_token(selection: &Selection) -> Result<Option<Credentials>, Problem
     let provider = selection.load()?.auth_info.auth_provider;
     let token = provider.and_then(|mut provider| provider.config.remove("id-token"));
     let Some(token) = token.filter(|token| !token.is_empty()) else { return Ok(None) };
-    let expires = expiry(&token);
+    let expires = token_expiry(&token);
     let valid = Credentials { token: Some(token), expiration_timestamp: expires, ..Credentials::default() };
     Ok(Some(valid).filter(|_| !has_expired(expires)))
 }
 
 /// The claim `exp` of a JSON Web Token.
-fn expiry(token: &str) -> Option<Timestamp> {
+fn token_expiry(token: &str) -> Option<Timestamp> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     Timestamp::from_second(serde_json::from_slice::<Value>(&claims).ok()?.get("exp")?.as_i64()?).ok()
 }

@@ -13,7 +13,7 @@ use quorate_api::duration::parse_any_unit;
 
 pub(crate) use self::host::{Host, Objects};
 use self::kubeconfig::Selection;
-use crate::terminal::quoted;
+use crate::terminal::shell_quote;
 
 /// The name of `--as` that every command has: in `ctl`, `--as` names an EtcdUser.
 pub(crate) const AS_USER: &str = "as-user";
@@ -40,7 +40,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "GROUP", requires = "impersonated")]
     as_group: Vec<String>,
     /// How long to wait for an answer of the Kubernetes API, such as 30s.
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = positive)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_positive_duration)]
     timeout: Duration,
 }
 
@@ -58,10 +58,13 @@ impl Options {
             config.auth_info.impersonate_groups = Some(self.as_group.clone());
         }
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let proxy = config.proxy_url.as_ref().map(|proxy| format!(" (through the proxy {})", shown(proxy)));
-        let address = shown(&config.cluster_url) + &proxy.unwrap_or_default();
+        let proxy = config
+            .proxy_url
+            .as_ref()
+            .map(|proxy| format!(" (through the proxy {})", url_without_login(proxy)));
+        let address = url_without_login(&config.cluster_url) + &proxy.unwrap_or_default();
         Ok(Host {
-            client: login::client(config, selection).await?,
+            client: login::client_with_login(config, selection).await?,
             namespace,
             address,
             timeout: self.timeout,
@@ -83,7 +86,7 @@ impl Options {
     }
 
     fn flags(&self, host: &Host, [context_flag, as_user, as_group]: [&str; 3]) -> String {
-        let flag = |name: &str, value: &str| format!(" --{name}={}", quoted(value));
+        let flag = |name: &str, value: &str| format!(" --{name}={}", shell_quote(value));
         let mut flags = format!("-n {}", host.namespace);
         flags.extend(self.context.iter().map(|context| flag(context_flag, context)));
         flags.extend(self.kubeconfig.iter().map(|file| flag("kubeconfig", &file.to_string_lossy())));
@@ -94,18 +97,18 @@ impl Options {
 }
 
 /// A URL without its user and password.
-fn shown(url: &Uri) -> String {
+fn url_without_login(url: &Uri) -> String {
     let address = url.authority().and_then(|all| all.as_str().rsplit('@').next()).unwrap_or_default();
     format!("{}://{address}{}", url.scheme_str().unwrap_or_default(), url.path().trim_end_matches('/'))
 }
 
 /// Parses the value of a flag.
-pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     parse_any_unit(text).ok_or("give a duration such as 500ms, 30s, 1h30m or 1d")
 }
 
-pub(crate) fn positive(text: &str) -> Result<Duration, &'static str> {
-    Some(duration(text)?).filter(|duration| !duration.is_zero()).ok_or("it must be longer than zero")
+pub(crate) fn parse_positive_duration(text: &str) -> Result<Duration, &'static str> {
+    Some(parse_duration(text)?).filter(|duration| !duration.is_zero()).ok_or("it must be longer than zero")
 }
 
 #[cfg(test)]
@@ -114,13 +117,13 @@ mod tests {
 
     #[test]
     fn a_deadline_is_a_duration_above_zero() {
-        assert_eq!(positive("1m30s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_positive_duration("1m30s"), Ok(Duration::from_secs(90)));
         assert_eq!(
-            ["500ms", "1d"].map(positive),
+            ["500ms", "1d"].map(parse_positive_duration),
             [Ok(Duration::from_millis(500)), Ok(Duration::from_hours(24))]
         );
         for wrong in ["", "10", "soon", "0s", "-3s"] {
-            assert!(positive(wrong).is_err(), "{wrong} was accepted");
+            assert!(parse_positive_duration(wrong).is_err(), "{wrong} was accepted");
         }
     }
 }

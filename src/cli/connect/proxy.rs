@@ -15,7 +15,7 @@ use tower::{BoxError, ServiceBuilder};
 use crate::problem::Problem;
 
 /// The proxy for a server. `configured` is the kubeconfig's, to which NO_PROXY does not apply.
-pub(super) fn choose(
+pub(super) fn choose_proxy(
     server: &Uri,
     configured: Option<&str>,
     variable: impl Fn(&str) -> Option<String>,
@@ -32,13 +32,13 @@ pub(super) fn choose(
     let is_direct = host == "localhost"
         || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
         || either("NO_PROXY").is_some_and(|list| {
-            list.to_lowercase().split(',').any(|entry| covers(entry.trim(), &host, port))
+            list.to_lowercase().split(',').any(|entry| entry_covers(entry.trim(), &host, port))
         });
     either(name).filter(|_| !is_direct).map(|url| parse(&url, name)).transpose()
 }
 
 /// Whether an entry of NO_PROXY applies to a server.
-fn covers(entry: &str, host: &str, port: u16) -> bool {
+fn entry_covers(entry: &str, host: &str, port: u16) -> bool {
     let address = host.parse::<IpAddr>().ok();
     if entry == "*" {
         return true;
@@ -91,7 +91,7 @@ fn parse(url: &str, origin: &str) -> Result<Uri, Problem> {
 }
 
 /// A client that uses the proxy of `config`, if that has one. kube sends no password to a SOCKS5 proxy.
-pub(super) fn client(config: Config) -> kube::Result<Client> {
+pub(super) fn client_with_proxy(config: Config) -> kube::Result<Client> {
     let socks = config.proxy_url.as_ref().filter(|proxy| proxy.scheme_str() == Some("socks5"));
     let login = socks.and_then(|proxy| proxy.authority()?.as_str().split_once('@')?.0.split_once(':'));
     let Some((proxy, (user, password))) = socks.zip(login) else { return Client::try_from(config) };
@@ -111,11 +111,11 @@ pub(super) fn client(config: Config) -> kube::Result<Client> {
 
 #[cfg(test)]
 mod tests {
-    use super::choose;
+    use super::choose_proxy;
 
     fn proxy(server: &str, configured: Option<&str>, variables: &[(&str, &str)]) -> String {
         let variable = |name: &str| variables.iter().find(|one| one.0 == name).map(|one| one.1.to_owned());
-        match choose(&server.parse().unwrap(), configured, variable) {
+        match choose_proxy(&server.parse().unwrap(), configured, variable) {
             Ok(proxy) => proxy.map(|proxy| proxy.to_string()).unwrap_or_default(),
             Err(problem) => problem.to_string(),
         }

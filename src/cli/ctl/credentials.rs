@@ -32,12 +32,12 @@ pub(super) struct CertificateFiles {
 
 /// Reads the client certificate of `cluster` from the Secret `name`.
 pub(crate) async fn identity_of(host: &Host, cluster: &str, name: &str) -> anyhow::Result<ClientIdentity> {
-    let secret = fetch(host, cluster, name).await?;
-    let [authority, certificate, key] = FILES.map(|(file, _)| field(&secret, name, file));
+    let secret = read_secret(host, cluster, name).await?;
+    let [authority, certificate, key] = FILES.map(|(file, _)| required_field(&secret, name, file));
     Ok(ClientIdentity { authority: authority?, certificate: certificate?, key: key? })
 }
 
-async fn fetch(host: &Host, cluster: &str, name: &str) -> anyhow::Result<Secret> {
+async fn read_secret(host: &Host, cluster: &str, name: &str) -> anyhow::Result<Secret> {
     let Some(secret) = host.objects().find(name).await? else {
         return Err(Problem::Other(format!(
             "the Secret {name} with the client certificate does not exist in namespace {} (yet); see \
@@ -50,7 +50,7 @@ async fn fetch(host: &Host, cluster: &str, name: &str) -> anyhow::Result<Secret>
 }
 
 /// A field of the Secret `name` that is not empty.
-fn field(secret: &Secret, name: &str, key: &str) -> Result<Vec<u8>, Problem> {
+fn required_field(secret: &Secret, name: &str, key: &str) -> Result<Vec<u8>, Problem> {
     let value = secret.data.as_ref().and_then(|data| data.get(key));
     let value = value.filter(|ByteString(value)| !value.is_empty()).map(|ByteString(value)| value.clone());
     value.ok_or_else(|| {
@@ -64,7 +64,7 @@ fn field(secret: &Secret, name: &str, key: &str) -> Result<Vec<u8>, Problem> {
 impl CertificateFiles {
     /// Stores the client certificate of `cluster` from the Secret `name`.
     pub(super) async fn fetch(host: &Host, cluster: &str, name: &str) -> anyhow::Result<Self> {
-        Self::store(&fetch(host, cluster, name).await?, name)
+        Self::store(&read_secret(host, cluster, name).await?, name)
     }
 
     /// Stores the certificate of an EtcdUser of `cluster`, and keeps its password.
@@ -84,13 +84,13 @@ impl CertificateFiles {
         })?;
         let secret_name = found.secret_name();
         let secret = host.objects_in::<Secret>(Some(namespace)).find(&secret_name).await?;
-        let secret = secret.filter(|secret| field(secret, &secret_name, "tls.crt").is_ok());
+        let secret = secret.filter(|secret| required_field(secret, &secret_name, "tls.crt").is_ok());
         let secret = secret.ok_or_else(|| {
             Problem::Other(format!("the Secret {secret_name} in {namespace} is missing or has no certificate; with tls.mode Secrets it needs spec.tls.caSecretRef; {see}"))
         })?;
         let mut files = Self::store(&secret, &secret_name)?;
         if found.spec.password {
-            let password = OsString::from_vec(field(&secret, &secret_name, "password")?);
+            let password = OsString::from_vec(required_field(&secret, &secret_name, "password")?);
             files.login = vec![("ETCDCTL_USER", found.etcd_name().into()), ("ETCDCTL_PASSWORD", password)];
         }
         Ok(files)
@@ -104,7 +104,7 @@ impl CertificateFiles {
             .tempdir()
             .context("could not make a private directory for the client certificate")?;
         for (key, _) in FILES {
-            write_private(&folder.path().join(key), &field(secret, name, key)?)
+            write_private(&folder.path().join(key), &required_field(secret, name, key)?)
                 .with_context(|| format!("could not store {key} for etcdctl"))?;
         }
         Ok(Self { folder, login: Vec::new() })

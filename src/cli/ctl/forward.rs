@@ -17,7 +17,7 @@ use crate::terminal;
 /// Address of the forwarded port.
 pub(super) const ADDRESS: &str = "127.0.0.1";
 /// Maximum number of simultaneous connections. etcdctl opens one or two; more have to wait.
-const CONNECTIONS: usize = 32;
+const MAX_CONNECTIONS: usize = 32;
 
 /// A forwarded port, which is closed when this is dropped.
 pub(crate) struct Forward {
@@ -40,28 +40,34 @@ impl Forward {
     }
 
     pub(crate) async fn to_port(host: &Host, pod: &str, target: u16) -> anyhow::Result<Self> {
-        let first = dial(host, pod, target).await?;
+        let first = open_port_forward(host, pod, target).await?;
         let listener =
             TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("could not listen on 127.0.0.1")?;
         let port = listener.local_addr().context("could not read the port that was opened")?.port();
-        let task = tokio::spawn(serve(listener, first, host.clone(), pod.to_owned(), target));
+        let task = tokio::spawn(forward_connections(listener, first, host.clone(), pod.to_owned(), target));
         Ok(Self { port, task })
     }
 }
 
-async fn dial(host: &Host, pod: &str, target: u16) -> Result<Portforwarder, Problem> {
+async fn open_port_forward(host: &Host, pod: &str, target: u16) -> Result<Portforwarder, Problem> {
     let pods = host.objects::<Pod>().subresource("portforward");
     pods.send("create", Some(pod), pods.api.portforward(pod, &[target])).await
 }
 
 /// Forwards every connection separately. The first one uses the connection that is already open.
-async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: String, target: u16) {
+async fn forward_connections(
+    listener: TcpListener,
+    first: Portforwarder,
+    host: Host,
+    pod: String,
+    target: u16,
+) {
     let mut ready = Some(first);
     let mut connections = JoinSet::new();
     // A client that retries would repeat the message without end.
     let reported = Arc::new(Once::new());
     loop {
-        while connections.len() >= CONNECTIONS {
+        while connections.len() >= MAX_CONNECTIONS {
             connections.join_next().await;
         }
         let Ok((socket, _)) = listener.accept().await else {
@@ -72,10 +78,10 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
         connections.spawn(async move {
             let opened = match ready {
                 Some(ready) => Ok(ready),
-                None => dial(&host, &pod, target).await,
+                None => open_port_forward(&host, &pod, target).await,
             };
             let failure = match opened {
-                Ok(way) => relay(socket, way, target).await,
+                Ok(way) => relay_data(socket, way, target).await,
                 Err(problem) => Some(problem.to_string()),
             };
             if let Some(failure) = failure {
@@ -93,7 +99,7 @@ async fn serve(listener: TcpListener, first: Portforwarder, host: Host, pod: Str
 }
 
 /// Copies data in both directions until one side ends. Returns the kubelet's error, if there is one.
-async fn relay(mut socket: TcpStream, mut way: Portforwarder, target: u16) -> Option<String> {
+async fn relay_data(mut socket: TcpStream, mut way: Portforwarder, target: u16) -> Option<String> {
     let mut stream = way.take_stream(target)?;
     let complaint = way.take_error(target)?;
     let failure = tokio::select! {

@@ -36,7 +36,7 @@ use crate::{clusters, connect, terminal};
 #[command(mut_arg("impersonated", |flag| flag.alias(None).long(connect::AS_USER)))]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     name: String,
     #[command(flatten)]
     connection: connect::Options,
@@ -67,30 +67,30 @@ const OWNED: [&str; 7] =
 const ALL: &str = "all";
 
 /// Time for etcdctl to release a lock or a lease after Ctrl-C, before it is killed.
-const FAREWELL: Duration = Duration::from_secs(10);
+const INTERRUPT_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Runs etcdctl and returns its exit code.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     refuse_owned(&arguments.rest)?;
     let host = arguments.connection.open().await?;
-    let cluster = clusters::read(&host, &arguments.name).await?;
+    let cluster = clusters::read_cluster(&host, &arguments.name).await?;
     let credentials = if let Some(user) = &arguments.user {
         Some(CertificateFiles::of_user(&host, &arguments.name, user).await?)
-    } else if let Some(secret) = secret(&cluster, &arguments.name, arguments.root)? {
+    } else if let Some(secret) = client_secret_name(&cluster, &arguments.name, arguments.root)? {
         Some(CertificateFiles::fetch(&host, &arguments.name, &secret).await?)
     } else {
         None
     };
     let members = match arguments.member.as_deref() {
         None => vec![any_member(&host, &cluster).await?],
-        Some(chosen) => choose(&cluster, chosen)?,
+        Some(chosen) => choose_members(&cluster, chosen)?,
     };
     let mut ended = 0;
     for member in &members {
         if members.len() > 1 {
             terminal::print_error(&format!("{member}:"));
         }
-        ended = ask(&arguments, &host, &cluster, credentials.as_ref(), member).await?;
+        ended = run_etcdctl(&arguments, &host, &cluster, credentials.as_ref(), member).await?;
         if ended != 0 {
             break;
         }
@@ -108,7 +108,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// The Secret with the client certificate to use; `None` without TLS.
-pub(crate) fn secret(cluster: &EtcdCluster, name: &str, root: bool) -> Result<Option<String>, Problem> {
+pub(crate) fn client_secret_name(
+    cluster: &EtcdCluster,
+    name: &str,
+    root: bool,
+) -> Result<Option<String>, Problem> {
     let secrets = cluster.spec.tls.secrets.as_ref();
     match (cluster.served_tls(), root) {
         (TlsMode::Disabled, _) => Ok(None),
@@ -128,7 +132,7 @@ pub(crate) fn secret(cluster: &EtcdCluster, name: &str, root: bool) -> Result<Op
 
 /// The members that `--member` selects, the leader last. A command such as defrag keeps a member from answering for a
 /// while, and with this order that causes one election at most.
-fn choose(cluster: &EtcdCluster, chosen: &str) -> Result<Vec<String>, Problem> {
+fn choose_members(cluster: &EtcdCluster, chosen: &str) -> Result<Vec<String>, Problem> {
     let status = cluster.status.as_ref();
     let mut members: Vec<&MemberStatus> = status.iter().flat_map(|status| &status.members).collect();
     members.sort_by_key(|member| member.role == "leader");
@@ -144,7 +148,7 @@ fn choose(cluster: &EtcdCluster, chosen: &str) -> Result<Vec<String>, Problem> {
 }
 
 /// Runs etcdctl against one member and returns its exit code.
-async fn ask(
+async fn run_etcdctl(
     arguments: &Arguments,
     host: &Host,
     cluster: &EtcdCluster,
@@ -170,7 +174,7 @@ async fn ask(
         }
     }
     let child = command.spawn().map_err(|error| not_started(&arguments.etcdctl, error))?;
-    Ok(code(signals.attend(child).await?))
+    Ok(shell_exit_code(signals.attend(child).await?))
 }
 
 fn refuse_owned(arguments: &[OsString]) -> Result<(), Problem> {
@@ -186,9 +190,9 @@ fn refuse_owned(arguments: &[OsString]) -> Result<(), Problem> {
 }
 
 /// The exit code that a shell would report.
-fn code(ended: ExitStatus) -> u8 {
-    const SIGNALLED: i32 = 128;
-    let code = ended.code().or_else(|| ended.signal().map(|signal| SIGNALLED + signal));
+fn shell_exit_code(ended: ExitStatus) -> u8 {
+    const SIGNAL_EXIT_BASE: i32 = 128;
+    let code = ended.code().or_else(|| ended.signal().map(|signal| SIGNAL_EXIT_BASE + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
@@ -292,7 +296,7 @@ impl Signals {
             // ended.
             kill_process(id, told).context("could not pass the signal on to etcdctl")?;
         }
-        if let Ok(ended) = tokio::time::timeout(FAREWELL, child.wait()).await {
+        if let Ok(ended) = tokio::time::timeout(INTERRUPT_GRACE_PERIOD, child.wait()).await {
             return ended.context(lost);
         }
         child.start_kill().context("could not stop etcdctl")?;
@@ -356,29 +360,31 @@ mod tests {
 
     #[test]
     fn root_comes_with_the_operators_certificate() {
-        let of = |tls: &Value, root| secret(&cluster(tls), "main", root).unwrap();
+        let of = |tls: &Value, root| client_secret_name(&cluster(tls), "main", root).unwrap();
         let (own, plain) = (json!({}), json!({"mode": "Disabled"}));
         assert_eq!(of(&own, false).as_deref(), Some("main-client"));
         assert_eq!(of(&own, true).as_deref(), Some("main-operator"));
         assert_eq!((of(&plain, false), of(&plain, true)), (None, None));
         let brought = json!({"mode": "Secrets", "secrets": {"server": "s", "peer": "p", "operator": "o"}});
         assert_eq!(of(&brought, true).as_deref(), Some("o"));
-        assert!(secret(&cluster(&brought), "main", false).unwrap_err().to_string().contains("--root"));
+        assert!(
+            client_secret_name(&cluster(&brought), "main", false).unwrap_err().to_string().contains("--root")
+        );
     }
 
     #[test]
     fn all_members_are_asked_the_leader_last() {
         let cluster = cluster(&json!({}));
-        assert_eq!(choose(&cluster, "all").unwrap(), ["main-1", "main-4", "main-0"]);
-        assert_eq!(choose(&cluster, "main-4").unwrap(), ["main-4"]);
+        assert_eq!(choose_members(&cluster, "all").unwrap(), ["main-1", "main-4", "main-0"]);
+        assert_eq!(choose_members(&cluster, "main-4").unwrap(), ["main-4"]);
         expect!["main-2 is not a member of main (members: main-1, main-4, main-0)"]
-            .assert_eq(&choose(&cluster, "main-2").unwrap_err().to_string());
+            .assert_eq(&choose_members(&cluster, "main-2").unwrap_err().to_string());
     }
 
     #[test]
     fn the_exit_code_is_the_programs() {
-        assert_eq!(code(ExitStatus::from_raw(4 << 8)), 4);
-        assert_eq!(code(ExitStatus::from_raw(9)), 137);
+        assert_eq!(shell_exit_code(ExitStatus::from_raw(4 << 8)), 4);
+        assert_eq!(shell_exit_code(ExitStatus::from_raw(9)), 137);
     }
 
     #[test]

@@ -26,10 +26,10 @@ use crate::connect::Host;
 use crate::problem::Problem;
 
 /// Most lines and bytes of a log, and most objects of a kind.
-const LINES: i64 = 5000;
-const BYTES: i64 = 16 << 20;
-const OBJECTS: u32 = 5000;
-const PODS: u32 = 20;
+const MAX_LOG_LINES: i64 = 5000;
+const MAX_LOG_BYTES: i64 = 16 << 20;
+const MAX_OBJECTS: u32 = 5000;
+const MAX_PODS: u32 = 20;
 const OPERATOR: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
 
 pub(super) struct Bundle {
@@ -89,7 +89,8 @@ impl Bundle {
         // The events come last, and are those of the objects before them.
         let (mut uids, mut schedules): (Vec<Value>, _) = (Vec::new(), Vec::new());
         for kind in kinds {
-            let (is_own, mut all) = (kind.group == quorate_api::GROUP, ListParams::default().limit(OBJECTS));
+            let (is_own, mut all) =
+                (kind.group == quorate_api::GROUP, ListParams::default().limit(MAX_OBJECTS));
             all.label_selector =
                 (!is_own && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
             // Users and mirrors may be in any namespace.
@@ -128,7 +129,7 @@ impl Bundle {
         // The other Pods of a schedule may run `du` or `history`, whose output has keys.
         for uid in schedules {
             let labels = format!("{}={uid},app.kubernetes.io/component=backup-changes", names::BACKUP_UID);
-            for pod in self.found(pods(host, Some(&host.namespace), &labels).await).unwrap_or_default() {
+            for pod in self.found(list_pods(host, Some(&host.namespace), &labels).await).unwrap_or_default() {
                 self.add_log(host, &pod, LogParams::default(), |line| Some(line.to_owned())).await?;
             }
         }
@@ -138,7 +139,7 @@ impl Bundle {
             line.split(|letter: char| !letter.is_alphanumeric() && !"-.".contains(letter))
                 .any(|found| found == word)
         };
-        for pod in self.found(pods(host, None, OPERATOR).await).unwrap_or_default() {
+        for pod in self.found(list_pods(host, None, OPERATOR).await).unwrap_or_default() {
             self.add_log(host, &pod, LogParams::default(), |line| {
                 (words(line, namespace) && words(line, name)).then(|| line.to_owned())
             })
@@ -155,7 +156,8 @@ impl Bundle {
         keep: impl Fn(&str) -> Option<String>,
     ) -> anyhow::Result<()> {
         let (name, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
-        let parameters = LogParams { tail_lines: Some(LINES), limit_bytes: Some(BYTES), ..parameters };
+        let parameters =
+            LogParams { tail_lines: Some(MAX_LOG_LINES), limit_bytes: Some(MAX_LOG_BYTES), ..parameters };
         let pods = host.objects_in::<Pod>(Some(&namespace)).subresource("log");
         let log = pods.send("get", Some(&name), pods.api.logs(&name, &parameters)).await;
         let Some(log) = self.found(log) else { return Ok(()) };
@@ -190,6 +192,10 @@ fn refers_to(object: &DynamicObject, namespace: &str, name: &str) -> bool {
     })
 }
 
-pub(super) async fn pods(host: &Host, namespace: Option<&str>, labels: &str) -> Result<Vec<Pod>, Problem> {
-    host.objects_in(namespace).list(&ListParams::default().labels(labels).limit(PODS)).await
+pub(super) async fn list_pods(
+    host: &Host,
+    namespace: Option<&str>,
+    labels: &str,
+) -> Result<Vec<Pod>, Problem> {
+    host.objects_in(namespace).list(&ListParams::default().labels(labels).limit(MAX_PODS)).await
 }

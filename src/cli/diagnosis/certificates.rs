@@ -3,24 +3,24 @@
 use etcd_client::MemberListResponse;
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_client::handshake::expiry;
+use quorate_client::handshake::probe_expiry;
 use quorate_diagnosis::doctor::Certificate;
-use quorate_diagnosis::doctor::certificates::{WARNING, expiries};
+use quorate_diagnosis::doctor::certificates::{WARNING, expiry_times};
 use quorate_etcd::address::Address;
 use quorate_etcd::survey::Survey;
 
-use super::source::answer;
+use super::source::wait_for_answer;
 use crate::reach::Members;
 
-pub(super) async fn read(members: &Members, survey: &Survey) -> Vec<Certificate> {
+pub(super) async fn read_certificates(members: &Members, survey: &Survey) -> Vec<Certificate> {
     let everyone: Vec<String> = members.addresses.keys().cloned().collect();
     let mut found = Vec::new();
     let mut served = Vec::new();
     if let Some(identity) = &members.dialer.identity {
         // A file of CAs may keep an old one beside its successor.
         let files = [
-            ("--cert", expiries(&identity.certificate).min()),
-            ("--cacert", expiries(&identity.authority).max()),
+            ("--cert", expiry_times(&identity.certificate).min()),
+            ("--cacert", expiry_times(&identity.authority).max()),
         ];
         found.extend(files.map(|(flag, expires)| Certificate {
             what: format!("The certificate in {flag}"),
@@ -49,7 +49,7 @@ pub(super) async fn read(members: &Members, survey: &Survey) -> Vec<Certificate>
         served.extend(url.and_then(of));
     }
     let ask = async |(what, address, needed_for): (String, Address, _)| {
-        let expires = expiry(&address, WARNING).await;
+        let expires = probe_expiry(&address, WARNING).await;
         let expires = expires.map(|seconds| Timestamp::from_second(i64::try_from(seconds?).ok()?).ok());
         Certificate { what, expires, needed_for }
     };
@@ -61,5 +61,5 @@ pub(super) async fn read(members: &Members, survey: &Survey) -> Vec<Certificate>
 async fn member_list(members: &Members, survey: &Survey) -> Option<MemberListResponse> {
     let (name, _) = survey.iter().find(|(_, answer)| answer.is_ok())?;
     let mut client = members.dialer.connect(members.addresses.get(name)?).await.ok()?;
-    answer(client.member_list()).await.ok()?
+    wait_for_answer(client.member_list()).await.ok()?
 }

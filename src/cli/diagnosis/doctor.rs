@@ -12,7 +12,7 @@ use quorate_api::reason::Reason;
 use quorate_client::survey::survey;
 use quorate_diagnosis::doctor::agreement::{Data, name_of};
 use quorate_diagnosis::doctor::{Check, Facts, Finding, Member, Report};
-use quorate_etcd::hash::{CompactionHashes, Depth, groups};
+use quorate_etcd::hash::{CompactionHashes, Depth, group_by_hash};
 use quorate_etcd::metrics::COMPACTED;
 use quorate_etcd::survey::Answer;
 use quorate_plan::names;
@@ -21,24 +21,24 @@ use serde_json::{Value, json};
 
 use super::bundle;
 use super::bundle::Bundle;
-use super::screen::paragraph;
-use super::source::{leases, metrics, parsed, quota_in_status, require_status};
-use crate::comparison::{compare, settled, stored_hashes};
+use super::screen::format_paragraph;
+use super::source::{count_leases, parse_metrics, quota_in_status, read_metrics, require_status};
+use crate::comparison::{compare_voters, stored_hashes, survey_until_stable};
 use crate::exit::Exit;
 use crate::fences::{read_abandoned_copies, read_orphans};
 use crate::output::Output;
 use crate::reach::{Members, MetricsUrls, Target};
-use crate::style::{Ink, Style, printable};
+use crate::style::{Ink, Style, strip_control_characters};
 use crate::terminal::Appearance;
 use crate::{problem, status, terminal};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
-    #[arg(value_name = "NAME", required_unless_present = "endpoints", conflicts_with = "endpoints", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", required_unless_present = "endpoints", conflicts_with = "endpoints", value_parser = crate::object_name::parse_cluster)]
     name: Option<String>,
     /// How long to measure; from 1s to 1h. etcd probes its peers every 30 s.
-    #[arg(long, value_name = "DURATION", default_value = "35s", value_parser = super::top::interval)]
+    #[arg(long, value_name = "DURATION", default_value = "35s", value_parser = super::top::parse_interval)]
     interval: Duration,
     /// Also write a new ZIP file for a bug report: findings, objects, events, logs and metrics, without Secrets or etcd's values.
     #[arg(long, value_name = "FILE")]
@@ -71,10 +71,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if let Some(name) = name {
         let host = target.connection.open().await?;
         let cluster = status::freshness::read_one(&host, name).await?;
-        facts.schedules = status::backups::schedules(&host, name).await.ok();
+        facts.schedules = status::backups::list_schedules(&host, name).await.ok();
         let members =
             format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
-        pods = bundle::pods(&host, Some(&host.namespace), &members).await.unwrap_or_else(|problem| {
+        pods = bundle::list_pods(&host, Some(&host.namespace), &members).await.unwrap_or_else(|problem| {
             unchecked.push(format!("the members' memory: {problem}"));
             Vec::new()
         });
@@ -84,11 +84,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let mut abandoned = Vec::new();
     match arguments.metrics.open(target, name.as_deref()).await {
         Ok(members) => {
-            facts.members = observe(&members, &arguments, &pods, bundle.as_mut()).await?;
+            facts.members = observe_members(&members, &arguments, &pods, bundle.as_mut()).await?;
             let survey = facts.survey();
-            facts.leases = leases(&members).await;
+            facts.leases = count_leases(&members).await;
             if name.is_none() {
-                facts.certificates = super::certificates::read(&members, &survey).await;
+                facts.certificates = super::certificates::read_certificates(&members, &survey).await;
                 facts.shares_port = shares_port(&members).await;
             }
             // Only now, so that its requests are not in the metrics.
@@ -108,7 +108,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         // The status and the bundle matter most when no member runs.
         Err(error) if name.is_some() => {
             unchecked.push(format!("the members: {error:#}"));
-            unreached = Some(problem::exit(&error));
+            unreached = Some(problem::exit_code(&error));
         }
         Err(error) => return Err(error),
     }
@@ -116,7 +116,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let mut report = Report::of(&facts);
     report.unchecked.extend(unchecked);
     report.advice.extend(advice);
-    if let Some(cause) = facts.cluster.as_ref().and_then(status::outdated) {
+    if let Some(cause) = facts.cluster.as_ref().and_then(status::why_outdated) {
         report.add(Check::Outdated, format!("The status of the EtcdCluster is out of date: {cause}."));
     }
     if let Some((host, _)) = &kubernetes {
@@ -182,31 +182,32 @@ async fn compare_data(
     if is_large && depth == Depth::Keys {
         terminal::print_error("Comparing the members' keys.");
     }
-    let data = compare(members, survey, depth).await;
+    let data = compare_voters(members, survey, depth).await;
     let are_equal = matches!(&data, Data::Compared(compared) if !compared.differs());
     let advice = suspect.filter(|_| are_equal).map(|CompactionHashes { revision, hashes, .. }| {
 let names = |group: &BTreeSet<_>| group.iter().map(|id| name_of(survey, *id)).collect::<Vec<_>>().join(", ");
-let sides = groups(&hashes).iter().map(names).collect::<Vec<_>>().join(" against ");
+let sides = group_by_hash(&hashes).iter().map(names).collect::<Vec<_>>().join(" against ");
 format!("The members' keys are equal now, but they had different hashes at the compaction to revision {revision}: {sides}. Check their disks.")
 });
     (data, advice)
 }
 
-async fn observe(
+async fn observe_members(
     members: &Members,
     arguments: &Arguments,
     pods: &[Pod],
     mut bundle: Option<&mut Bundle>,
 ) -> anyhow::Result<Vec<Member>> {
     require_status(&members.survey)?;
-    let before = metrics(members).await;
+    let before = read_metrics(members).await;
     if before.iter().any(Result::is_ok) {
         terminal::print_error(&format!("Measuring for {} s.", arguments.interval.as_secs()));
         tokio::time::sleep(arguments.interval).await;
     }
     // A member may have ended meanwhile.
-    let (after, answers) = tokio::join!(metrics(members), survey(members.addresses.clone(), &members.dialer));
-    let answers = settled(members, answers).await;
+    let (after, answers) =
+        tokio::join!(read_metrics(members), survey(members.addresses.clone(), &members.dialer));
+    let answers = survey_until_stable(members, answers).await;
     let quotas = join_all(answers.keys().map(|name| quota_in_status(members, name)));
     let mut all = Vec::new();
     for (((name, answer), (before, after)), quota) in
@@ -218,7 +219,7 @@ async fn observe(
             }
         }
         let (metrics, pod) = (
-            parsed(before).and_then(|before| Ok((before, parsed(after)?))),
+            parse_metrics(before).and_then(|before| Ok((before, parse_metrics(after)?))),
             pods.iter().find(|pod| pod.name_any() == *name),
         );
         all.push(Member {
@@ -226,7 +227,7 @@ async fn observe(
             answer: answer.clone(),
             metrics,
             memory: pod.and_then(memory_limit),
-            killed: pod.and_then(killed),
+            killed: pod.and_then(last_kill_time),
             quota,
         });
     }
@@ -237,7 +238,7 @@ async fn observe(
             answer: Err(silence()),
             metrics: Err(silence()),
             memory: None,
-            killed: killed(pod),
+            killed: last_kill_time(pod),
             quota: None,
         });
     }
@@ -249,7 +250,7 @@ async fn shares_port(members: &Members) -> bool {
     quorate_client::http::read_from(address, Some(identity), "/version").await.is_ok()
 }
 
-fn killed(pod: &Pod) -> Option<Timestamp> {
+fn last_kill_time(pod: &Pod) -> Option<Timestamp> {
     let etcd =
         pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "etcd")?;
     let ends =
@@ -261,10 +262,10 @@ fn killed(pod: &Pod) -> Option<Timestamp> {
 fn as_json(report: &Report, cluster: Option<&str>) -> Value {
     let finding = |Finding { check, evidence }: &Finding| {
         let severity = if check.is_critical() { "critical" } else { "warning" };
-        let evidence: Value = evidence.iter().map(|text| printable(text)).collect();
+        let evidence: Value = evidence.iter().map(|text| strip_control_characters(text)).collect();
         json!({"finding": check.name(), "severity": severity, "evidence": evidence, "remedy": check.remedy(cluster)})
     };
-    let unchecked: Value = report.unchecked.iter().map(|text| printable(text)).collect();
+    let unchecked: Value = report.unchecked.iter().map(|text| strip_control_characters(text)).collect();
     json!({"findings": report.findings.iter().map(finding).collect::<Value>(), "notChecked": unchecked, "advice": report.advice})
 }
 
@@ -275,7 +276,9 @@ fn as_text(report: &Report, cluster: Option<&str>, style: &Style) -> String {
             if check.is_critical() { ("CRITICAL", Ink::Bad) } else { ("WARNING", Ink::Warning) };
         let mut text =
             format!("{} {}\n", style.paint(severity, ink), style.paint(&check.name(), Ink::Heading));
-        text.extend(evidence.iter().map(|line| format!("  {}\n", style.wrap(&printable(line), 2))));
+        text.extend(
+            evidence.iter().map(|line| format!("  {}\n", style.wrap(&strip_control_characters(line), 2))),
+        );
         parts.push(format!("{text}  {} {}\n", style.symbol("→", ">"), style.wrap(&check.remedy(cluster), 4)));
     }
     if report.findings.is_empty() {
@@ -291,10 +294,12 @@ fn as_text(report: &Report, cluster: Option<&str>, style: &Style) -> String {
             report
                 .unchecked
                 .iter()
-                .map(|what| paragraph(&format!("Not checked: {}.", printable(what)), style))
+                .map(|what| {
+                    format_paragraph(&format!("Not checked: {}.", strip_control_characters(what)), style)
+                })
                 .collect(),
         );
     }
-    parts.extend(report.advice.iter().map(|advice| paragraph(&format!("Advice: {advice}"), style)));
+    parts.extend(report.advice.iter().map(|advice| format_paragraph(&format!("Advice: {advice}"), style)));
     parts.join("\n")
 }

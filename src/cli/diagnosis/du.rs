@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_backup::choose::{Request, timelines};
+use quorate_backup::choose::{Request, timelines_of_cluster};
 use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::tree::{Row, RowKind};
 use quorate_diagnosis::usage::{Size, Usage};
@@ -14,12 +14,14 @@ use quorate_report::grouped;
 use serde_json::{Value, json};
 
 use super::Prefixes;
-use super::screen::{headings, name, paragraph, plain, row_json, section, share, size};
-use super::source::{Source, is_outage, metrics_of, parsed, quota_in_status};
+use super::screen::{
+    format_paragraph, format_section, format_size, heading_cells, name_cell, plain_cell, row_json, share_cell,
+};
+use super::source::{Source, is_outage, metrics_of, parse_metrics, quota_in_status};
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
-use crate::backup::state::{newest, refused};
-use crate::backup::time::utc;
+use crate::backup::state::{explain_refusal, named_or_newest};
+use crate::backup::time::format_utc;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
@@ -30,12 +32,12 @@ use crate::{connect, terminal};
 
 const NEEDS: &str = "A snapshot needs the role root. Log in as root, or read a backup with --from";
 /// Rows of the keys with most history.
-const KEYS: usize = 5;
+const MAX_KEY_ROWS: usize = 5;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster. A follower sends a snapshot, which needs room in the temporary directory.
-    #[arg(value_name = "NAME", required_unless_present_any = ["from", "endpoints"], conflicts_with = "endpoints", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", required_unless_present_any = ["from", "endpoints"], conflicts_with = "endpoints", value_parser = crate::object_name::parse_cluster)]
     name: Option<String>,
     /// Read this snapshot or copy of member/snap/db instead; or the newest backup in this directory or bucket.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["schedule", "backup"])]
@@ -44,7 +46,7 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "name")]
     backup: bool,
     /// Show the growth since the last backup that is this old, such as 6h or 1d. It is in --from, or else in the schedule's store.
-    #[arg(long, value_name = "DURATION", value_parser = connect::positive)]
+    #[arg(long, value_name = "DURATION", value_parser = connect::parse_positive_duration)]
     since: Option<Duration>,
     /// Name of the cluster whose backups are read, if the store holds several clusters.
     #[arg(long, value_name = "NAME", requires = "from")]
@@ -82,10 +84,10 @@ struct Quota {
     has_alarm: bool,
 }
 
-async fn quota(members: &Members, member: &str) -> Option<Quota> {
+async fn read_quota(members: &Members, member: &str) -> Option<Quota> {
     let bytes = match quota_in_status(members, member).await {
         Some(bytes) => bytes,
-        None => parsed(&metrics_of(members, member).await).ok()?.whole(QUOTA)?,
+        None => parse_metrics(&metrics_of(members, member).await).ok()?.whole(QUOTA)?,
     };
     let has_alarm = members
         .survey
@@ -96,7 +98,7 @@ async fn quota(members: &Members, member: &str) -> Option<Quota> {
     (bytes > 0).then_some(Quota { bytes, has_alarm })
 }
 
-async fn running(arguments: &Arguments) -> anyhow::Result<(Source, Option<Quota>)> {
+async fn read_from_running_cluster(arguments: &Arguments) -> anyhow::Result<(Source, Option<Quota>)> {
     let hint = "the members cannot be reached; --backup and --from need none";
     let members = arguments
         .metrics
@@ -104,7 +106,7 @@ async fn running(arguments: &Arguments) -> anyhow::Result<(Source, Option<Quota>
         .await
         .map_err(|error| if is_outage(&error) { error.context(hint) } else { error })?;
     let source = Source::snapshot(&members, NEEDS).await?;
-    let quota = quota(&members, &source.name).await;
+    let quota = read_quota(&members, &source.name).await;
     Ok((source, quota))
 }
 
@@ -129,8 +131,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         _ => None,
     };
     let (source, quota) = match place.as_ref().filter(|_| !is_live) {
-        Some(place) => (Source::backup(place, &newest(place, &request).await?).await?, None),
-        None => running(&arguments).await?,
+        Some(place) => (Source::backup(place, &named_or_newest(place, &request).await?).await?, None),
+        None => read_from_running_cluster(&arguments).await?,
     };
     let grouping = prefixes.grouping();
     let mut usage = source.read(|file| Usage::of(file, &grouping))?;
@@ -178,28 +180,28 @@ async fn earlier_backup(place: &Location, request: &Request, age: Duration) -> a
         );
     }
     let catalog = place.catalog_for(request).await?;
-    let timelines =
-        timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
+    let timelines = timelines_of_cluster(&catalog, request)
+        .map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
     let backups = || timelines.iter().flat_map(|timeline| &timeline.backups);
     let then =
         Timestamp::now().as_millisecond().saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));
     let found =
         backups().filter(|backup| backup.made <= then).max_by_key(|backup| backup.made).ok_or_else(|| {
             let oldest = backups().map(|backup| backup.made).min();
-            let oldest =
-                oldest.map(|made| format!("; the oldest is of {} UTC. Give a shorter --since", utc(made)));
+            let oldest = oldest
+                .map(|made| format!("; the oldest is of {} UTC. Give a shorter --since", format_utc(made)));
             Problem::Other(format!(
                 "{} has no backup of Quorate from before {} UTC{}",
                 place.here(),
-                utc(then),
+                format_utc(then),
                 oldest.unwrap_or_default()
             ))
         })?;
     Ok((found.file.clone(), found.made))
 }
 
-fn signed(bytes: i64) -> String {
-    format!("{}{}", if bytes < 0 { '-' } else { '+' }, size(bytes.unsigned_abs()))
+fn format_signed_size(bytes: i64) -> String {
+    format!("{}{}", if bytes < 0 { '-' } else { '+' }, format_size(bytes.unsigned_abs()))
 }
 
 impl Report {
@@ -211,8 +213,8 @@ impl Report {
     fn text(&self, style: &Style) -> String {
         let Self { source, earlier, usage, .. } = self;
         let [whole, live, history, overhead, free] =
-            [usage.bytes, usage.all.live, usage.all.history, self.overhead(), usage.free].map(size);
-        let mut text = paragraph(
+            [usage.bytes, usage.all.live, usage.all.history, self.overhead(), usage.free].map(format_size);
+        let mut text = format_paragraph(
             &format!(
                 "{source} at revision {}: {} key{}",
                 grouped(usage.revision),
@@ -221,33 +223,36 @@ impl Report {
             ),
             style,
         );
-        text += &paragraph(
+        text += &format_paragraph(
             &format!("{whole} = {live} live + {history} history + {overhead} overhead + {free} free pages"),
             style,
         );
         let (leases, lease_bytes) = usage.leases;
         if lease_bytes > 0 && lease_bytes >= usage.bytes / 20 {
-            text += &paragraph(
-                &format!("{} of the overhead are {} leases.", size(lease_bytes), grouped(leases)),
+            text += &format_paragraph(
+                &format!("{} of the overhead are {} leases.", format_size(lease_bytes), grouped(leases)),
                 style,
             );
         }
         if let Some(Quota { bytes, has_alarm }) = self.quota {
             let alarm = if has_alarm { " etcd refuses writes: it has raised the alarm NOSPACE." } else { "" };
             let percent = usage.bytes.saturating_mul(100) / bytes;
-            text += &paragraph(&format!("That is {percent}% of the quota of {}.{alarm}", size(bytes)), style);
+            text += &format_paragraph(
+                &format!("That is {percent}% of the quota of {}.{alarm}", format_size(bytes)),
+                style,
+            );
         }
         if let Some((_, made)) = earlier {
-            text += &paragraph(
+            text += &format_paragraph(
                 &format!(
                     "Live and history: {} since the backup of {} UTC",
-                    signed(usage.all.growth()),
-                    utc(*made)
+                    format_signed_size(usage.all.growth()),
+                    format_utc(*made)
                 ),
                 style,
             );
         }
-        let head = headings(&[
+        let head = heading_cells(&[
             if earlier.is_some() { "GROWTH" } else { "SHARE" },
             "LIVE",
             "HISTORY",
@@ -257,22 +262,36 @@ impl Report {
         let row = |row: &Row<Size>| {
             let Size { keys, live, history, .. } = row.sum;
             let first = if earlier.is_some() {
-                plain(signed(row.sum.growth()))
+                plain_cell(format_signed_size(row.sum.growth()))
             } else {
-                share(row.sum.bytes(), usage.prefixes.sum().bytes() + usage.leases.1, style)
+                share_cell(row.sum.bytes(), usage.prefixes.sum().bytes() + usage.leases.1, style)
             };
-            vec![first, plain(size(live)), plain(size(history)), plain(grouped(keys)), name(row)]
+            vec![
+                first,
+                plain_cell(format_size(live)),
+                plain_cell(format_size(history)),
+                plain_cell(grouped(keys)),
+                name_cell(row),
+            ]
         };
-        text += &section(&[head].into_iter().chain(self.rows.iter().map(row)).collect::<Vec<_>>(), style);
-        let key = |bytes: u64, key: &[u8]| vec![plain(size(bytes)), plain(escaped(key))];
+        text +=
+            &format_section(&[head].into_iter().chain(self.rows.iter().map(row)).collect::<Vec<_>>(), style);
+        let key = |bytes: u64, key: &[u8]| vec![plain_cell(format_size(bytes)), plain_cell(escaped(key))];
         let largest = usage.largest.iter().map(|(bytes, name)| key(*bytes, name));
-        text += &section(
-            &[headings(&["   LIVE", "LARGEST KEYS"])].into_iter().chain(largest).collect::<Vec<_>>(),
+        text += &format_section(
+            &[heading_cells(&["   LIVE", "LARGEST KEYS"])].into_iter().chain(largest).collect::<Vec<_>>(),
             style,
         );
-        let most = usage.history.heaviest(KEYS).into_iter().map(|row| vec![plain(size(row.sum)), name(&row)]);
-        text += &section(
-            &[headings(&["HISTORY", "KEYS WITH MOST HISTORY"])].into_iter().chain(most).collect::<Vec<_>>(),
+        let most = usage
+            .history
+            .heaviest(MAX_KEY_ROWS)
+            .into_iter()
+            .map(|row| vec![plain_cell(format_size(row.sum)), name_cell(&row)]);
+        text += &format_section(
+            &[heading_cells(&["HISTORY", "KEYS WITH MOST HISTORY"])]
+                .into_iter()
+                .chain(most)
+                .collect::<Vec<_>>(),
             style,
         );
         let note = match self.rows.as_slice() {
@@ -287,7 +306,7 @@ impl Report {
             }
             _ => return text,
         };
-        format!("{text}\n{}", paragraph(note, style))
+        format!("{text}\n{}", format_paragraph(note, style))
     }
 
     fn json(&self) -> Value {
@@ -295,7 +314,7 @@ impl Report {
         let sums = |size: Size| json!({"keys": size.keys, "liveBytes": size.live, "historyBytes": size.history, "growthBytes": earlier.as_ref().map(|_| size.growth())});
         let most_history = usage
             .history
-            .heaviest(KEYS)
+            .heaviest(MAX_KEY_ROWS)
             .into_iter()
             .map(|row| json!({"key": escaped(&row.prefix), "historyBytes": row.sum}));
         json!({

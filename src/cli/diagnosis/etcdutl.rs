@@ -11,7 +11,7 @@ use crate::problem::Problem;
 
 /// Where the guard looks for it: on the PATH, and in the directory of etcd's own images.
 const PROGRAMS: [&str; 2] = ["etcdutl", "/usr/local/bin/etcdutl"];
-const LONGEST_ERROR_BYTES: u64 = 1024;
+const MAX_ERROR_BYTES: u64 = 1024;
 
 /// The image of a running member, if it lacks the program. etcd's own images are not tried.
 pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Result<Option<String>, Problem> {
@@ -32,7 +32,7 @@ pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Resul
             // CRI-O has the runtime's error only there.
             let mut errors = String::new();
             if let Some(stream) = process.stderr() {
-                drop(stream.take(LONGEST_ERROR_BYTES).read_to_string(&mut errors).await);
+                drop(stream.take(MAX_ERROR_BYTES).read_to_string(&mut errors).await);
             }
             let status = match process.take_status() {
                 Some(status) => status.await,

@@ -12,7 +12,7 @@ use futures::TryStreamExt as _;
 use jiff::Timestamp;
 use quorate_api::cluster::ClusterState;
 use quorate_backup::change_log::Piece;
-use quorate_backup::choose::{Request, timelines};
+use quorate_backup::choose::{Request, timelines_of_cluster};
 use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::history::{Change, History};
 use quorate_diagnosis::prefix_history::PrefixHistory;
@@ -22,12 +22,14 @@ use quorate_report::grouped;
 use serde_json::{Value, json};
 
 use super::prefix_history;
-use super::screen::{WIDEST, cut, headings, lines, paragraph, plain, size};
-use super::source::{Source, answer, at_any, is_outage};
+use super::screen::{
+    WIDEST, cut_middle, format_paragraph, format_size, heading_cells, plain_cell, table_lines,
+};
+use super::source::{Source, at_any, is_outage, wait_for_answer};
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
-use crate::backup::state::{newest, refused};
-use crate::backup::time::utc;
+use crate::backup::state::{explain_refusal, named_or_newest};
+use crate::backup::time::format_utc;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
@@ -102,7 +104,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             .into());
         }
     };
-    let name = name.map(|name| crate::object_name::cluster(name)).transpose().map_err(Problem::Usage)?;
+    let name =
+        name.map(|name| crate::object_name::parse_cluster(name)).transpose().map_err(Problem::Usage)?;
     let name = name.as_ref();
     let Key(key) = text.parse().map_err(|why| Problem::Usage(format!("the key cannot be read: {why}")))?;
     if key.is_empty() {
@@ -121,7 +124,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let mut history = History::new(key, arguments.limit.into(), arguments.values);
     let asked = async {
-        let Some(members) = open(&arguments, name).await? else { return Ok(None) };
+        let Some(members) = connect_to_members(&arguments, name).await? else { return Ok(None) };
         anyhow::Ok(Some((ask_etcd(&members, &mut history).await?, members)))
     };
     let (present, members) = unless_outage(asked.await, &arguments, place.is_some())?.unzip();
@@ -132,7 +135,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if let Some(place) =
         place.as_ref().filter(|place| place.name.is_some() || present.is_none() && !is_complete)
     {
-        Source::backup(place, &newest(place, &request).await?)
+        Source::backup(place, &named_or_newest(place, &request).await?)
             .await?
             .read(|file| history.add_database(file))?;
     }
@@ -150,7 +153,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 }
 
 /// `None` if only a backup is to be read.
-async fn open(arguments: &Arguments, name: Option<&String>) -> anyhow::Result<Option<Members>> {
+async fn connect_to_members(arguments: &Arguments, name: Option<&String>) -> anyhow::Result<Option<Members>> {
     if name.is_none() && !arguments.target.is_foreign() {
         return Ok(None);
     }
@@ -186,7 +189,7 @@ async fn of_prefix(
     request: &Request,
 ) -> anyhow::Result<Exit> {
     let answering = async {
-        let Some(members) = open(arguments, name).await? else { return Ok(None) };
+        let Some(members) = connect_to_members(arguments, name).await? else { return Ok(None) };
         if let Some(Err(silence)) = members.survey.values().min_by_key(|answer| answer.is_err()) {
             return Err(Problem::Other(format!("no member answers: {silence}")).into());
         }
@@ -194,7 +197,7 @@ async fn of_prefix(
     };
     let members = unless_outage(answering.await, arguments, place.is_some())?;
     let history = PrefixHistory::new(prefix.clone(), arguments.limit.into());
-    let changes = prefix_history::read(history, members.as_ref(), place, request).await?;
+    let changes = prefix_history::read_all_changes(history, members.as_ref(), place, request).await?;
     if arguments.output.is_json() {
         arguments.output.json(&changes.as_json(&prefix))?;
     } else {
@@ -211,8 +214,8 @@ async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Resu
     }
     let host = arguments.target.connection.open().await?;
     // Without the permission to list them, etcd's own history is left.
-    let schedules = status::backups::schedules(&host, name).await.unwrap_or_default();
-    let is_hibernated = clusters::read(&host, name).await?.spec.state == ClusterState::Hibernated;
+    let schedules = status::backups::list_schedules(&host, name).await.unwrap_or_default();
+    let is_hibernated = clusters::read_cluster(&host, name).await?.spec.state == ClusterState::Hibernated;
     let Some(schedule) = arguments.choice.continuous(schedules, host, name)? else { return Ok(None) };
     let mut flags = [arguments.output.arguments(), arguments.appearance.arguments()].concat();
     flags.extend([format!("--cluster={name}"), format!("--limit={}", arguments.limit)]);
@@ -234,7 +237,7 @@ async fn ask_etcd(members: &Members, history: &mut History) -> anyhow::Result<Pr
         let (mut keys, mut options) =
             (client.kv_client().max_decoding_message_size(64 << 20), GetOptions::new());
         let (mut present, mut before) = (Present { cluster_id: 0, modified: None }, i64::MAX);
-        while let Some(found) = answer(keys.get(history.key(), Some(options))).await? {
+        while let Some(found) = wait_for_answer(keys.get(history.key(), Some(options))).await? {
             present.cluster_id = found.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
             let Some(pair) = found.kvs().first().filter(|pair| (2..before).contains(&pair.mod_revision()))
             else {
@@ -265,8 +268,8 @@ async fn read_changes(
     if let Some(why) = catalog.describe_unread() {
         crate::terminal::print_error(&format!("Some changes may be missing: {why}"));
     }
-    let timelines =
-        timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
+    let timelines = timelines_of_cluster(&catalog, request)
+        .map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
     // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
     let timeline = timelines
         .iter()
@@ -290,7 +293,7 @@ async fn read_changes(
     Ok(())
 }
 
-fn word(change: &Change) -> &'static str {
+fn change_label(change: &Change) -> &'static str {
     match change.version {
         0 => "deleted",
         1 => "created",
@@ -299,7 +302,7 @@ fn word(change: &Change) -> &'static str {
 }
 
 /// The changes that are shown, each with the one before it if that is known.
-fn shown<'a>(history: &'a History, arguments: &Arguments) -> Vec<(&'a Change, Option<&'a Change>)> {
+fn changes_to_show<'a>(history: &'a History, arguments: &Arguments) -> Vec<(&'a Change, Option<&'a Change>)> {
     let earlier = history.changes().skip(1).map(Some).chain([None]);
     history.changes().zip(earlier).take(arguments.limit.into()).collect()
 }
@@ -308,7 +311,7 @@ fn as_json(history: &History, arguments: &Arguments, present: Option<Present>) -
     let change = |(change, _): (&Change, _)| {
         json!({
             "revision": change.revision,
-            "change": word(change),
+            "change": change_label(change),
             "version": change.version,
             "bytes": change.bytes,
             "lease": (change.lease != 0).then(|| format!("{:016x}", change.lease)),
@@ -317,15 +320,15 @@ fn as_json(history: &History, arguments: &Arguments, present: Option<Present>) -
             "value": (arguments.values && change.version > 0).then(|| escaped(&change.value)),
         })
     };
-    let changes: Value = shown(history, arguments).into_iter().map(change).collect();
+    let changes: Value = changes_to_show(history, arguments).into_iter().map(change).collect();
     json!({"key": escaped(history.key()), "exists": present.map(|now| now.modified.is_some()), "changes": changes, "more": history.is_full()})
 }
 
 fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, style: &Style) -> String {
-    let changes = shown(history, arguments);
+    let changes = changes_to_show(history, arguments);
     let Some((oldest, _)) = changes.last() else {
         let absent = if present.is_some() { "The key does not exist, and no" } else { "No" };
-        return paragraph(
+        return format_paragraph(
             &format!(
                 "{absent} change of {} is kept. If it is a prefix, add --prefix. If it was deleted before the last compaction, an earlier backup has it: give that with --from.",
                 escaped(history.key())
@@ -335,22 +338,26 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
     };
     let has_times = changes.iter().any(|(change, _)| change.seen.is_some());
     let row = |(change, _): &(&Change, _)| {
-        let time = change.seen.map(|seen| format!("{}{}", if seen.is_late { "<" } else { "" }, utc(seen.at)));
-        let put = |text: String| plain(if change.version > 0 { text } else { "-".to_owned() });
+        let time =
+            change.seen.map(|seen| format!("{}{}", if seen.is_late { "<" } else { "" }, format_utc(seen.at)));
+        let put = |text: String| plain_cell(if change.version > 0 { text } else { "-".to_owned() });
         let lease = if change.lease == 0 { String::new() } else { format!(", lease {:016x}", change.lease) };
         let cells = [
-            plain(time.unwrap_or_else(|| "?".to_owned())),
-            plain(grouped(change.revision)),
+            plain_cell(time.unwrap_or_else(|| "?".to_owned())),
+            plain_cell(grouped(change.revision)),
             put(grouped(change.version)),
-            put(size(change.bytes as u64)),
-            (format!("{}{lease}", word(change)), if change.version > 0 { Ink::Plain } else { Ink::Warning }),
+            put(format_size(change.bytes as u64)),
+            (
+                format!("{}{lease}", change_label(change)),
+                if change.version > 0 { Ink::Plain } else { Ink::Warning },
+            ),
         ];
         cells.into_iter().skip(usize::from(!has_times)).collect()
     };
-    let head =
-        headings(&["TIME (UTC)", "REVISION", "VERSION", "SIZE", "CHANGE"]).split_off(usize::from(!has_times));
+    let head = heading_cells(&["TIME (UTC)", "REVISION", "VERSION", "SIZE", "CHANGE"])
+        .split_off(usize::from(!has_times));
     // A lease's ID is useless if it is cut.
-    let table = lines(
+    let table = table_lines(
         &[head].into_iter().chain(changes.iter().map(row)).collect::<Vec<_>>(),
         &Style { width: None, ..*style },
     );
@@ -364,7 +371,7 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
                 let ink =
                     [('+', Ink::Good), ('-', Ink::Bad)].into_iter().find(|(sign, _)| line.starts_with(*sign));
                 style.paint(
-                    &cut(&format!("    {line}"), style.width.unwrap_or(WIDEST), style),
+                    &cut_middle(&format!("    {line}"), style.width.unwrap_or(WIDEST), style),
                     ink.map_or(Ink::Faint, |(_, ink)| ink),
                 )
             };
@@ -401,6 +408,10 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
     format!(
         "{}\n{}",
         text.join("\n"),
-        if notes.is_empty() { String::new() } else { format!("\n{}", paragraph(&notes.join(" "), style)) }
+        if notes.is_empty() {
+            String::new()
+        } else {
+            format!("\n{}", format_paragraph(&notes.join(" "), style))
+        }
     )
 }

@@ -14,7 +14,7 @@ pub(super) mod top;
 use quorate_diagnosis::tree::{Grouping, Selection};
 use quorate_etcd::key::{Key, escaped};
 
-fn separator(text: &str) -> Result<u8, &'static str> {
+fn parse_separator(text: &str) -> Result<u8, &'static str> {
     match text.parse::<Key>().as_ref().map(|key| key.0.as_slice()) {
         Ok([byte]) => Ok(*byte),
         _ => Err(r"give one byte, such as : or \x00"),
@@ -31,7 +31,7 @@ struct Prefixes {
     #[arg(long, value_name = "LEVELS", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=16))]
     depth: u8,
     /// The byte with which a level ends.
-    #[arg(long, value_name = "BYTE", default_value = "/", value_parser = separator)]
+    #[arg(long, value_name = "BYTE", default_value = "/", value_parser = parse_separator)]
     separator: u8,
     /// Show this many rows below each prefix, however small; default: up to 8 that have at least 1 % of all.
     #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u16).range(1..))]

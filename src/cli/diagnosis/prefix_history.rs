@@ -2,7 +2,7 @@
 //! what etcd has compacted.
 
 use jiff::Timestamp;
-use quorate_backup::choose::{Request, timelines};
+use quorate_backup::choose::{Request, timelines_of_cluster};
 use quorate_backup::jobs::location::Location;
 use quorate_backup::stored_changes::{StoredChange, StoredChanges};
 use quorate_diagnosis::prefix_history::{PrefixHistory, Row};
@@ -10,10 +10,10 @@ use quorate_etcd::key::escaped;
 use quorate_report::grouped;
 use serde_json::{Value, json};
 
-use super::screen::{headings, lines, paragraph, plain};
+use super::screen::{format_paragraph, heading_cells, plain_cell, table_lines};
 use super::source::Source;
-use crate::backup::state::{newest, refused};
-use crate::backup::time::utc;
+use crate::backup::state::{explain_refusal, named_or_newest};
+use crate::backup::time::format_utc;
 use crate::reach::Members;
 use crate::style::{Ink, Style};
 
@@ -29,7 +29,7 @@ pub(super) struct Changes {
     store_error: Option<String>,
 }
 
-pub(super) async fn read(
+pub(super) async fn read_all_changes(
     mut history: PrefixHistory,
     members: Option<&Members>,
     place: Option<&Location>,
@@ -39,7 +39,7 @@ pub(super) async fn read(
     let database = match (members, place) {
         (Some(members), _) => Some(Source::snapshot(members, NEEDS_ROOT).await?),
         (None, Some(place)) if directory.is_none() => {
-            Some(Source::backup(place, &newest(place, request).await?).await?)
+            Some(Source::backup(place, &named_or_newest(place, request).await?).await?)
         }
         (None, _) => None,
     };
@@ -57,7 +57,7 @@ pub(super) async fn read(
     Ok(changes)
 }
 
-fn word(row: &Row) -> &'static str {
+fn row_label(row: &Row) -> &'static str {
     if row.is_deletion { "deleted" } else { "written" }
 }
 
@@ -75,8 +75,8 @@ impl Changes {
             place.wait_for_revision(request, id, newest.max(*known_after).unwrap_or_default()).await?;
         }
         let catalog = place.catalog_for(request).await?;
-        let all =
-            timelines(&catalog, request).map_err(|refusal| refused(place, &catalog, request, refusal))?;
+        let all = timelines_of_cluster(&catalog, request)
+            .map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
         // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
         let Some(timeline) =
             all.into_iter().rfind(|timeline| id.as_ref().is_none_or(|id| *id == timeline.id))
@@ -110,7 +110,7 @@ impl Changes {
             json!({
                 "firstRevision": row.first_revision,
                 "lastRevision": row.last_revision,
-                "change": word(row),
+                "change": row_label(row),
                 "count": row.changes,
                 "firstKey": escaped(&row.key),
                 "time": time.and_then(|time| Timestamp::from_millisecond(time).ok()),
@@ -132,29 +132,29 @@ impl Changes {
             notes.push(format!("Changes up to revision {} are not kept.", grouped(revision)));
         }
         if self.is_empty() {
-            return paragraph(&notes.join(" "), style);
+            return format_paragraph(&notes.join(" "), style);
         }
         if !has_times && self.store_error.is_none() {
             notes.push("Only a continuous backup has the times.".to_owned());
         }
         let cells = |(row, time): (&Row, Option<i64>)| {
             let cells = [
-                plain(time.map_or_else(|| "?".to_owned(), utc)),
-                plain(grouped(row.first_revision)),
-                plain(grouped(row.changes)),
-                (word(row).to_owned(), if row.is_deletion { Ink::Warning } else { Ink::Plain }),
-                plain(escaped(&row.key)),
+                plain_cell(time.map_or_else(|| "?".to_owned(), format_utc)),
+                plain_cell(grouped(row.first_revision)),
+                plain_cell(grouped(row.changes)),
+                (row_label(row).to_owned(), if row.is_deletion { Ink::Warning } else { Ink::Plain }),
+                plain_cell(escaped(&row.key)),
             ];
             cells.into_iter().skip(usize::from(!has_times)).collect()
         };
-        let head = headings(&["TIME (UTC)", "FROM REVISION", "KEYS", "CHANGE", "FIRST KEY"])
+        let head = heading_cells(&["TIME (UTC)", "FROM REVISION", "KEYS", "CHANGE", "FIRST KEY"])
             .split_off(usize::from(!has_times));
-        let table =
-            lines(&[head].into_iter().chain(self.rows().map(cells)).collect::<Vec<_>>(), style).join("\n");
+        let table = table_lines(&[head].into_iter().chain(self.rows().map(cells)).collect::<Vec<_>>(), style)
+            .join("\n");
         if notes.is_empty() {
             format!("{table}\n")
         } else {
-            format!("{table}\n\n{}", paragraph(&notes.join(" "), style))
+            format!("{table}\n\n{}", format_paragraph(&notes.join(" "), style))
         }
     }
 }

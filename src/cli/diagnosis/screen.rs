@@ -15,36 +15,36 @@ const NARROWEST_NAME: usize = 12;
 /// A narrower terminal has no room for bars.
 const BARS_FROM: usize = 80;
 
-pub(super) fn plain(text: String) -> Cell {
+pub(super) fn plain_cell(text: String) -> Cell {
     (text, Ink::Plain)
 }
 
-pub(super) fn headings(names: &[&str]) -> Vec<Cell> {
+pub(super) fn heading_cells(names: &[&str]) -> Vec<Cell> {
     names.iter().map(|name| ((*name).to_owned(), Ink::Heading)).collect()
 }
 
 /// A bare number could be taken for a count.
-pub(super) fn size(bytes: u64) -> String {
+pub(super) fn format_size(bytes: u64) -> String {
     format_bytes(bytes) + if bytes < 1024 { "B" } else { "" }
 }
 
 /// A percentage, and a bar if there is room.
-pub(super) fn share(part: u64, all: u64, style: &Style) -> Cell {
+pub(super) fn share_cell(part: u64, all: u64, style: &Style) -> Cell {
     let percent = (part.saturating_mul(100) + all / 2).checked_div(all).unwrap_or(0).min(100);
     let cells = usize::try_from((percent + 5) / 10).unwrap_or(0);
     if style.width.is_some_and(|width| width < BARS_FROM) {
-        return plain(format!("{percent}%"));
+        return plain_cell(format!("{percent}%"));
     }
-    plain(format!("{}{} {percent:3}%", style.symbol("█", "#").repeat(cells), " ".repeat(10 - cells)))
+    plain_cell(format!("{}{} {percent:3}%", style.symbol("█", "#").repeat(cells), " ".repeat(10 - cells)))
 }
 
 /// The name of a row, indented by its level.
-pub(super) fn name<T>(row: &Row<T>) -> Cell {
+pub(super) fn name_cell<T>(row: &Row<T>) -> Cell {
     let (indent, name) =
         ("  ".repeat(row.level), escaped(row.prefix.get(row.inherited..).unwrap_or_default()));
     match row.kind {
-        RowKind::Exact => plain(format!("{indent}{name}")),
-        RowKind::LowerBound => plain(format!("{indent}{name} (at least)")),
+        RowKind::Exact => plain_cell(format!("{indent}{name}")),
+        RowKind::LowerBound => plain_cell(format!("{indent}{name} (at least)")),
         RowKind::Rest => (format!("{indent}(other keys)"), Ink::Faint),
     }
 }
@@ -66,7 +66,7 @@ pub(super) fn row_json<T>(row: &Row<T>, mut sums: Value) -> Value {
 }
 
 /// Cuts the middle out of text that is wider than `columns`.
-pub(super) fn cut(text: &str, columns: usize, style: &Style) -> String {
+pub(super) fn cut_middle(text: &str, columns: usize, style: &Style) -> String {
     if text.width() <= columns {
         return text.to_owned();
     }
@@ -86,7 +86,7 @@ pub(super) fn cut(text: &str, columns: usize, style: &Style) -> String {
 }
 
 /// One line for each row: all cells but the last are aligned to the right, and that is cut to the terminal.
-pub(super) fn lines(rows: &[Vec<Cell>], style: &Style) -> Vec<String> {
+pub(super) fn table_lines(rows: &[Vec<Cell>], style: &Style) -> Vec<String> {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|(text, _)| text.width()).max().unwrap_or(0)
     };
@@ -101,19 +101,19 @@ pub(super) fn lines(rows: &[Vec<Cell>], style: &Style) -> Vec<String> {
         for ((text, ink), width) in row.iter().zip(&widths) {
             line.push_str(&format!("{}{}  ", " ".repeat(width - text.width()), style.paint(text, *ink)));
         }
-        line.extend(row.last().map(|(text, ink)| style.paint(&cut(text, room, style), *ink)));
+        line.extend(row.last().map(|(text, ink)| style.paint(&cut_middle(text, room, style), *ink)));
         line.trim_end().to_owned()
     };
     rows.iter().map(line).collect()
 }
 
 /// The same after an empty line; nothing if there is only the heading.
-pub(super) fn section(rows: &[Vec<Cell>], style: &Style) -> String {
-    if rows.len() < 2 { String::new() } else { format!("\n{}\n", lines(rows, style).join("\n")) }
+pub(super) fn format_section(rows: &[Vec<Cell>], style: &Style) -> String {
+    if rows.len() < 2 { String::new() } else { format!("\n{}\n", table_lines(rows, style).join("\n")) }
 }
 
 /// Wrapped sentences.
-pub(super) fn paragraph(text: &str, style: &Style) -> String {
+pub(super) fn format_paragraph(text: &str, style: &Style) -> String {
     style.wrap(text, 0) + "\n"
 }
 
@@ -127,12 +127,12 @@ mod tests {
     fn long_and_wide_names_fit_the_terminal() {
         let style = Style { color: false, ascii: false, width: Some(24), now: Timestamp::UNIX_EPOCH };
         let rows = [
-            headings(&["KEYS", "KEY"]),
-            vec![plain("7".into()), plain(format!("/a/{}/z", "x".repeat(900)))],
-            vec![plain("1,200".into()), plain("鍵".repeat(40))],
+            heading_cells(&["KEYS", "KEY"]),
+            vec![plain_cell("7".into()), plain_cell(format!("/a/{}/z", "x".repeat(900)))],
+            vec![plain_cell("1,200".into()), plain_cell("鍵".repeat(40))],
         ];
         assert_eq!(
-            lines(&rows, &style),
+            table_lines(&rows, &style),
             [" KEYS  KEY", "    7  /a/xxxxx…xxxxxx/z", "1,200  鍵鍵鍵鍵…鍵鍵鍵鍵"]
         );
     }

@@ -20,13 +20,13 @@ use quorate_etcd::survey::{Silence, Survey};
 
 use crate::problem::Problem;
 use crate::reach::Members;
-use crate::style::printable;
+use crate::style::strip_control_characters;
 use crate::terminal::Progress;
 
 /// How long a member may take for one small request.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// A list of leases that exceeds the client's 4 MiB has more than this many.
-const MOST_LEASES: u64 = 300_000;
+const MAX_LEASES: u64 = 300_000;
 
 /// Why a member has not done a request.
 pub(super) enum Failure {
@@ -41,9 +41,9 @@ impl Failure {
     pub(super) fn of(message: &str) -> Self {
         match EtcdError::of(message) {
             Some(EtcdError::PermissionDenied | EtcdError::Unauthenticated) => {
-                Self::Denied(printable(message))
+                Self::Denied(strip_control_characters(message))
             }
-            _ => Self::Member(printable(message)),
+            _ => Self::Member(strip_control_characters(message)),
         }
     }
 }
@@ -55,7 +55,7 @@ impl From<etcd_client::Error> for Failure {
 }
 
 /// Waits for an answer. `None` if the revision that was asked for is compacted.
-pub(super) async fn answer<T>(
+pub(super) async fn wait_for_answer<T>(
     request: impl Future<Output = Result<T, etcd_client::Error>>,
 ) -> Result<Option<T>, Failure> {
     match tokio::time::timeout(DEADLINE, request).await {
@@ -103,7 +103,7 @@ pub(super) async fn at_any<T>(
 
 /// Fails if etcd refuses this user its status. In a survey, that looks like a member that is down.
 pub(super) fn require_status(survey: &Survey) -> Result<(), Problem> {
-    refusal(
+    check_refusals(
         "to tell its status",
         survey.values().filter_map(|answer| Some(Failure::of(answer.as_ref().err()?))),
     )
@@ -115,17 +115,17 @@ pub(crate) async fn require_permission(members: &Members, survey: &Survey) -> Re
     let read = async |address| {
         let connected = members.dialer.connect(address).await;
         let mut client = connected.map_err(|error| Failure::of(&quorate_client::error::chain(&error)))?;
-        answer(client.get("\0", Some(GetOptions::new().with_count_only()))).await
+        wait_for_answer(client.get("\0", Some(GetOptions::new().with_count_only()))).await
     };
     let has_leader = |name: &String| {
         survey.get(name).is_some_and(|seen| seen.as_ref().is_ok_and(|seen| seen.leader.is_some()))
     };
     let asked = members.addresses.iter().filter(|(name, _)| has_leader(name));
     let reads = join_all(asked.map(|(_, address)| tokio::time::timeout(DEADLINE, read(address)))).await;
-    refusal("the check of the quorum", reads.into_iter().filter_map(|read| read.ok()?.err()))
+    check_refusals("the check of the quorum", reads.into_iter().filter_map(|read| read.ok()?.err()))
 }
 
-fn refusal(what: &str, failures: impl Iterator<Item = Failure>) -> Result<(), Problem> {
+fn check_refusals(what: &str, failures: impl Iterator<Item = Failure>) -> Result<(), Problem> {
     for failure in failures {
         if let Failure::Denied(why) = failure {
             return Err(Problem::Forbidden(format!("etcd refuses {what} ({why}). Log in as root")));
@@ -141,29 +141,32 @@ pub(super) async fn metrics_of(members: &Members, member: &str) -> Result<String
         .ok_or("its address is not known")?;
     let identity =
         members.dialer.identity.as_ref().filter(|_| url.is_none_or(|url| url.starts_with("https://")));
-    let page = read_from(&address, identity, "/metrics").await.map_err(|why| printable(&why))?;
+    let page =
+        read_from(&address, identity, "/metrics").await.map_err(|why| strip_control_characters(&why))?;
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
 /// The metrics of all members, in the order of their addresses.
-pub(super) async fn metrics(members: &Members) -> Vec<Result<String, Silence>> {
+pub(super) async fn read_metrics(members: &Members) -> Vec<Result<String, Silence>> {
     join_all(members.addresses.keys().map(|member| metrics_of(members, member))).await
 }
 
 /// etcd tells its quota in its status from 3.6 on.
 pub(super) async fn quota_in_status(members: &Members, member: &str) -> Option<u64> {
     let mut client = members.dialer.connect(members.addresses.get(member)?).await.ok()?;
-    u64::try_from(answer(client.status()).await.ok()??.db_size_quota()).ok().filter(|quota| *quota > 0)
+    u64::try_from(wait_for_answer(client.status()).await.ok()??.db_size_quota())
+        .ok()
+        .filter(|quota| *quota > 0)
 }
 
 /// The number of leases. etcd has no count of them, and no pages for their list.
-pub(super) async fn leases(members: &Members) -> Result<u64, Silence> {
+pub(super) async fn count_leases(members: &Members) -> Result<u64, Silence> {
     let (_, address) = members.best().map_err(|_| "no member serves")?;
     let client = members.dialer.connect(address).await.map_err(|_| "no member serves")?;
     match tokio::time::timeout(DEADLINE, client.lease_client().leases()).await {
         Ok(Ok(list)) => Ok(list.leases().len() as u64),
-        Ok(Err(error)) if classify(&error) == Some(EtcdError::ResponseTooLarge) => Ok(MOST_LEASES),
-        Ok(Err(error)) => Err(printable(&error_message(&error))),
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::ResponseTooLarge) => Ok(MAX_LEASES),
+        Ok(Err(error)) => Err(strip_control_characters(&error_message(&error))),
         Err(_) => Err(format!("no answer within {}s", DEADLINE.as_secs())),
     }
 }
@@ -173,7 +176,7 @@ pub(super) fn is_outage(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Problem::Other(_)))
 }
 
-pub(super) fn parsed(page: &Result<String, Silence>) -> Result<Metrics, Silence> {
+pub(super) fn parse_metrics(page: &Result<String, Silence>) -> Result<Metrics, Silence> {
     page.as_deref().map(Metrics::parse).map_err(Clone::clone)
 }
 
@@ -242,7 +245,7 @@ impl Source {
     }
 
     pub(super) async fn backup(place: &Location, name: &str) -> anyhow::Result<Self> {
-        let (local, name) = (place.fetch(name).await?, printable(&place.store.place(name)));
+        let (local, name) = (place.fetch(name).await?, strip_control_characters(&place.store.place(name)));
         let file = File::open(&local.path).with_context(|| format!("could not read {name}"))?;
         Self::open(name, file)
     }

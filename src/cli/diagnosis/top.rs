@@ -18,11 +18,13 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use super::Prefixes;
-use super::screen::{cut, headings, lines, name, plain, row_json, share, size};
-use super::source::{Failure, answer, at_any, metrics, parsed};
+use super::screen::{
+    cut_middle, format_size, heading_cells, name_cell, plain_cell, row_json, share_cell, table_lines,
+};
+use super::source::{Failure, at_any, parse_metrics, read_metrics, wait_for_answer};
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::sentences;
+use crate::problem::to_sentences;
 use crate::reach::{Members, MetricsUrls, Target};
 use crate::style::{Cell, Ink, Style};
 use crate::terminal;
@@ -31,17 +33,17 @@ use crate::terminal::Appearance;
 const NEEDS: &str = "A watch needs the permission to read its keys. Give a --prefix that this user may read";
 /// etcd divides its answers at its request limit, but not within one event.
 const LARGEST_ANSWER: usize = 64 << 20;
-const HOTTEST: usize = 5;
+const MAX_HOT_KEYS: usize = 5;
 /// The watch is behind if its last event is so many revisions older than the beginning of the interval.
-const BEHIND: i64 = 20;
+const MAX_WATCH_LAG: i64 = 20;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster; left out with --endpoints.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     name: Option<String>,
     /// Time that each screen covers; from 1s to 1h.
-    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = interval)]
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = parse_interval)]
     interval: Duration,
     /// End after this many intervals; default: at Ctrl-C.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
@@ -58,8 +60,8 @@ pub(crate) struct Arguments {
     target: Target,
 }
 
-pub(super) fn interval(text: &str) -> Result<Duration, &'static str> {
-    let time = crate::connect::positive(text)?;
+pub(super) fn parse_interval(text: &str) -> Result<Duration, &'static str> {
+    let time = crate::connect::parse_positive_duration(text)?;
     (1..=3600).contains(&time.as_secs()).then_some(time).ok_or("give a time from 1s to 1h")
 }
 
@@ -121,7 +123,7 @@ impl Position {
     fn end_interval(&mut self, head: i64) -> bool {
         let before = std::mem::replace(&mut self.head, head);
         let last = if self.has_all_keys { self.last } else { self.last.take() };
-        last.is_some_and(|last| last < before.saturating_sub(BEHIND))
+        last.is_some_and(|last| last < before.saturating_sub(MAX_WATCH_LAG))
     }
 }
 
@@ -135,13 +137,13 @@ impl Watch {
         };
         let (member, (stream, head)) = at_any(members, NEEDS, async |client| {
             let mut watches = client.watch_client().max_decoding_message_size(LARGEST_ANSWER);
-            let opened = answer(async {
+            let opened = wait_for_answer(async {
                 let mut stream = watches.watch(key, Some(options.clone())).await?;
                 Ok((stream.message().await?, stream))
             });
             let (first, stream) = opened.await?.ok_or_else(|| Failure::of("the watch has ended"))?;
-            running(first)?;
-            Ok((stream, head(&client, key).await?))
+            check_watch_response(first)?;
+            Ok((stream, read_revision(&client, key).await?))
         })
         .await?;
         let address = members.addresses.get(&member).context("its address is not known")?;
@@ -166,13 +168,13 @@ impl Watch {
         let mut has_ended = false;
         let mut end = pin!(async {
             end.await;
-            head(probe, key).await
+            read_revision(probe, key).await
         });
         let now = loop {
             tokio::select! {
                 biased;
                 now = &mut end => break now,
-                message = stream.message(), if !has_ended => match message.map_err(Failure::from).and_then(running) {
+                message = stream.message(), if !has_ended => match message.map_err(Failure::from).and_then(check_watch_response) {
                     Ok(response) => {
                         let last = response.events().last().and_then(|event| Some(event.kv()?.mod_revision()));
                         position.last = last.or(position.last);
@@ -194,12 +196,13 @@ impl Watch {
 }
 
 /// The cluster's revision. A member that hangs or has no quorum does not tell it, and its watch would show a quiet cluster.
-async fn head(client: &Client, key: &[u8]) -> Result<i64, Failure> {
-    let found = answer(client.kv_client().get(key, Some(GetOptions::new().with_count_only()))).await?;
+async fn read_revision(client: &Client, key: &[u8]) -> Result<i64, Failure> {
+    let found =
+        wait_for_answer(client.kv_client().get(key, Some(GetOptions::new().with_count_only()))).await?;
     Ok(found.as_ref().and_then(|found| found.header()).map_or(0, etcd_client::ResponseHeader::revision))
 }
 
-fn running(message: Option<WatchResponse>) -> Result<WatchResponse, Failure> {
+fn check_watch_response(message: Option<WatchResponse>) -> Result<WatchResponse, Failure> {
     match message {
         Some(response) if response.canceled() => Err(Failure::of(response.cancel_reason())),
         Some(response) => Ok(response),
@@ -209,33 +212,34 @@ fn running(message: Option<WatchResponse>) -> Result<WatchResponse, Failure> {
 
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     tokio::select! {
-        ended = follow(&arguments) => ended,
+        ended = show_until_interrupted(&arguments) => ended,
         _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
     }
 }
 
 /// The members may be others each time.
-async fn begin(
+async fn take_first_sample(
     arguments: &Arguments,
     prefix: &[u8],
 ) -> anyhow::Result<(Members, Vec<Result<Metrics, Silence>>, Watch)> {
     let members = arguments.metrics.open(&arguments.target, arguments.name.as_deref()).await?;
-    let before = metrics(&members).await.iter().map(parsed).collect();
+    let before = read_metrics(&members).await.iter().map(parse_metrics).collect();
     let watch = Watch::open(&members, prefix).await?;
     Ok((members, before, watch))
 }
 
-async fn follow(arguments: &Arguments) -> anyhow::Result<Exit> {
+async fn show_until_interrupted(arguments: &Arguments) -> anyhow::Result<Exit> {
     let Arguments { interval, prefixes, output, .. } = arguments;
     let grouping = prefixes.grouping();
-    let (mut running, mut begun) = (Some(begin(arguments, &grouping.prefix).await?), Instant::now());
+    let (mut running, mut begun) =
+        (Some(take_first_sample(arguments, &grouping.prefix).await?), Instant::now());
     for number in 0..arguments.count.unwrap_or(u64::MAX) {
         let (members, before, mut watch) = match running.take() {
             Some(running) => running,
-            None => match begin(arguments, &grouping.prefix).await {
+            None => match take_first_sample(arguments, &grouping.prefix).await {
                 Err(error) if arguments.count.is_some() => return Err(error),
                 Err(error) => {
-                    terminal::print_error(&format!("{} Retrying.", sentences(&error)));
+                    terminal::print_error(&format!("{} Retrying.", to_sentences(&error)));
                     tokio::time::sleep(*interval).await;
                     continue;
                 }
@@ -248,7 +252,7 @@ async fn follow(arguments: &Arguments) -> anyhow::Result<Exit> {
         let (mut activity, mut now) = (Activity::default(), Vec::new());
         let end = async {
             sleep_until(begun + *interval).await;
-            now = metrics(&members).await.iter().map(parsed).collect();
+            now = read_metrics(&members).await.iter().map(parse_metrics).collect();
         };
         let gap = watch.count(&mut activity, &grouping, end).await.err();
         let (length, all) =
@@ -265,7 +269,7 @@ async fn follow(arguments: &Arguments) -> anyhow::Result<Exit> {
             prefixes: activity
                 .prefixes
                 .rows(&grouping.prefix, prefixes.selection(Writes::weight, all.weight())),
-            keys: activity.keys.heaviest(HOTTEST),
+            keys: activity.keys.heaviest(MAX_HOT_KEYS),
             members: members.addresses.keys().cloned().zip(loads).collect(),
         };
         running = frame.gap.is_none().then_some((members, now, watch));
@@ -297,9 +301,9 @@ impl Load {
     }
 }
 
-fn latency(seconds: Option<f64>) -> Cell {
+fn latency_cell(seconds: Option<f64>) -> Cell {
     match seconds {
-        None => plain("-".to_owned()),
+        None => plain_cell("-".to_owned()),
         Some(f64::INFINITY) => (">8s".to_owned(), Ink::Bad),
         Some(seconds) => {
             (format!("{:.0}ms", seconds * 1000.0), if seconds > 0.128 { Ink::Warning } else { Ink::Plain })
@@ -328,7 +332,8 @@ impl Frame {
 
     /// Draws over the last screen. Its last row stays free for the cursor.
     fn screen(&self, style: &Style, height: usize, is_first: bool) -> String {
-        let line = |text: &str, ink| style.paint(&cut(text, style.width.unwrap_or(usize::MAX), style), ink);
+        let line =
+            |text: &str, ink| style.paint(&cut_middle(text, style.width.unwrap_or(usize::MAX), style), ink);
         let [puts, deletes, bytes] = self.rates(self.all);
         let mut above = vec![
             line(&format!("{} UTC, watching {}", self.time.strftime("%T"), self.source), Ink::Faint),
@@ -337,7 +342,7 @@ impl Frame {
                     "Per second: {} puts, {} deletes, {}, {:.1} new leases",
                     grouped(puts),
                     grouped(deletes),
-                    size(bytes),
+                    format_size(bytes),
                     self.leases()
                 ),
                 Ink::Plain,
@@ -350,25 +355,25 @@ impl Frame {
                     load.slow_watchers.to_string(),
                     if load.slow_watchers > 0.0 { Ink::Warning } else { Ink::Plain },
                 );
-                let name = plain(format!("{} {name}", if load.is_leader { '*' } else { ' ' }));
+                let name = plain_cell(format!("{} {name}", if load.is_leader { '*' } else { ' ' }));
                 vec![
-                    latency(load.fsync),
-                    latency(load.commit),
-                    plain(load.watchers.to_string()),
+                    latency_cell(load.fsync),
+                    latency_cell(load.commit),
+                    plain_cell(load.watchers.to_string()),
                     slow,
-                    plain(size(self.rate(load.sent))),
-                    plain(size(load.memory)),
+                    plain_cell(format_size(self.rate(load.sent))),
+                    plain_cell(format_size(load.memory)),
                     name,
                 ]
             }
             Err(_) => [
                 vec![("no metrics".to_owned(), Ink::Bad)],
-                vec![latency(None); 5],
+                vec![latency_cell(None); 5],
                 vec![(format!("  {name}"), Ink::Bad)],
             ]
             .concat(),
         };
-        let head = headings(&[
+        let head = heading_cells(&[
             "FSYNC p99",
             "COMMIT p99",
             "WATCHERS",
@@ -377,7 +382,7 @@ impl Frame {
             "MEMORY",
             "MEMBER (* leader)",
         ]);
-        above.extend(lines(
+        above.extend(table_lines(
             &[head].into_iter().chain(self.members.iter().map(member)).collect::<Vec<_>>(),
             style,
         ));
@@ -386,21 +391,21 @@ impl Frame {
         let row = |row: &Row<Writes>, bars: &Style| {
             let [puts, deletes, bytes] = self.rates(row.sum);
             vec![
-                share(row.sum.weight(), self.all.weight(), bars),
-                plain(grouped(puts)),
-                plain(grouped(deletes)),
-                plain(size(bytes)),
-                name(row),
+                share_cell(row.sum.weight(), self.all.weight(), bars),
+                plain_cell(grouped(puts)),
+                plain_cell(grouped(deletes)),
+                plain_cell(format_size(bytes)),
+                name_cell(row),
             ]
         };
         // The prefixes have the room that is left, but at least half of it.
         let room = height.saturating_sub(above.len() + 5);
         let keys = self.keys.len().min(room / 2);
         let table = |last: &str, rows: &[Row<Writes>], most: usize, bars: &Style| {
-            let head = headings(&["SHARE", "PUTS/s", "DELS/s", "BYTES/s", last]);
+            let head = heading_cells(&["SHARE", "PUTS/s", "DELS/s", "BYTES/s", last]);
             let rows: Vec<_> =
                 [head].into_iter().chain(rows.iter().take(most).map(|one| row(one, bars))).collect();
-            [vec![String::new()], lines(&rows, style)].concat()
+            [vec![String::new()], table_lines(&rows, style)].concat()
         };
         let all = [
             above,
@@ -434,8 +439,8 @@ impl Frame {
         all.extend(self.members.iter().map(|(name, load)| match load {
             Ok(load) => format!(
                 "member fsync={} commit={} watchers={} slow={} sent/s={} memory={} {name}",
-                latency(load.fsync).0,
-                latency(load.commit).0,
+                latency_cell(load.fsync).0,
+                latency_cell(load.commit).0,
                 load.watchers,
                                 load.slow_watchers,
                 self.rate(load.sent),

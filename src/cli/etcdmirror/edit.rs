@@ -17,7 +17,7 @@ use crate::{connect, git, terminal};
 #[derive(clap::Args, Debug)]
 pub(crate) struct MirrorName {
     /// Name of the EtcdMirror.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::mirror)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_mirror)]
     pub(super) name: String,
     #[command(flatten)]
     pub(super) connection: connect::Options,
@@ -33,11 +33,11 @@ pub(crate) struct EditArguments {
     pub(super) dry_run: bool,
 }
 
-fn annotation(name: &str, value: &str) -> Value {
+fn annotation_patch(name: &str, value: &str) -> Value {
     json!({"metadata": {"annotations": {name: value}}})
 }
 
-pub(super) async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
+pub(super) async fn read_mirror(host: &Host, name: &str) -> Result<EtcdMirror, Problem> {
     let missing = || Problem::Other(format!("there is no EtcdMirror {name} in namespace {}", host.namespace));
     match host.objects().find(name).await? {
         Some(mirror) => Ok(mirror),
@@ -49,10 +49,10 @@ pub(super) async fn get(host: &Host, name: &str) -> Result<EtcdMirror, Problem> 
     }
 }
 
-pub(super) async fn patch(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
+pub(super) async fn patch_mirror(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
     let host = change.named.connection.open().await?;
     let object = get_if_allowed(&host, &change.named.name).await?;
-    write(&host, change, what).await?;
+    write_change(&host, change, what).await?;
     if let Some(object) = object {
         warn_of_git(&object, what);
     }
@@ -61,20 +61,20 @@ pub(super) async fn patch(change: &EditArguments, what: &Value) -> anyhow::Resul
 
 /// `None` without the permission, which these commands did not need in earlier releases.
 async fn get_if_allowed(host: &Host, name: &str) -> Result<Option<EtcdMirror>, Problem> {
-    match get(host, name).await {
+    match read_mirror(host, name).await {
         Err(Problem::Forbidden(_)) => Ok(None),
         object => object.map(Some),
     }
 }
 
 pub(super) fn warn_of_git(before: &EtcdMirror, what: &Value) {
-    if let Some(warning) = what.get("spec").and_then(|spec| git::warning(&before.metadata, spec)) {
+    if let Some(warning) = what.get("spec").and_then(|spec| git::gitops_warning(&before.metadata, spec)) {
         terminal::print_error(warning.trim_end());
     }
 }
 
 /// Writes a request for the agent that copies.
-pub(super) async fn request(change: &EditArguments, name: &str, value: &str) -> anyhow::Result<Host> {
+pub(super) async fn write_request(change: &EditArguments, name: &str, value: &str) -> anyhow::Result<Host> {
     let host = change.named.connection.open().await?;
     let object = get_if_allowed(&host, &change.named.name).await?;
     let observer = object.filter(|object| object.status.as_ref().is_some_and(|status| status.observes));
@@ -85,12 +85,12 @@ pub(super) async fn request(change: &EditArguments, name: &str, value: &str) -> 
             format!("this declaration only observes: run the command in the Kubernetes cluster of {other}");
         return Err(Problem::Usage(why).into());
     }
-    write(&host, change, &annotation(name, value)).await?;
+    write_change(&host, change, &annotation_patch(name, value)).await?;
     Ok(host)
 }
 
-pub(super) async fn verify(change: &EditArguments) -> anyhow::Result<Exit> {
-    let host = request(change, VERIFY, &Timestamp::now().to_string()).await?;
+pub(super) async fn request_verification(change: &EditArguments) -> anyhow::Result<Exit> {
+    let host = write_request(change, VERIFY, &Timestamp::now().to_string()).await?;
     if !change.dry_run {
         terminal::print(&format!(
             "The result will be in the line Verified of: kubectl quorate mirror status {} -n {}\n",
@@ -101,7 +101,11 @@ pub(super) async fn verify(change: &EditArguments) -> anyhow::Result<Exit> {
 }
 
 /// Returns the changed EtcdMirror.
-pub(super) async fn write(host: &Host, change: &EditArguments, what: &Value) -> anyhow::Result<EtcdMirror> {
+pub(super) async fn write_change(
+    host: &Host,
+    change: &EditArguments,
+    what: &Value,
+) -> anyhow::Result<EtcdMirror> {
     let name = &change.named.name;
     let parameters = PatchParams {
         dry_run: change.dry_run,

@@ -15,9 +15,9 @@ use jiff::Timestamp;
 use quorate_plan::names::RESYNC;
 use serde_json::json;
 
-use self::edit::{EditArguments, patch, request, verify};
+use self::edit::{EditArguments, patch_mirror, request_verification, write_request};
 use self::raise::RaiseArguments;
-use self::status::{StatusArguments, show};
+use self::status::{StatusArguments, show_mirror};
 use self::switch::{SwitchArguments, switch_over};
 use crate::exit::Exit;
 
@@ -53,13 +53,13 @@ pub(crate) struct ResyncArguments {
 /// Runs the command.
 pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
     match verb {
-        Verb::Status(status) => show(&status).await,
-        Verb::Pause(change) => patch(&change, &json!({"spec": {"state": "Paused"}})).await,
-        Verb::Resume(change) => patch(&change, &json!({"spec": {"state": "Running"}})).await,
-        Verb::Verify(change) => verify(&change).await,
+        Verb::Status(status) => show_mirror(&status).await,
+        Verb::Pause(change) => patch_mirror(&change, &json!({"spec": {"state": "Paused"}})).await,
+        Verb::Resume(change) => patch_mirror(&change, &json!({"spec": {"state": "Running"}})).await,
+        Verb::Verify(change) => request_verification(&change).await,
         Verb::Resync(ResyncArguments { change, approve }) => {
             let annotation_value = approve.unwrap_or_else(|| Timestamp::now().to_string());
-            request(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
+            write_request(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
         }
         Verb::Switch(switch) => switch_over(&switch).await,
         Verb::RaiseRevision(raise) => Box::pin(raise::execute(&raise)).await,

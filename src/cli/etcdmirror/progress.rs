@@ -16,10 +16,10 @@ use crate::problem::Problem;
 use crate::terminal;
 
 /// What a shell reports for a program that Ctrl-C has ended.
-const INTERRUPTED: u8 = 130;
+const EXIT_INTERRUPTED: u8 = 130;
 
 /// Prints every step until the switch has ended. If the wait ends before, `going_on` says what the user can do.
-pub(super) async fn follow(
+pub(super) async fn follow_switchover(
     host: &Host,
     name: &str,
     (to, before): (&str, &EtcdMirrorStatus),
@@ -35,7 +35,7 @@ pub(super) async fn follow(
                 let what = format!("the EtcdMirror {}/{name} was deleted", host.namespace);
                 return Err(Problem::Other(what).into());
             };
-            let (line, ended) = step(object, (to, before));
+            let (line, ended) = current_step(object, (to, before));
             if line != last {
                 terminal::print(&line)?;
                 last = line;
@@ -49,23 +49,23 @@ pub(super) async fn follow(
     let (why, exit) = tokio::select! {
         ended = watched => return ended,
         () = tokio::time::sleep(longest) => (format!("Not done within {} s.", longest.as_secs_f64()), Exit::Timeout),
-        Ok(()) = tokio::signal::ctrl_c() => ("\nInterrupted.".to_owned(), Exit::Program(INTERRUPTED)),
+        Ok(()) = tokio::signal::ctrl_c() => ("\nInterrupted.".to_owned(), Exit::Program(EXIT_INTERRUPTED)),
     };
     terminal::print_error(&format!("{why} {going_on}"));
     Ok(exit)
 }
 
-/// The same as [`progress`], once the status is of the current spec.
-fn step(object: EtcdMirror, (to, before): (&str, &EtcdMirrorStatus)) -> (String, Option<Exit>) {
+/// The same as [`describe_progress`], once the status is of the current spec.
+fn current_step(object: EtcdMirror, (to, before): (&str, &EtcdMirrorStatus)) -> (String, Option<Exit>) {
     let status = object.status.unwrap_or_default();
     if status.observed_generation < object.metadata.generation {
         return ("Waiting    for the operator\n".to_owned(), None);
     }
-    progress(&since(status, before), to)
+    describe_progress(&status_since(status, before), to)
 }
 
 /// Why no step has begun.
-fn awaited(status: &EtcdMirrorStatus) -> &str {
+fn why_not_begun(status: &EtcdMirrorStatus) -> &str {
     let reasons =
         [Reason::PausedByUser, Reason::StoppedByUser, Reason::AgentDown].map(|reason| reason.to_string());
     let mut conditions =
@@ -75,7 +75,7 @@ fn awaited(status: &EtcdMirrorStatus) -> &str {
 
 /// Removes what was already in the status before this command: a switch that had ended, because a cancelled one may
 /// have had the same sites, and the reasons why nothing was switched, because this command has solved them.
-fn since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorStatus {
+fn status_since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorStatus {
     status.switch.take_if(|switch| switch.finished_at.is_some() && Some(&*switch) == before.switch.as_ref());
     let answered = [
         Reason::FenceMissing,
@@ -92,7 +92,7 @@ fn since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorS
 }
 
 /// A line about the switch to `to`, and the exit code if it has ended.
-fn progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
+fn describe_progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
     let switch = status.switch.clone().filter(|switch| switch.to == to).unwrap_or_default();
     let stalled = status.conditions.iter().find(|condition| condition.type_ == "Stalled");
     // The EtcdCluster or the Secrets of a site that is given up may be gone.
@@ -111,7 +111,7 @@ fn progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
         "" if is_active && is_ready => (format!("Done       {to} is active\n"), Some(Exit::Done)),
         "Aborted" => ("Aborted    the old site stays active\n".to_owned(), Some(Exit::Unavailable)),
         "" | "Done" if status.observes => ("Waiting    for the agent at the other site\n".to_owned(), None),
-        "" | "Done" => (format!("Waiting    {}\n", awaited(status)), None),
+        "" | "Done" => (format!("Waiting    {}\n", why_not_begun(status)), None),
         step => (format!("{step:<10} {} -> {}\n", switch.from, switch.to), None),
     }
 }
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn the_steps_of_a_switch_are_shown_until_it_is_over() {
-        let of = |status: Value| progress(&serde_json::from_value(status).unwrap(), "north");
+        let of = |status: Value| describe_progress(&serde_json::from_value(status).unwrap(), "north");
         let at = |step: &str, source: &str| {
             of(json!({"source": source, "switch": {"from": "south", "to": "north", "step": step}}))
         };
@@ -144,8 +144,15 @@ mod tests {
             [json!({"source": "south", "switch": aborted}), json!({"source": "south", "conditions": missing})]
         {
             let told = || status(told.clone());
-            assert_eq!(progress(&since(told(), &told()), "north").1, None, "the status had this before");
-            assert_eq!(progress(&since(told(), &status(json!({}))), "north").1, Some(Exit::Unavailable));
+            assert_eq!(
+                describe_progress(&status_since(told(), &told()), "north").1,
+                None,
+                "the status had this before"
+            );
+            assert_eq!(
+                describe_progress(&status_since(told(), &status(json!({}))), "north").1,
+                Some(Exit::Unavailable)
+            );
         }
         let exchanged =
             of(json!({"source": "north", "conditions": [condition("Ready", "True", "Healthy", "")]}));
@@ -161,7 +168,7 @@ mod tests {
             let mut object =
                 mirror(&json!({}), json!({"observedGeneration": observed, "conditions": [condition]}));
             object.metadata.generation = Some(2);
-            step(object, ("north", &EtcdMirrorStatus::default()))
+            current_step(object, ("north", &EtcdMirrorStatus::default()))
         };
         let damaged = |message: &str| condition("Stalled", "True", "SecretDamaged", message);
         assert_eq!(of(1, damaged("Gone.")), ("Waiting    for the operator\n".to_owned(), None));

@@ -14,18 +14,18 @@ use quorate_api::mirror::{MirrorSite, Revisions, SiteClusterRef};
 use quorate_api::restore::RestoreFrom;
 use quorate_api::{EtcdMirror, EtcdRestore};
 use quorate_mirror::config::MirrorId;
-use quorate_mirror::switchover::revisions::{LARGEST_GAP, Need, need};
+use quorate_mirror::switchover::revisions::{LARGEST_GAP, Need, read_needed_revision};
 use quorate_report::grouped;
 
-use super::edit::{MirrorName, get};
+use super::edit::{MirrorName, read_mirror};
 use crate::backup::save::save_verified;
-use crate::connect::{Host, positive};
+use crate::connect::{Host, parse_positive_duration};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::restore::in_place::{InPlace, consequences, has_ended, wrong_id};
-use crate::restore::pod::interruptible;
-use crate::restore::upload::upload;
+use crate::restore::in_place::{InPlace, describe_consequences, has_ended, wrong_id};
+use crate::restore::pod::until_interrupted;
+use crate::restore::upload::upload_file;
 use crate::{reach, terminal};
 
 /// Arguments of `raise-revision`.
@@ -37,19 +37,19 @@ pub(crate) struct RaiseArguments {
     #[arg(long, value_name = "CLUSTER_ID")]
     gives_up: Option<String>,
     /// How long to wait until the restored cluster serves.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_positive_duration)]
     wait: Duration,
 }
 
 pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> {
     let (name, host) = (&arguments.named.name, arguments.named.connection.open().await?);
-    let mirror = get(&host, name).await?;
+    let mirror = read_mirror(&host, name).await?;
     if let Some((target, begun)) = arguments.begun(&host, &mirror).await {
-        return restore(&target, EtcdRestore::new("", begun.spec.clone()), Some(begun)).await;
+        return restore_at_revision(&target, EtcdRestore::new("", begun.spec.clone()), Some(begun)).await;
     }
-    let (site, cluster) = follower(&mirror).map_err(Problem::Usage)?;
+    let (site, cluster) = find_follower(&mirror).map_err(Problem::Usage)?;
     let target = arguments.open(&host, cluster).await?;
-    let Some(goal) = goal(&target, &mirror, site).await? else { return Ok(Exit::Done) };
+    let Some(goal) = find_target_revision(&target, &mirror, site).await? else { return Ok(Exit::Done) };
     let Some(given) = &arguments.gives_up else {
         terminal::print(&format!(
             "Restores  {}, the site {site}, from a new backup of itself, which passes through this machine\n\
@@ -58,7 +58,11 @@ pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> 
              kubectl quorate mirror raise-revision {name} --gives-up={} {}\n",
             cluster.name,
             grouped(goal),
-            consequences(&target.found, "", &format!("{name} continues from its checkpoint in the backup")),
+            describe_consequences(
+                &target.found,
+                "",
+                &format!("{name} continues from its checkpoint in the backup")
+            ),
             target.present()?,
             arguments.named.connection.arguments(&host)
         ))?;
@@ -76,12 +80,12 @@ pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> 
     if target.present()? != given {
         return Err(wrong_id(&cluster.name, given).into());
     }
-    let from = interruptible(Box::pin(own_backup(&target))).await?;
+    let from = until_interrupted(Box::pin(own_backup(&target))).await?;
     // The backup may have taken long.
-    let mirror = get(&host, name).await?;
-    follower(&mirror).map_err(Problem::Usage)?;
-    let Some(goal) = self::goal(&target, &mirror, site).await? else { return Ok(Exit::Done) };
-    restore(&target, target.object(from, given, Some(goal)), earlier).await
+    let mirror = read_mirror(&host, name).await?;
+    find_follower(&mirror).map_err(Problem::Usage)?;
+    let Some(goal) = self::find_target_revision(&target, &mirror, site).await? else { return Ok(Exit::Done) };
+    restore_at_revision(&target, target.object(from, given, Some(goal)), earlier).await
 }
 
 impl RaiseArguments {
@@ -109,7 +113,7 @@ impl RaiseArguments {
 }
 
 /// The site that is not published and its EtcdCluster, or why the command is not for this mirror now.
-fn follower(mirror: &EtcdMirror) -> Result<(&str, &SiteClusterRef), String> {
+fn find_follower(mirror: &EtcdMirror) -> Result<(&str, &SiteClusterRef), String> {
     let name = mirror.name_any();
     if mirror.spec.revisions != Revisions::Rising {
         return Err(format!(
@@ -143,11 +147,15 @@ fn follower(mirror: &EtcdMirror) -> Result<(&str, &SiteClusterRef), String> {
 }
 
 /// The revision to restore the cluster at. If it needs no restore, that is printed.
-async fn goal(target: &InPlace, mirror: &EtcdMirror, site: &str) -> anyhow::Result<Option<i64>> {
+async fn find_target_revision(
+    target: &InPlace,
+    mirror: &EtcdMirror,
+    site: &str,
+) -> anyhow::Result<Option<i64>> {
     let (name, cluster) = (mirror.name_any(), target.found.name_any());
-    let members = reach::forward(&target.host, &cluster).await?;
+    let members = reach::forward_to_members(&target.host, &cluster).await?;
     let client = members.dialer.connect(members.best()?.1).await?;
-    let read = need(&client, &MirrorId::new(&mirror.spec.id)?).await;
+    let read = read_needed_revision(&client, &MirrorId::new(&mirror.spec.id)?).await;
     let why = match read.with_context(|| format!("could not read the mirror's records in {cluster}"))? {
         Need::Restore(goal) => return Ok(Some(goal)),
         Need::Nothing => {
@@ -172,15 +180,15 @@ async fn own_backup(target: &InPlace) -> anyhow::Result<RestoreFrom> {
     let directory = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
     let directory = directory.context("could not create a temporary directory: set TMPDIR")?;
     let cluster = target.found.name_any();
-    let members = reach::forward(&target.host, &cluster).await?;
+    let members = reach::forward_to_members(&target.host, &cluster).await?;
     save_verified(&members, &cluster, directory.path(), FILE).await?;
     let (claim, file) =
-        upload(&target.host, &target.found, &directory.path().join(FILE), target.output).await?;
+        upload_file(&target.host, &target.found, &directory.path().join(FILE), target.output).await?;
     let store = BackupStore { claim_name: Some(claim), ..BackupStore::default() };
     Ok(RestoreFrom { store: Some(store), file: Some(file), ..RestoreFrom::default() })
 }
 
-async fn restore(
+async fn restore_at_revision(
     target: &InPlace,
     wanted: EtcdRestore,
     earlier: Option<EtcdRestore>,
@@ -207,7 +215,7 @@ mod tests {
     fn only_the_cluster_of_the_site_that_is_not_published_is_chosen() {
         let sites = json!([{"name": "south", "external": {"endpoints": []}}, {"name": "north", "clusterRef": {"name": "main"}}]);
         let rising = json!({"revisions": "Rising", "sites": sites});
-        let of = |spec: &Value, status: Value| match follower(&mirror(spec, status)) {
+        let of = |spec: &Value, status: Value| match find_follower(&mirror(spec, status)) {
             Ok((site, cluster)) => format!("{site} {}", cluster.name),
             Err(why) => why,
         };

@@ -15,7 +15,7 @@ use quorate_report::counted;
 use quorate_report::mirror::status::AgentStatus;
 use serde_json::{Value, json};
 
-use super::edit::get;
+use super::edit::read_mirror;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
@@ -26,7 +26,7 @@ use crate::{connect, object_name, terminal};
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArguments {
     /// Name of the EtcdMirror; default: all in the namespace.
-    #[arg(value_name = "NAME", value_parser = object_name::mirror)]
+    #[arg(value_name = "NAME", value_parser = object_name::parse_mirror)]
     name: Option<String>,
     /// Instead of an EtcdMirror, ask an agent that runs with --config: the URL of its --listen address, such as http://127.0.0.1:8080.
     #[arg(long, value_name = "URL", conflicts_with = "name", value_parser = agent_address)]
@@ -48,34 +48,35 @@ fn agent_address(url: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(super) async fn show(arguments: &StatusArguments) -> anyhow::Result<Exit> {
+pub(super) async fn show_mirror(arguments: &StatusArguments) -> anyhow::Result<Exit> {
     let StatusArguments { name, agent, connection, output } = arguments;
     let (whole, text, exit) = if let Some(address) = agent {
-        let (whole, status) = ask(address).await?;
-        (whole, facts(address, &status, None), verdict(&status))
+        let (whole, status) = ask_agent(address).await?;
+        (whole, format_facts(address, &status, None), exit_code(&status))
     } else if let Some(name) = name {
-        let object = get(&connection.open().await?, name).await?;
-        (json!(object), details(&object), verdict(&object.status.unwrap_or_default()))
+        let object = read_mirror(&connection.open().await?, name).await?;
+        (json!(object), format_details(&object), exit_code(&object.status.unwrap_or_default()))
     } else {
         let host = connection.open().await?;
         let all = host.objects::<EtcdMirror>().labelled("").await?;
         if all.is_empty() {
             terminal::print_error(&format!("There is no EtcdMirror in namespace {}.", host.namespace));
         }
-        let worst = Exit::worst(all.iter().map(|object| verdict(&object.status.clone().unwrap_or_default())));
+        let worst =
+            Exit::worst(all.iter().map(|object| exit_code(&object.status.clone().unwrap_or_default())));
         let list = json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": all});
-        (list, all.iter().map(details).collect::<Vec<_>>().join("\n"), worst)
+        (list, all.iter().map(format_details).collect::<Vec<_>>().join("\n"), worst)
     };
     if output.is_json() {
         output.json(&whole)?;
     } else {
-        terminal::print(&terminal::fit(&text))?;
+        terminal::print(&terminal::wrap_to_terminal(&text))?;
     }
     Ok(exit)
 }
 
 /// The answer of an agent on a host, and the status that it amounts to.
-async fn ask(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> {
+async fn ask_agent(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> {
     let failed = |why: String| {
         Problem::Other(format!(
             "could not read the agent's status ({why}): check that `quorate mirror --config` runs with this --listen address"
@@ -91,7 +92,7 @@ async fn ask(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> {
 }
 
 /// What is lost if a site is given up.
-pub(super) fn missing(status: &EtcdMirrorStatus, site: &str) -> String {
+pub(super) fn describe_missing_writes(status: &EtcdMirrorStatus, site: &str) -> String {
     let age =
         status.lag.as_ref().and_then(|lag| lag.time.as_ref()).map(|time| format!(", which is {time} old"));
     match status.checkpoint.filter(|_| status.source.as_deref() == Some(site)) {
@@ -105,7 +106,7 @@ pub(super) fn missing(status: &EtcdMirrorStatus, site: &str) -> String {
     }
 }
 
-fn verdict(status: &EtcdMirrorStatus) -> Exit {
+fn exit_code(status: &EtcdMirrorStatus) -> Exit {
     let is = |type_: &str| {
         status.conditions.iter().any(|condition| condition.type_ == type_ && condition.status == "True")
     };
@@ -116,13 +117,13 @@ fn verdict(status: &EtcdMirrorStatus) -> Exit {
     }
 }
 
-fn details(object: &EtcdMirror) -> String {
+fn format_details(object: &EtcdMirror) -> String {
     let title = format!("{} ({})", object.name_any(), object.namespace().unwrap_or_default());
-    facts(&title, &object.status.clone().unwrap_or_default(), Some(object))
+    format_facts(&title, &object.status.clone().unwrap_or_default(), Some(object))
 }
 
 /// The state of a mirror, with one fact per line. An agent on a host has no `object`.
-fn facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) -> String {
+fn format_facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) -> String {
     let text = |field: &Option<String>| field.clone().unwrap_or_else(|| "?".to_owned());
     let mut lines = format!(
         "{title}  {} -> {}  {}\n",
@@ -136,7 +137,7 @@ fn facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) ->
         }
     };
     let number = |number: i64| quorate_report::grouped(number.saturating_abs());
-    line("Lag", lag(object, status));
+    line("Lag", format_lag(object, status));
     line(
         "Checkpoint",
         status.checkpoint.map(|revision| format!("revision {revision} of {}", text(&status.source))),
@@ -181,9 +182,12 @@ fn facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) ->
     line("Agent", status.observes.then(|| format!("observes; the one at {} copies", text(&status.target))));
     let ready = status.conditions.iter().find(|condition| condition.type_ == SWITCHOVER_READY);
     line("Switchover", ready.map(|ready| ready.message.clone()));
-    line("Failover", status.failover.as_ref().map(|failover| missing(status, &failover.site)));
+    line(
+        "Failover",
+        status.failover.as_ref().map(|failover| describe_missing_writes(status, &failover.site)),
+    );
     line("Gap", object.and_then(|object| failover_gap(&object.name_any(), &object.spec, status)));
-    line("Switch", status.switch.as_ref().map(steps));
+    line("Switch", status.switch.as_ref().map(format_steps));
     line("Lost", status.switch.as_ref().and_then(|switch| switch.lost.clone()));
     let is_asked = object.is_none_or(|object| asks_sites(object, status));
     for site in &status.sites {
@@ -206,11 +210,11 @@ fn facts(title: &str, status: &EtcdMirrorStatus, object: Option<&EtcdMirror>) ->
             )
         }),
     );
-    line("What now", Some(advice(status)));
+    line("What now", Some(format_advice(status)));
     lines
 }
 
-fn lag(object: Option<&EtcdMirror>, status: &EtcdMirrorStatus) -> Option<String> {
+fn format_lag(object: Option<&EtcdMirror>, status: &EtcdMirrorStatus) -> Option<String> {
     let lag = status.lag.as_ref()?;
     let time = lag.time.as_ref()?;
     let revisions =
@@ -237,7 +241,7 @@ fn site_line(site: &SiteStatus, is_asked: bool) -> String {
     format!("{name}  {how}  cluster {id}{why}")
 }
 
-fn steps(switch: &SwitchStatus) -> String {
+fn format_steps(switch: &SwitchStatus) -> String {
     let taken = |started: &str, finished: &Option<String>| {
         let started: Timestamp = started.parse().ok()?;
         let finished: Timestamp = finished.as_ref()?.parse().ok()?;
@@ -257,7 +261,7 @@ fn steps(switch: &SwitchStatus) -> String {
 }
 
 /// The message of the most serious condition.
-fn advice(status: &EtcdMirrorStatus) -> String {
+fn format_advice(status: &EtcdMirrorStatus) -> String {
     let of = |type_: &str| status.conditions.iter().find(|condition| condition.type_ == type_);
     let bad_if = |type_: &str, bad: &str| of(type_).filter(|condition| condition.status == bad);
     let worst = bad_if("Stalled", "True")
@@ -310,8 +314,8 @@ mod tests {
               Site        north  ok  cluster 1860
               What now    Nothing.
         "#]]
-        .assert_eq(&details(&object));
-        assert_eq!(verdict(&object.status.unwrap()), Exit::Done);
+        .assert_eq(&format_details(&object));
+        assert_eq!(exit_code(&object.status.unwrap()), Exit::Done);
     }
 
     #[test]
@@ -334,8 +338,8 @@ mod tests {
               Site        north  ok  cluster 1860
               Plan        waits for approval: 0 keys to add, 12 to overwrite, 4,100 to delete; kubectl quorate mirror resync dc --approve b3a1
               What now    SourceRewound: The source is at revision 700, and was at 1000.
-        "#]].assert_eq(&details(&object));
-        assert_eq!(verdict(&object.status.unwrap()), Exit::Unavailable);
+        "#]].assert_eq(&format_details(&object));
+        assert_eq!(exit_code(&object.status.unwrap()), Exit::Unavailable);
     }
 
     #[test]
@@ -345,8 +349,8 @@ mod tests {
             dc (prod)  ? -> ?  Pending
               What now    The operator has not looked at it yet.
         "#]]
-        .assert_eq(&details(&object));
-        assert_eq!(verdict(&object.status.unwrap()), Exit::Degraded);
+        .assert_eq(&format_details(&object));
+        assert_eq!(exit_code(&object.status.unwrap()), Exit::Degraded);
     }
 
     #[test]
@@ -360,7 +364,7 @@ mod tests {
         }))
         .unwrap();
         expect!["south -> north: Verify 2.5s, Promote; Done at 2026-01-02T03:04:09Z"]
-            .assert_eq(&steps(&switch));
+            .assert_eq(&format_steps(&switch));
     }
 
     #[test]
@@ -368,7 +372,7 @@ mod tests {
         let south = |spec: Value, field: &str, value: Value| {
             let mut status = following();
             status[field] = value;
-            let text = details(&mirror(&spec, status));
+            let text = format_details(&mirror(&spec, status));
             text.lines().find_map(|line| line.strip_prefix("  Site        south  ")).unwrap().to_owned()
         };
         let down = json!([condition("Ready", "False", "AgentDown", "")]);
@@ -390,7 +394,7 @@ mod tests {
         (status["lag"]["revisions"], status["verification"]["keys"]) = (json!(1), json!(1));
         status["ignored"] = json!([{"pattern": "a", "keys": 1}]);
         status["plan"] = json!({"hash": "b3a1", "adds": 1, "overwrites": 0, "deletes": 0});
-        let text = details(&mirror(&json!({}), status));
+        let text = format_details(&mirror(&json!({}), status));
         assert!(!text.contains(" 1 keys") && !text.contains(" 1 revisions"), "{text}");
     }
 
@@ -400,7 +404,7 @@ mod tests {
         let page = axum::routing::get(move || async move { answer.to_string() });
         let server =
             tokio::spawn(axum::serve(listener, axum::Router::new().route("/status", page)).into_future());
-        let asked = ask(&address).await;
+        let asked = ask_agent(&address).await;
         server.abort();
         asked.map(|(_, status)| status)
     }
@@ -423,7 +427,7 @@ mod tests {
               Site        north  ok  cluster 1860
               What now    Nothing.
         "#]]
-        .assert_eq(&facts("host:8080", &served(streaming.clone()).await.unwrap(), None));
+        .assert_eq(&format_facts("host:8080", &served(streaming.clone()).await.unwrap(), None));
         let stopped =
             |reason: &str| json!({"phase": "Stopped", "problem": {"reason": reason, "message": "Why."}});
         for (answer, exit) in [
@@ -435,7 +439,7 @@ mod tests {
             (stopped("SourceRewound"), Exit::Unavailable),
             (json!({"phase": "Streaming", "fileError": "line 3"}), Exit::Unavailable),
         ] {
-            assert_eq!(verdict(&served(answer.clone()).await.unwrap()), exit, "{answer}");
+            assert_eq!(exit_code(&served(answer.clone()).await.unwrap()), exit, "{answer}");
         }
         assert!(served(json!({})).await.unwrap_err().to_string().contains("another program answers"));
         for wrong in ["127.0.0.1:8080", "https://a:8080", "http://a", "http://a:8080/metrics"] {

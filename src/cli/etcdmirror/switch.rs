@@ -5,21 +5,21 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::EtcdMirror;
 use quorate_api::mirror::{EtcdMirrorStatus, FenceMode, GivesUp, Revisions};
-use quorate_plan::mirror::readiness::{failover_gap, warnings};
-use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, overridden};
+use quorate_plan::mirror::readiness::{failover_gap, switchover_warnings};
+use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, override_annotation};
 use quorate_plan::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
 use serde_json::{Value, json};
 
-use super::edit::{EditArguments, get, warn_of_git, write};
-use super::progress::follow;
-use super::status::missing;
-use crate::connect::duration;
+use super::edit::{EditArguments, read_mirror, warn_of_git, write_change};
+use super::progress::follow_switchover;
+use super::status::describe_missing_writes;
+use crate::connect::parse_duration;
 use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::{git, terminal};
 
 /// How often the confirmation of stopped writers is written again, if the spec is edited meanwhile.
-const EDITS: usize = 3;
+const MAX_CONFIRMATION_WRITES: usize = 3;
 /// So long after a switchover, a command without `--to` may be a repetition of the one that has requested it.
 const SOON_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
@@ -42,24 +42,31 @@ pub(crate) struct SwitchArguments {
     #[arg(long, requires = "gives_up")]
     unfinished_scan: bool,
     /// Show the steps until the switch has ended, or until this time is over.
-    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "15m", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "15m", value_parser = parse_duration)]
     wait: Option<Duration>,
 }
 
 pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit> {
     let name = &switch.change.named.name;
     let host = switch.change.named.connection.open().await?;
-    let object = get(&host, name).await?;
+    let object = read_mirror(&host, name).await?;
     let going_on = |to: &str| going_on(&object, to, switch, &switch.change.named.connection.arguments(&host));
     let wait = if switch.change.dry_run { None } else { switch.wait };
-    let to = match wanted(&object, switch) {
+    let to = match site_to_activate(&object, switch) {
         Ok(Some(to)) => to,
         Ok(None) => {
             if let Some(longest) = wait
                 && is_under_way(&object)
             {
                 let to = &object.spec.active;
-                return follow(&host, name, (to, &outdated(&object)), longest, &going_on(to)).await;
+                return follow_switchover(
+                    &host,
+                    name,
+                    (to, &earlier_status(&object)),
+                    longest,
+                    &going_on(to),
+                )
+                .await;
             }
             let (message, exit) = asked_already(&object);
             terminal::print(&format!("{message}\n"))?;
@@ -67,12 +74,12 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
         }
         Err(why) => return Err(Problem::Usage(why).into()),
     };
-    for warning in forewarnings(&object, &to) {
+    for warning in agent_warnings(&object, &to) {
         terminal::print(&format!("{warning}\n"))?;
     }
-    if let Some(question) = question(&object, switch, &to, Timestamp::now())
+    if let Some(question) = confirmation_question(&object, switch, &to, Timestamp::now())
         && terminal::can_ask()
-        && !terminal::confirms(&question)
+        && !terminal::ask_for_confirmation(&question)
     {
         return Err(
             Problem::Usage("nothing was changed: name the site that you want with --to".to_owned()).into()
@@ -82,22 +89,22 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
     if switch.writers_stopped {
         what = with_confirmation(&object, &to).map_err(Problem::Usage)?;
     }
-    let what = completed(what, &object, &to, switch.gives_up.is_some());
-    let mut changed = write(&host, &switch.change, &what).await?;
-    terminal::print(&consequences(&object, &to, switch.gives_up.as_deref()))?;
+    let what = with_gives_up(what, &object, &to, switch.gives_up.is_some());
+    let mut changed = write_change(&host, &switch.change, &what).await?;
+    terminal::print(&describe_consequences(&object, &to, switch.gives_up.as_deref()))?;
     warn_of_git(&object, &what);
     // The confirmation is valid for one generation of the spec only. If the spec was edited meanwhile, write it again.
-    for _ in 0..EDITS {
+    for _ in 0..MAX_CONFIRMATION_WRITES {
         let counts = !switch.writers_stopped || switch.change.dry_run || stopped(&changed).is_some();
         if counts || changed.spec.active != to {
             break;
         }
         let what = with_confirmation(&changed, &to).map_err(Problem::Usage)?;
-        changed = write(&host, &switch.change, &what).await?;
+        changed = write_change(&host, &switch.change, &what).await?;
     }
     let Some(longest) = wait else { return Ok(Exit::Done) };
     let before = object.status.clone().unwrap_or_default();
-    follow(&host, name, (&to, &before), longest, &going_on(&to)).await
+    follow_switchover(&host, name, (&to, &before), longest, &going_on(&to)).await
 }
 
 /// Whether a switchover or failover was requested and has not ended.
@@ -108,7 +115,7 @@ fn is_under_way(object: &EtcdMirror) -> bool {
 }
 
 /// The part of the status that is not about the switchover under way: an earlier attempt that was aborted.
-fn outdated(object: &EtcdMirror) -> EtcdMirrorStatus {
+fn earlier_status(object: &EtcdMirror) -> EtcdMirrorStatus {
     let switch = object.status.as_ref().and_then(|status| status.switch.clone());
     EtcdMirrorStatus {
         switch: switch.filter(|switch| switch.step == "Aborted"),
@@ -117,13 +124,18 @@ fn outdated(object: &EtcdMirror) -> EtcdMirrorStatus {
 }
 
 /// The agent's warnings, unless the command only cancels a switchover.
-fn forewarnings(object: &EtcdMirror, to: &str) -> Vec<String> {
+fn agent_warnings(object: &EtcdMirror, to: &str) -> Vec<String> {
     let status = object.status.as_ref().filter(|status| status.source.as_deref() != Some(to));
-    status.map(warnings).unwrap_or_default()
+    status.map(switchover_warnings).unwrap_or_default()
 }
 
 /// What to ask if the command names no site, and may undo what an earlier run of it has requested.
-fn question(object: &EtcdMirror, switch: &SwitchArguments, to: &str, now: Timestamp) -> Option<String> {
+fn confirmation_question(
+    object: &EtcdMirror,
+    switch: &SwitchArguments,
+    to: &str,
+    now: Timestamp,
+) -> Option<String> {
     let active = &object.spec.active;
     if switch.to.is_some() || switch.gives_up.is_some() || switch.change.dry_run || to == active {
         return None;
@@ -162,7 +174,7 @@ fn going_on(object: &EtcdMirror, to: &str, switch: &SwitchArguments, place: &str
 }
 
 /// Adds `givesUp` to the change, or removes an old one that names the new site; and notes the value that Git has.
-fn completed(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> Value {
+fn with_gives_up(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> Value {
     let failover = object.status.as_ref().and_then(|status| status.failover.as_ref()).filter(|_| gives_up);
     // A merge patch would keep the optional fields of an earlier value.
     let value = failover.map(|GivesUp { site, term, attempt, unfinished_scan }| {
@@ -174,8 +186,8 @@ fn completed(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> 
     {
         spec.insert("givesUp".to_owned(), value.into());
     }
-    let overrides = object.spec.active != to && git::owner(&object.metadata, "active").is_some();
-    let noted = overridden(&object.spec.active, object.metadata.generation.unwrap_or_default());
+    let overrides = object.spec.active != to && git::owning_tool(&object.metadata, "active").is_some();
+    let noted = override_annotation(&object.spec.active, object.metadata.generation.unwrap_or_default());
     let note = if git_has(object) == Some(to) { Some(Value::Null) } else { overrides.then(|| noted.into()) };
     if let (Some(note), Some(fields)) = (note, what.as_object_mut()) {
         let metadata = fields.entry("metadata").or_insert_with(|| json!({"annotations": {}}));
@@ -187,10 +199,10 @@ fn completed(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> 
 }
 
 /// What a user must know about the switch to `to`, one sentence per line.
-fn consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String {
+fn describe_consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String {
     let status = object.status.clone().unwrap_or_default();
     let changes = gives_up.is_some() || status.source.as_deref() != Some(to);
-    let lost = gives_up.map(|site| missing(&status, site));
+    let lost = gives_up.map(|site| describe_missing_writes(&status, site));
     let gap = gives_up.and_then(|_| failover_gap(object.metadata.name.as_deref()?, &object.spec, &status));
     let revisions = (changes && object.spec.revisions == Revisions::Independent).then(|| {
         format!(
@@ -208,7 +220,7 @@ fn consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String
 }
 
 /// The site that remains if this one is given up, or why that is not possible.
-fn remaining(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Result<String, String> {
+fn remaining_site(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Result<String, String> {
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
     let Some(other) = names.iter().find(|name| **name != lost).filter(|_| names.contains(&lost)) else {
         return Err(format!("{lost} is not a site of this mirror; its sites are {}", names.join(" and ")));
@@ -256,9 +268,9 @@ fn asked_already(object: &EtcdMirror) -> (String, Exit) {
 }
 
 /// The site to make active; `None` if there is nothing to change.
-fn wanted(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Option<String>, String> {
+fn site_to_activate(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Option<String>, String> {
     if let Some(lost) = &switch.gives_up {
-        return remaining(object, lost, switch.unfinished_scan).map(Some);
+        return remaining_site(object, lost, switch.unfinished_scan).map(Some);
     }
     let active = &object.spec.active;
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
@@ -322,21 +334,21 @@ mod tests {
     #[test]
     fn an_edit_of_active_is_taken_back_without_a_fence() {
         let asked = mirror(&json!({"active": "north"}), json!({"source": "south"}));
-        assert_eq!(wanted(&asked, &switch("dc --to south")), Ok(Some("south".to_owned())));
+        assert_eq!(site_to_activate(&asked, &switch("dc --to south")), Ok(Some("south".to_owned())));
     }
 
     #[test]
     fn a_switch_without_a_fence_needs_a_person_who_stopped_the_writers() {
         let (bare, fenced) =
             (mirror(&json!({}), json!({})), mirror(&json!({"fence": {"mode": "Manual"}}), json!({})));
-        assert!(wanted(&bare, &switch("dc")).unwrap_err().contains("--writers-stopped"));
-        assert_eq!(wanted(&bare, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
-        assert_eq!(wanted(&fenced, &switch("dc --to north")), Ok(Some("north".to_owned())));
-        assert_eq!(wanted(&fenced, &switch("dc --to south")), Ok(None));
-        assert!(wanted(&fenced, &switch("dc --to ulsfo")).unwrap_err().contains("south and north"));
-        assert_eq!(wanted(&fenced, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
+        assert!(site_to_activate(&bare, &switch("dc")).unwrap_err().contains("--writers-stopped"));
+        assert_eq!(site_to_activate(&bare, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
+        assert_eq!(site_to_activate(&fenced, &switch("dc --to north")), Ok(Some("north".to_owned())));
+        assert_eq!(site_to_activate(&fenced, &switch("dc --to south")), Ok(None));
+        assert!(site_to_activate(&fenced, &switch("dc --to ulsfo")).unwrap_err().contains("south and north"));
+        assert_eq!(site_to_activate(&fenced, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
         let roles = mirror(&json!({"fence": {"mode": "Roles", "roles": ["w"]}}), json!({}));
-        assert!(wanted(&roles, &switch("dc --writers-stopped")).unwrap_err().contains("roles"));
+        assert!(site_to_activate(&roles, &switch("dc --writers-stopped")).unwrap_err().contains("roles"));
     }
 
     /// Adds the field manager, as Kubernetes records it for a change by the command.
@@ -364,16 +376,16 @@ mod tests {
         assert_eq!(annotation_value(what), "generation 5, term 2");
         // A fence that an earlier release has left there does not count, and is removed.
         let left = by_the_command(at("south", json!({"mode": "Manual"}), done));
-        assert!(wanted(&left, &switch("dc")).unwrap_err().contains("--writers-stopped"));
-        assert_eq!(wanted(&left, &flag), Ok(Some("north".to_owned())));
+        assert!(site_to_activate(&left, &switch("dc")).unwrap_err().contains("--writers-stopped"));
+        assert_eq!(site_to_activate(&left, &flag), Ok(Some("north".to_owned())));
         assert_eq!(
             with_confirmation(&left, "north").unwrap()["spec"],
             json!({"active": "north", "fence": null})
         );
         // `active` was changed without a confirmation, which is given afterwards.
         let waiting = at("north", Value::Null, json!({"source": "south", "term": 2}));
-        assert_eq!(wanted(&waiting, &switch("dc --to north")), Ok(None));
-        assert_eq!(wanted(&waiting, &flag), Ok(Some("north".to_owned())));
+        assert_eq!(site_to_activate(&waiting, &switch("dc --to north")), Ok(None));
+        assert_eq!(site_to_activate(&waiting, &flag), Ok(Some("north".to_owned())));
         assert_eq!(annotation_value(with_confirmation(&waiting, "north").unwrap()), "generation 4, term 2");
         assert!(
             with_confirmation(&at("south", Value::Null, json!({})), "north").is_err(),
@@ -386,7 +398,7 @@ mod tests {
         let now: Timestamp = "2026-01-02T12:00:00Z".parse().unwrap();
         let asks = |object: &EtcdMirror, line: &str| {
             let line = switch(line);
-            question(object, &line, &wanted(object, &line).unwrap().unwrap(), now)
+            confirmation_question(object, &line, &site_to_activate(object, &line).unwrap().unwrap(), now)
         };
         let with = |status| mirror(&json!({"fence": {"mode": "Manual"}}), status);
         let done = |at: &str| {
@@ -424,7 +436,7 @@ mod tests {
             (json!({"source": "south"}), false),
         ] {
             let object = mirror(&json!({}), status);
-            assert_eq!(wanted(&object, &switch("dc --to south --wait")), Ok(None));
+            assert_eq!(site_to_activate(&object, &switch("dc --to south --wait")), Ok(None));
             assert_eq!(is_under_way(&object), waits);
         }
     }
@@ -433,7 +445,7 @@ mod tests {
     fn the_warnings_of_the_readiness_come_before_a_switchover() {
         let ready = condition("SwitchoverReady", "True", "Healthy", "It would. Warning: One. Warning: Two.");
         let object = mirror(&json!({}), json!({"source": "south", "conditions": [ready]}));
-        assert_eq!(forewarnings(&object, "north"), ["Warning: One.", "Warning: Two."]);
-        assert!(forewarnings(&object, "south").is_empty());
+        assert_eq!(agent_warnings(&object, "north"), ["Warning: One.", "Warning: Two."]);
+        assert!(agent_warnings(&object, "south").is_empty());
     }
 }

@@ -11,7 +11,7 @@ use quorate_mirror::engine::machine::{Mode, RunSettings};
 use quorate_mirror::engine::pace::Pace;
 use quorate_mirror::keyspace::{Mapping, Side};
 
-use crate::connect::{self, positive};
+use crate::connect::{self, parse_positive_duration};
 use crate::problem::Problem;
 use crate::{etcdmirror, logging};
 
@@ -81,7 +81,7 @@ pub(super) enum Action {
 #[derive(clap::Args, Debug)]
 pub(super) struct Unfence {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     pub(super) cluster: String,
     /// Name of the mirror inside etcd.
     #[arg(long, value_name = "NAME", default_value = "default")]
@@ -233,7 +233,7 @@ pub(super) struct Follow {
     /// End after the mirror has stood still for this long because of something that only a user can solve. Default: it
     /// keeps checking whether the problem is solved. With --once and --dry-run: end when nothing has come through for
     /// this long, by default for ten minutes.
-    #[arg(long, value_name = "DURATION", value_parser = positive)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub(super) give_up_after: Option<Duration>,
     /// Address of /metrics, /livez, /readyz and /lag.
     #[arg(long, env = "QUORATE_MIRROR_LISTEN", value_name = "ADDRESS")]
@@ -297,7 +297,7 @@ impl Source {
 
 impl Target {
     pub(super) fn access(self) -> Result<Access, Problem> {
-        checked(
+        check_access(
             "--target",
             Access {
                 endpoints: self.target,
@@ -331,7 +331,7 @@ impl Follow {
 
     pub(super) fn resolved(self) -> Result<Resolved, Problem> {
         let config = Config {
-            mappings: mappings(self.prefix, self.target_prefix, &self.map),
+            mappings: key_mappings(self.prefix, self.target_prefix, &self.map),
             ignore: self.ignore,
             ignore_at: match self.ignore_at {
                 IgnoreAt::Source => Side::Source,
@@ -362,7 +362,7 @@ impl Follow {
             observed: false,
         };
         let pace = Pace { keys: self.keys_per_second, bytes: self.bytes_per_second };
-        let source = checked("--source", self.source.access())?;
+        let source = check_access("--source", self.source.access())?;
         Ok(Resolved { settings, source, target: self.target.access()?, pace })
     }
 }
@@ -371,7 +371,7 @@ pub(super) fn mirror_id(id: &str) -> Result<MirrorId, Problem> {
     MirrorId::new(id).map_err(|error| Problem::Usage(error.to_string()))
 }
 
-fn mappings(prefix: Option<String>, target_prefix: Option<String>, map: &[String]) -> Vec<Mapping> {
+fn key_mappings(prefix: Option<String>, target_prefix: Option<String>, map: &[String]) -> Vec<Mapping> {
     if map.is_empty() {
         let source = prefix.unwrap_or_default();
         let target = target_prefix.unwrap_or_else(|| source.clone());
@@ -384,7 +384,7 @@ fn mappings(prefix: Option<String>, target_prefix: Option<String>, map: &[String
     map.iter().map(mapping).collect()
 }
 
-fn checked(flag: &str, access: Access) -> Result<Access, Problem> {
+fn check_access(flag: &str, access: Access) -> Result<Access, Problem> {
     if let Some(bad) = access.endpoints.iter().find(|url| is_encrypted(url).is_none()) {
         return Err(Problem::Usage(format!(
             "{flag} {bad:?} is not a URL; use one with http:// or https://, such as https://etcd.example:2379"

@@ -28,9 +28,9 @@ use crate::problem::Problem;
 use crate::{logging, terminal};
 
 /// A run that is to end does so when nothing has come through for this long.
-const STUCK: Duration = Duration::from_mins(10);
+const STUCK_TIMEOUT: Duration = Duration::from_mins(10);
 /// Interval for updates of the line on a terminal.
-const REDRAW: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs the agent of a configuration file, until it gets a signal or another agent takes over.
 pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<Exit> {
@@ -43,19 +43,19 @@ pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<E
             terminal::print_error(&note);
         }
         let config = config.with_active(request.settings.active.as_deref().unwrap_or(&config.active));
-        return mirror(request, &arguments.process(), |stop| stop_message(&config, stop)).await;
+        return run_engine(request, &arguments.process(), |stop| stop_message(&config, stop)).await;
     }
     logging::start(arguments.log_format)?;
     let shared_report = SharedReport::default();
     let agent = Agent::new(config, shared_report.clone());
-    answer(arguments.listen, shared_report.clone(), Some(agent.clone())).await?;
+    serve_status(arguments.listen, shared_report.clone(), Some(agent.clone())).await?;
     let ended = tokio::select! {
         ended = agent.run(file, asked_to_end()?) => ended,
         stop = given_up(arguments.give_up_after, || agent.decision()) => Ended::Stopped(stop),
     };
     match ended {
         Ended::Told => Ok(Exit::Done),
-        Ended::Stopped(stop) => Ok(stopped(&stop, &stop.to_string())),
+        Ended::Stopped(stop) => Ok(report_stop(&stop, &stop.to_string())),
     }
 }
 
@@ -74,7 +74,7 @@ async fn given_up(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -
 }
 
 /// Resolves when the mirror has not come any further for so long, whatever the reason.
-async fn stuck(shared_report: &SharedReport, after: Duration) -> Stop {
+async fn wait_until_stuck(shared_report: &SharedReport, after: Duration) -> Stop {
     let (mut clock, mut since) = (tokio::time::interval(Duration::from_secs(1)), Instant::now());
     let (mut before, mut why, mut denial) = (None, String::new(), None);
     loop {
@@ -93,7 +93,7 @@ async fn stuck(shared_report: &SharedReport, after: Duration) -> Stop {
     }
 }
 
-async fn answer(
+async fn serve_status(
     address: Option<SocketAddr>,
     shared_report: SharedReport,
     agent: Option<Agent>,
@@ -108,11 +108,11 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     if compare {
         return print_result(&verify(&source, &target, &settings.id).await?);
     }
-    mirror(RunRequest { settings, source, target, pace }, &process, Stop::to_string).await
+    run_engine(RunRequest { settings, source, target, pace }, &process, Stop::to_string).await
 }
 
 /// Runs the engine without an agent. `message` describes a stop in terms of the flags or of the file.
-async fn mirror(
+async fn run_engine(
     request: RunRequest,
     process: &Process,
     message: impl Fn(&Stop) -> String,
@@ -124,26 +124,26 @@ async fn mirror(
         for access in [&request.source, &request.target] {
             if let Err(error) = check_certificates(access).await {
                 let stop = Stop::Denied(error.to_string(), None);
-                return Ok(stopped(&stop, &message(&stop)));
+                return Ok(report_stop(&stop, &message(&stop)));
             }
         }
     }
     logging::start(process.log_format)?;
-    for warning in ignored::warnings(&request.settings.config.ignore) {
+    for warning in ignored::pattern_warnings(&request.settings.config.ignore) {
         if mode == Mode::DryRun { terminal::print_error(&warning) } else { tracing::warn!("{warning}") }
     }
     let shared_report = SharedReport::default();
     if process.listen.is_some() {
-        answer(process.listen, shared_report.clone(), None).await?;
+        serve_status(process.listen, shared_report.clone(), None).await?;
     }
-    let line = std::io::stderr().is_terminal().then(|| tokio::spawn(draw(shared_report.clone())));
+    let line = std::io::stderr().is_terminal().then(|| tokio::spawn(draw_progress(shared_report.clone())));
     let streams = || shared_report.read().view.as_ref().is_some_and(|view| view.phase == Phase::Stream);
     let count = ignored::count_daily(|| streams().then(|| request.clone()), drop);
     let renew = renew_holding_lease(&request.settings.id, || request.target.clone());
     let ended = tokio::select! {
         ended = run(request.clone(), shared_report.clone(), asked_to_end()?) => ended,
         stop = given_up(patience, || shared_report.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
-        stop = stuck(&shared_report, patience.unwrap_or(STUCK)), if ends => Ok(Ended::Stopped(stop)),
+        stop = wait_until_stuck(&shared_report, patience.unwrap_or(STUCK_TIMEOUT)), if ends => Ok(Ended::Stopped(stop)),
         never = Box::pin(count), if !ends => match never {},
         never = Box::pin(renew), if !ends => match never {},
     };
@@ -160,13 +160,13 @@ async fn mirror(
             () = asked_to_end()? => {}
         }
     }
-    Ok(stopped(&stop, &message(&stop)))
+    Ok(report_stop(&stop, &message(&stop)))
 }
 
 /// Reports what each pattern matches, at the end of a run. A dry run prints its results, and any other run logs them.
 async fn report_ignored(request: &RunRequest) {
-    let lines = match ignored::count(request).await {
-        Ok(counts) => ignored::lines(&counts),
+    let lines = match ignored::count_matching_keys(request).await {
+        Ok(counts) => ignored::describe_counts(&counts),
         Err(why) => vec![format!("ignored keys were not counted: {why}")],
     };
     for line in lines {
@@ -191,11 +191,11 @@ fn asked_to_end() -> anyhow::Result<impl Future<Output = ()>> {
 }
 
 /// Shows the progress in one line, which is updated until standard error is closed.
-async fn draw(shared_report: SharedReport) {
-    let mut clock = tokio::time::interval(REDRAW);
+async fn draw_progress(shared_report: SharedReport) {
+    let mut clock = tokio::time::interval(REDRAW_INTERVAL);
     loop {
         clock.tick().await;
-        let line = line(&shared_report.read());
+        let line = status_line(&shared_report.read());
         let drawn = std::io::Write::write_all(&mut std::io::stderr(), format!("\r\x1b[K{line}").as_bytes());
         if drawn.is_err() {
             return;
@@ -203,7 +203,7 @@ async fn draw(shared_report: SharedReport) {
     }
 }
 
-fn line(report: &Report) -> String {
+fn status_line(report: &Report) -> String {
     let problem = |side: &str, problem: &Option<Trouble>| {
         problem.as_ref().map(|trouble| format!("  {side}: {}", trouble.text))
     };
@@ -216,20 +216,20 @@ fn line(report: &Report) -> String {
     match (&report.stopped, &report.view) {
         (Some(stop), _) => format!("stopped, {}: {stop}", stop.reason()),
         (None, None) => format!("connecting{problems}"),
-        (None, Some(view)) => format!("{}{problems}", state(view, report.lag, report.source_keys)),
+        (None, Some(view)) => format!("{}{problems}", describe_state(view, report.lag, report.source_keys)),
     }
 }
 
 /// A progress bar of a scan, once the source's keys are counted.
-fn progress(done: u64, total: Option<u64>) -> String {
-    const WIDTH: u64 = 20;
+fn progress_bar(done: u64, total: Option<u64>) -> String {
+    const BAR_WIDTH: u64 = 20;
     let Some(total) = total.map(|total| total.max(done).max(1)) else { return String::new() };
-    let full = usize::try_from(done * WIDTH / total).unwrap_or_default();
-    let rest = usize::try_from(WIDTH).unwrap_or_default().saturating_sub(full);
+    let full = usize::try_from(done * BAR_WIDTH / total).unwrap_or_default();
+    let rest = usize::try_from(BAR_WIDTH).unwrap_or_default().saturating_sub(full);
     format!(" [{}{}] {} %", "#".repeat(full), "-".repeat(rest), done * 100 / total)
 }
 
-fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
+fn describe_state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
     let View { phase, revision, head, counts, stats, .. } = view;
     match *phase {
         Phase::Stream => {
@@ -242,7 +242,7 @@ fn state(view: &View, lag: Option<Duration>, keys: Option<u64>) -> String {
         }
         Phase::First | Phase::Resync | Phase::Counting => format!(
             "{phase}{}: {} keys equal, {} missing, {} differing, {} only in the target",
-            progress(counts.equal + counts.missing + counts.differing, keys),
+            progress_bar(counts.equal + counts.missing + counts.differing, keys),
             counts.equal,
             counts.missing,
             counts.differing,
@@ -277,7 +277,7 @@ fn print_result(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Resul
 }
 
 /// Prints in one line why the mirror has stopped, and returns the exit code.
-fn stopped(stop: &Stop, message: &str) -> Exit {
+fn report_stop(stop: &Stop, message: &str) -> Exit {
     let code = match stop {
         Stop::Done => return Exit::Done,
         Stop::Counted { counts, .. } => {

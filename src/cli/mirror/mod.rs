@@ -24,10 +24,10 @@ password, its permissions or a certificate, speaks another protocol, or lets not
 /// Runs a mirror, or one of the other commands.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match arguments.action {
-        Some(Action::Promote(of)) => target::promote(of).await,
-        Some(Action::Checkpoint(of)) => target::checkpoint(of).await,
-        Some(Action::Lost(of)) => target::lost(of).await,
-        Some(Action::Release(of)) => target::release(of).await,
+        Some(Action::Promote(of)) => target::promote_target(of).await,
+        Some(Action::Checkpoint(of)) => target::show_checkpoint(of).await,
+        Some(Action::Lost(of)) => target::show_lost_writes(of).await,
+        Some(Action::Release(of)) => target::release_target(of).await,
         Some(Action::Unfence(of)) => unfence::execute(of).await,
         Some(Action::EtcdMirror(verb)) => etcdmirror::execute(verb).await,
         None => match arguments.config {

@@ -13,7 +13,7 @@ use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::terminal;
 
-pub(super) async fn promote(of: OfTarget) -> anyhow::Result<Exit> {
+pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let done = promote::promote(&access, &id).await?;
     let had = done.checkpoint.as_ref().map_or("an unknown revision".to_owned(), |checkpoint| {
@@ -49,7 +49,7 @@ pub(super) async fn promote(of: OfTarget) -> anyhow::Result<Exit> {
     Ok(if whole && done.let_in.is_ok() && done.leased.is_ok() { Exit::Done } else { Exit::Degraded })
 }
 
-pub(super) async fn release(of: OfTarget) -> anyhow::Result<Exit> {
+pub(super) async fn release_target(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let text = match release::release(&access, &id).await? {
         Some(claim) => format!(
@@ -79,7 +79,7 @@ pub(super) async fn expire_copies(target: &Access, id: &MirrorId) -> anyhow::Res
     Ok(Exit::Done)
 }
 
-pub(super) async fn lost(of: OfTarget) -> anyhow::Result<Exit> {
+pub(super) async fn show_lost_writes(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let client = reach(&access).await?;
     let answer = client.kv_client().get(id.key("lost"), None).await.map_err(|error| {
@@ -94,12 +94,12 @@ pub(super) async fn lost(of: OfTarget) -> anyhow::Result<Exit> {
     };
     let lost = Lost::parse(kv.value())
         .map_err(|problem| Problem::Other(format!("the list of lost changes is invalid: {problem}")))?;
-    terminal::print(&listed(&lost))?;
+    terminal::print(&format_keys(&lost))?;
     Ok(Exit::Done)
 }
 
 /// One line per key.
-fn listed(lost: &Lost) -> String {
+fn format_keys(lost: &Lost) -> String {
     let mut text = format!(
         "{} at revision {}, compared in term {}: {} keys put and {} deleted there that this side never got\n",
         lost.site, lost.revision, lost.term, lost.put_count, lost.delete_count
@@ -116,7 +116,7 @@ fn listed(lost: &Lost) -> String {
     text
 }
 
-pub(super) async fn checkpoint(of: OfTarget) -> anyhow::Result<Exit> {
+pub(super) async fn show_checkpoint(of: OfTarget) -> anyhow::Result<Exit> {
     let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
     let client = reach(&access).await?;
     let own = read_own(&client, &id).await.map_err(|error| {

@@ -11,13 +11,13 @@ use tempfile::NamedTempFile;
 use super::arguments::{Unfence, mirror_id};
 use super::target::expire_copies;
 use crate::exit::Exit;
-use crate::fences::mirrors;
+use crate::fences::list_mirrors_with_id;
 use crate::problem::Problem;
 use crate::{reach, terminal};
 
 pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> anyhow::Result<Exit> {
     let (id, host) = (mirror_id(&id)?, connection.open().await?);
-    let mirrors = mirrors(&host, &cluster, id.as_str()).await?;
+    let mirrors = list_mirrors_with_id(&host, &cluster, id.as_str()).await?;
     if !mirrors.is_empty() {
         return Err(Problem::Usage(format!(
             "the fence belongs to the EtcdMirror {mirrors}, which would overwrite what clients write here; switch to this \
@@ -25,7 +25,7 @@ pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> any
         ))
         .into());
     }
-    let members = reach::forward(&connection.open().await?, &cluster).await?;
+    let members = reach::forward_to_members(&connection.open().await?, &cluster).await?;
     let (_, address) = members.best().with_context(|| format!("{cluster} does not answer"))?;
     // Only this user can read the files, and they are deleted at the end.
     let file =

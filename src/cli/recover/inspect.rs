@@ -18,10 +18,10 @@ use quorate_plan::restore::recovery::{Data, VolumeEvidence, Voter};
 
 use crate::connect::Host;
 use crate::problem::Problem;
-use crate::restore::pod::{CommandPod, end, member_pods, newest, phase};
+use crate::restore::pod::{CommandPod, member_pods, newest_member_pod, pod_phase, terminated_state};
 
 /// Exit code of a guard that does not know `inspect`.
-const USAGE: i32 = 64;
+const EXIT_USAGE: i32 = 64;
 
 /// What the Pods of one run share.
 struct Inspection<'a> {
@@ -31,7 +31,7 @@ struct Inspection<'a> {
 }
 
 /// The voters, with their Pods as they are after the volumes were read.
-pub(super) async fn members(
+pub(super) async fn inspect_voters(
     host: &Host,
     cluster: &EtcdCluster,
     image: Option<&str>,
@@ -43,7 +43,7 @@ pub(super) async fn members(
         pod.map(|pod| MemberPod::of(pod, Timestamp::now())).unwrap_or_default()
     };
     let before = member_pods(host, cluster).await?;
-    let newest = newest(&before).with_context(|| {
+    let newest = newest_member_pod(&before).with_context(|| {
         match RestoreOrder::on(cluster) {
 Some(order) => format!("the EtcdRestore {} has stopped the members of {name}: wait for its end, or delete it", order.name),
 None => format!("no member of {name} has a Pod: set spec.state to Running, remove spec.startFrom, and see `kubectl quorate status {name}`"), }
@@ -92,9 +92,9 @@ impl Inspection<'_> {
     }
 
     async fn answer(&self, pod: &CommandPod<'_>) -> anyhow::Result<VolumeEvidence> {
-        let ended = |pod: &Pod| match end(pod) {
+        let ended = |pod: &Pod| match terminated_state(pod) {
             Some(end) => Some((Some(end.exit_code), end.message.or(end.reason))),
-            None if phase(pod)? == "Failed" => Some((None, pod.status.as_ref()?.message.clone())),
+            None if pod_phase(pod)? == "Failed" => Some((None, pod.status.as_ref()?.message.clone())),
             None => None,
         };
         let late = || format!("it was not mounted in {} s (--patience)", self.patience.as_secs());
@@ -106,7 +106,7 @@ impl Inspection<'_> {
                     .with_context(|| format!("the answer of the Pod {name} cannot be read"))?;
                 Ok(VolumeEvidence::of(data, self.model.cluster.cluster_id()))
             }
-            Ok((Some(USAGE), _)) => anyhow::bail!(
+            Ok((Some(EXIT_USAGE), _)) => anyhow::bail!(
                 "{} is too old to read a volume: name the operator's image with --image",
                 self.model.image
             ),

@@ -19,23 +19,23 @@ use quorate_plan::restore::recovery;
 use quorate_plan::restore::recovery::{VolumeEvidence, Voter};
 use serde_json::json;
 
-use crate::connect::{Host, Options, positive};
+use crate::connect::{Host, Options, parse_positive_duration};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::restore::in_place::{InPlace, consequences, has_ended, requested, wrong_id};
+use crate::restore::in_place::{InPlace, describe_consequences, has_ended, requested_backup, wrong_id};
 use crate::status;
-use crate::style::{Ink, printable, table};
-use crate::terminal::{self, quoted};
+use crate::style::{Ink, format_table, strip_control_characters};
+use crate::terminal::{self, shell_quote};
 
 /// Time in which a volume on a running node is read.
-const PATIENCE: Duration = Duration::from_mins(1);
+const INSPECTION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Arguments of `recover`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     name: String,
     /// The members that the plan lists as lost; confirms that they are gone permanently.
     #[arg(long, value_name = "MEMBERS", value_delimiter = ',', requires = "gives_up")]
@@ -51,10 +51,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
     /// How long to wait until a volume is read. Default: 1m, and up to 10m while none is read, since a node may be coming.
-    #[arg(long, value_name = "DURATION", value_parser = positive)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     patience: Option<Duration>,
     /// How long to wait until the new cluster serves.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_positive_duration)]
     wait: Duration,
     #[command(flatten)]
     output: Output,
@@ -71,11 +71,16 @@ async fn read_volumes(
     let begun = Instant::now();
     loop {
         let round = Instant::now();
-        let members =
-            inspect::members(&target.host, &target.found, image, patience.unwrap_or(PATIENCE)).await?;
+        let members = inspect::inspect_voters(
+            &target.host,
+            &target.found,
+            image,
+            patience.unwrap_or(INSPECTION_TIMEOUT),
+        )
+        .await?;
         let has_read = members.iter().any(|member| matches!(member.volume, VolumeEvidence::Read(_)));
         let may_wait = patience.is_none() && begun.elapsed() < STARTING.unsigned_abs();
-        if has_read || round.elapsed() < PATIENCE || !may_wait {
+        if has_read || round.elapsed() < INSPECTION_TIMEOUT || !may_wait {
             return Ok(members);
         }
     }
@@ -92,7 +97,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let is_meant =
             |member: &Option<String>| member.is_some() && (survivor.is_none() || member == survivor);
         // The command of an earlier release has edited the spec.
-        let begun = requested(found).filter(|from| from.gives_up == *gives_up && is_meant(&from.survivor));
+        let begun =
+            requested_backup(found).filter(|from| from.gives_up == *gives_up && is_meant(&from.survivor));
         if let Some(from) = begun.filter(|_| !is_present) {
             return target.follow_spec(given, from).await;
         }
@@ -101,7 +107,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let goes_on =
             |one: &EtcdRestore| is_meant(&one.spec.from.survivor) && !(has_ended(one) && is_present);
         if let Some(begun) = earlier.clone().filter(goes_on) {
-            return recover(&target, target.object(begun.spec.from, given, None), earlier).await;
+            return run_recovery(&target, target.object(begun.spec.from, given, None), earlier).await;
         }
         if !is_present {
             return Err(wrong_id(name, given).into());
@@ -110,7 +116,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if let Some(order) = RestoreOrder::running(found).filter(|_| gives_up.is_none()) {
         let message = format!(
             "the EtcdRestore {0} is already replacing the data of {name}. To follow it: kubectl -n {1} get etcdrestores.quorate.dev {0} --watch",
-            printable(&order.name),
+            strip_control_characters(&order.name),
             host.namespace
         );
         return Err(Problem::Other(message).into());
@@ -124,20 +130,21 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if still_has_quorum(host, &target.cluster().await?).await? {
         return needs_nothing(name, *output);
     }
-    output.text(&format!("\n{}\n", evidence(&members)))?;
+    output.text(&format!("\n{}\n", format_evidence(&members)))?;
     let foreign = found.status.as_ref().map_or(&[][..], |status| &status.foreign_members);
     let plan = recovery::plan(name, &members, survivor.as_deref())
         .or_else(|refusal| recovery::without_foreign_voter(&members, foreign).ok_or(refusal))
         .map_err(Problem::Other)?;
     // A missing permission to list them does not hold up a recovery.
-    let schedules = status::backups::schedules(host, name).await.unwrap_or_default();
+    let schedules = status::backups::list_schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
     output.sentences(&plan.message(name, backup.as_ref()))?;
-    output.text(&consequences(found, "", &target.mirrors().await))?;
+    output.text(&describe_consequences(found, "", &target.mirrors().await))?;
     output.text("\n")?;
     let (source, names) = (&plan.source.status.name, plan.lost.join(","));
     if gives_up.is_none() {
-        let image = image.as_ref().map(|image| format!(" --image={}", quoted(image))).unwrap_or_default();
+        let image =
+            image.as_ref().map(|image| format!(" --image={}", shell_quote(image))).unwrap_or_default();
         let patience =
             patience.map(|own| format!(" --patience={}s", own.as_secs().max(1))).unwrap_or_default();
         let command = format!(
@@ -157,10 +164,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return Err(Problem::Usage(message).into());
     }
     let from = RestoreFrom { survivor: Some(source.clone()), ..RestoreFrom::default() };
-    recover(&target, target.object(from, present, None), earlier).await
+    run_recovery(&target, target.object(from, present, None), earlier).await
 }
 
-async fn recover(
+async fn run_recovery(
     target: &InPlace,
     wanted: EtcdRestore,
     earlier: Option<EtcdRestore>,
@@ -181,10 +188,10 @@ async fn recover(
     Ok(Exit::Done)
 }
 
-fn evidence(members: &[Voter]) -> String {
-    let cells = |row: [String; 6]| row.map(|text| (printable(&text), Ink::Plain)).to_vec();
-    let rows: Vec<_> = recovery::evidence(members).into_iter().map(cells).collect();
-    table(&rows, &terminal::fitting_style())
+fn format_evidence(members: &[Voter]) -> String {
+    let cells = |row: [String; 6]| row.map(|text| (strip_control_characters(&text), Ink::Plain)).to_vec();
+    let rows: Vec<_> = recovery::evidence_rows(members).into_iter().map(cells).collect();
+    format_table(&rows, &terminal::fitting_style())
 }
 
 fn has_quorum(cluster: &EtcdCluster) -> bool {
@@ -193,7 +200,8 @@ fn has_quorum(cluster: &EtcdCluster) -> bool {
 
 /// The status says so, and the Pods do not contradict it.
 async fn still_has_quorum(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<bool> {
-    Ok(has_quorum(cluster) && status::serves(&status::freshness::read_one(host, &cluster.name_any()).await?))
+    Ok(has_quorum(cluster)
+        && status::is_serving(&status::freshness::read_one(host, &cluster.name_any()).await?))
 }
 
 fn needs_nothing(name: &str, output: Output) -> anyhow::Result<Exit> {

@@ -19,7 +19,7 @@ use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror, EtcdRestore};
 use quorate_plan::mirror::observed::using;
 use serde_json::json;
 
-use super::pod::interruptible;
+use super::pod::until_interrupted;
 use crate::connect::{Host, Options};
 use crate::exit::Exit;
 use crate::output::Output;
@@ -27,7 +27,7 @@ use crate::problem::Problem;
 use crate::{clusters, reach, terminal};
 
 /// Time between two observations.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A restore needs no member, so it does not wait long for their answers.
 const ETCD_DEADLINE: Duration = Duration::from_secs(15);
 
@@ -61,7 +61,7 @@ impl InPlace {
         connection: &Options,
         output: Output,
     ) -> anyhow::Result<Self> {
-        let found = clusters::understand(&clusters::get(&host, name).await?)?;
+        let found = clusters::parse_cluster(&clusters::read_untyped(&host, name).await?)?;
         if found.spec.paused {
             return Err(Problem::Other(format!("{name} is paused: set spec.paused to false first")).into());
         }
@@ -96,7 +96,8 @@ impl InPlace {
 
     /// etcd's revision now. The status has one too, but that is not written at every change.
     pub(super) async fn ask_revision(&self) -> anyhow::Result<i64> {
-        let members = tokio::time::timeout(ETCD_DEADLINE, reach::forward(&self.host, &self.name)).await;
+        let members =
+            tokio::time::timeout(ETCD_DEADLINE, reach::forward_to_members(&self.host, &self.name)).await;
         let (id, revision) = members.ok().context("its members do not answer")??.head()?;
         anyhow::ensure!(
             self.found.cluster_id() == Some(&id.to_string()),
@@ -164,7 +165,7 @@ impl InPlace {
         let status = self.follow(&object).await.with_context(|| format!(
             "the restore continues without this command. Repeat the command to wait for it, or cancel it with `kubectl delete etcdrestores.quorate.dev {object} {place}`"
         ))?;
-        Ok(succeeded(status)?)
+        Ok(check_succeeded(status)?)
     }
 
     /// Waits until the EtcdRestore has ended.
@@ -184,12 +185,12 @@ impl InPlace {
 
     /// Waits for a restore that `spec.startFrom` asks for, as the commands of earlier releases have written it.
     pub(crate) async fn follow_spec(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
-        let (name, backup) = (&self.name, backup(from));
+        let (name, backup) = (&self.name, describe_backup(from));
         self.output.text(&format!("The restore of {given} was started already, from {backup}.\n"))?;
         let observe = async || {
             let cluster = self.cluster().await?;
-            let summary = current(&cluster).and_then(|status| status.summary.clone());
-            Ok(if serves(&cluster, from)? { Break(cluster) } else { Continue(summary) })
+            let summary = current_status(&cluster).and_then(|status| status.summary.clone());
+            Ok(if serves_backup(&cluster, from)? { Break(cluster) } else { Continue(summary) })
         };
         let cluster = self.wait("the restore", observe).await?;
         let new = cluster.cluster_id().unwrap_or_default();
@@ -206,18 +207,18 @@ impl InPlace {
         what: &str,
         observe: impl AsyncFn() -> anyhow::Result<ControlFlow<T, Option<String>>>,
     ) -> anyhow::Result<T> {
-        interruptible(async {
+        until_interrupted(async {
             let (begun, mut shown) = (Instant::now(), String::new());
             while begun.elapsed() < self.wait {
                 match observe().await? {
                     Break(result) => return Ok(result),
                     Continue(Some(summary)) if summary != shown => {
-                        terminal::print_error(&terminal::fit(&summary));
+                        terminal::print_error(&terminal::wrap_to_terminal(&summary));
                         shown = summary;
                     }
                     Continue(_) => {}
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(Problem::Late(format!("{what} has not ended in {} s", self.wait.as_secs_f64())).into())
         })
@@ -226,14 +227,14 @@ impl InPlace {
 
     pub(crate) async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
         let name = &self.name;
-        let cluster = clusters::understand(&clusters::get(&self.host, name).await?)?;
+        let cluster = clusters::parse_cluster(&clusters::read_untyped(&self.host, name).await?)?;
         anyhow::ensure!(cluster.uid() == self.found.uid(), "{name} was deleted and recreated meanwhile");
         Ok(cluster)
     }
 
     pub(super) async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
         let mut object = object.clone();
-        clusters::inherited(&self.host, &self.found).await.add_without_record(&mut object.metadata);
+        clusters::read_inherited(&self.host, &self.found).await.add_without_record(&mut object.metadata);
         let create = async |dry_run| {
             let parameters = PostParams { dry_run, ..PostParams::default() };
             let restores = self.host.objects::<EtcdRestore>();
@@ -277,7 +278,7 @@ pub(crate) fn has_ended(restore: &EtcdRestore) -> bool {
 }
 
 /// The status of an EtcdRestore that has ended well, or else its message.
-pub(super) fn succeeded(status: RestoreStatus) -> Result<RestoreStatus, Problem> {
+pub(super) fn check_succeeded(status: RestoreStatus) -> Result<RestoreStatus, Problem> {
     if matches!(status.phase, Some(RestorePhase::Complete | RestorePhase::Checked)) {
         return Ok(status);
     }
@@ -292,26 +293,26 @@ pub(crate) fn wrong_id(name: &str, given: &str) -> Problem {
 }
 
 /// The status, unless it is about an earlier spec.
-fn current(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
+fn current_status(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
     cluster.status.as_ref().filter(|status| status.observed_generation == cluster.metadata.generation)
 }
 
 /// The backup on which the operator may act.
-pub(crate) fn requested(cluster: &EtcdCluster) -> Option<&StartFrom> {
+pub(crate) fn requested_backup(cluster: &EtcdCluster) -> Option<&StartFrom> {
     cluster.spec.start_from.as_ref().filter(|_| cluster.spec.state == ClusterState::Running)
 }
 
-fn backup(from: &StartFrom) -> String {
+fn describe_backup(from: &StartFrom) -> String {
     let revision = from.revision.map(|revision| format!("revision {revision}"));
     let survivor = from.survivor.as_ref().map(|member| format!("the volume {member}"));
     from.file.clone().or(revision).or(survivor).unwrap_or_else(|| "the backup of spec.startFrom".to_owned())
 }
 
 /// The lines of a plan that are the same for every source. `discards` is the line about the writes that are lost, if there is one.
-pub(crate) fn consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str) -> String {
+pub(crate) fn describe_consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str) -> String {
     let (name, present) = (cluster.name_any(), cluster.cluster_id().unwrap_or_default());
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
-    terminal::fit(&format!(
+    terminal::wrap_to_terminal(&format!(
         "Replaces  the data of {name}: cluster ID {present}\n\
          {discards}\
          Volumes   the old ones are kept{kept}\n\
@@ -320,10 +321,10 @@ pub(crate) fn consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str)
     ))
 }
 
-fn serves(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
-    let is_kept = requested(cluster) == Some(from);
+fn serves_backup(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
+    let is_kept = requested_backup(cluster) == Some(from);
     anyhow::ensure!(is_kept, "spec.state or spec.startFrom was changed meanwhile, perhaps by a GitOps tool");
-    let Some(status) = current(cluster) else { return Ok(false) };
+    let Some(status) = current_status(cluster) else { return Ok(false) };
     let failures = [Reason::RestoreFailed, Reason::InvalidSpec].map(|reason| reason.to_string());
     if let Some(failure) = status.conditions.iter().find(|one| failures.contains(&one.reason)) {
         anyhow::bail!("{}: {}", failure.reason, failure.message);
@@ -357,13 +358,13 @@ mod tests {
     #[test]
     fn a_restore_is_done_when_another_cluster_is_ready() {
         for (id, done) in [(Some("a1"), false), (None, false), (Some("b2"), true)] {
-            assert_eq!(serves(&cluster(id, READY, "Healthy"), &from()).unwrap(), done);
+            assert_eq!(serves_backup(&cluster(id, READY, "Healthy"), &from()).unwrap(), done);
         }
         let mut failed = cluster(Some("a1"), "Stalled", "RestoreFailed");
-        assert_eq!(serves(&failed, &from()).unwrap_err().to_string(), "RestoreFailed: Why.");
+        assert_eq!(serves_backup(&failed, &from()).unwrap_err().to_string(), "RestoreFailed: Why.");
         failed.metadata.generation = Some(4);
-        assert!(!serves(&failed, &from()).unwrap(), "that is the failure of an earlier spec");
+        assert!(!serves_backup(&failed, &from()).unwrap(), "that is the failure of an earlier spec");
         failed.spec.start_from = None;
-        assert!(serves(&failed, &from()).is_err(), "the spec was reverted");
+        assert!(serves_backup(&failed, &from()).is_err(), "the spec was reverted");
     }
 }

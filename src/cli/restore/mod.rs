@@ -18,21 +18,21 @@ use quorate_plan::names;
 use serde_json::json;
 
 use self::discards::Discards;
-use self::in_place::{InPlace, consequences, requested, succeeded, wrong_id};
+use self::in_place::{InPlace, check_succeeded, describe_consequences, requested_backup, wrong_id};
 use self::source::Source;
 use crate::backup::when::When;
-use crate::connect::{Options, positive};
+use crate::connect::{Options, parse_positive_duration};
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::problem::sentences;
+use crate::problem::to_sentences;
 use crate::terminal;
-use crate::terminal::quoted;
+use crate::terminal::shell_quote;
 
 /// Arguments of `restore`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of the EtcdCluster.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     name: String,
     #[command(flatten)]
     source: Source,
@@ -53,7 +53,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "CLUSTER_ID")]
     gives_up: Option<String>,
     /// How long to wait for the check, and until the restored cluster serves.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_positive_duration)]
     wait: Duration,
     #[command(flatten)]
     output: Output,
@@ -91,14 +91,14 @@ impl Restore {
         self.target.output.text("First etcd tries the backup, in a Pod of its own.\n")?;
         let status = self.target.follow(&check).await;
         if let Err(problem) = self.target.delete(&check).await {
-            terminal::print_error(&sentences(&problem.into()));
+            terminal::print_error(&to_sentences(&problem.into()));
         }
-        let backup = backup_of(succeeded(status?)?)?;
+        let backup = backup_of(check_succeeded(status?)?)?;
         let discards = Discards::of(&backup, present, self.target.ask_revision().await);
         self.target.output.sentences(&format!(
             "\n{}{}\n",
-            restores(&backup),
-            consequences(
+            describe_state(&backup),
+            describe_consequences(
                 &self.target.found,
                 &format!("Discards  {discards}\n"),
                 &self.target.mirrors().await
@@ -107,7 +107,9 @@ impl Restore {
         let raised =
             self.arguments.raise_revision_to.map(|revision| format!("--raise-revision-to={revision}"));
         let flags =
-            [source::flags(&from), pin(&from, &backup), raised.into_iter().collect()].concat().join(" ");
+            [source::source_flags(&from), pinning_flags(&from, &backup), raised.into_iter().collect()]
+                .concat()
+                .join(" ");
         let place = &self.target.place;
         let command = format!("kubectl quorate restore {name} {flags} --gives-up={present} {place}");
         self.target.output.text(&format!("The cluster was not changed. To restore, run:\n  {command}\n"))?;
@@ -121,7 +123,7 @@ impl Restore {
         let Arguments { name, when, .. } = &self.arguments;
         let is_present = self.target.found.cluster_id() == Some(given);
         // The command of v0.1.0 has edited the spec.
-        if let Some(from) = requested(&self.target.found)
+        if let Some(from) = requested_backup(&self.target.found)
             .filter(|from| from.gives_up.as_deref() == Some(given) && !is_present)
         {
             let is_same = when.time().is_none()
@@ -140,8 +142,8 @@ impl Restore {
         let (id, mirrors) = (cluster.cluster_id().unwrap_or_default(), self.target.mirrors().await);
         self.target.output.sentences(&format!(
             "\n{}Mirrors   {mirrors}\n\n{name} serves, restored from {}. Its cluster ID is {id}.\n",
-            restores(&backup),
-            named(&backup)
+            describe_state(&backup),
+            describe_backup(&backup)
         ))?;
         self.target.output.json(&json!({"changed": true, "clusterID": id, "backup": backup}))?;
         Ok(Exit::Done)
@@ -177,13 +179,13 @@ fn backup_of(status: RestoreStatus) -> anyhow::Result<CheckedBackup> {
     status.backup.context("the EtcdRestore names no backup")
 }
 
-fn named(backup: &CheckedBackup) -> String {
+fn describe_backup(backup: &CheckedBackup) -> String {
     let file = backup.file.clone().unwrap_or_default();
     backup.revision.map_or_else(|| file.clone(), |revision| format!("revision {revision}, based on {file}"))
 }
 
 /// The lines of a plan about the state.
-fn restores(backup: &CheckedBackup) -> String {
+fn describe_state(backup: &CheckedBackup) -> String {
     let notes: String = backup.notes.iter().flat_map(|note| ["          ", note, "\n"]).collect();
     format!(
         "Backup    {}\nRestores  {}\n{notes}",
@@ -193,8 +195,8 @@ fn restores(backup: &CheckedBackup) -> String {
 }
 
 /// The flags that name exactly the state that was checked.
-fn pin(from: &RestoreFrom, backup: &CheckedBackup) -> Vec<String> {
-    let file = backup.file.as_deref().map(|file| format!("--file={}", quoted(file)));
+fn pinning_flags(from: &RestoreFrom, backup: &CheckedBackup) -> Vec<String> {
+    let file = backup.file.as_deref().map(|file| format!("--file={}", shell_quote(file)));
     let revision = backup.revision.map(|revision| format!("--revision={revision}"));
     let switches = [("--drop-leases", from.drop_leases), ("--member-file", from.member_file)];
     let switches = switches.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned());
@@ -210,7 +212,7 @@ mod tests {
         let pinned = |file: &str, revision: Option<i64>| {
             let backup =
                 json!({"store": {}, "file": file, "revision": revision, "contents": "", "checked": ""});
-            pin(&RestoreFrom::default(), &serde_json::from_value(backup).unwrap()).join(" ")
+            pinning_flags(&RestoreFrom::default(), &serde_json::from_value(backup).unwrap()).join(" ")
         };
         assert_eq!(pinned("it's.db", None), r"--file='it'\''s.db'");
         assert_eq!(pinned("main.db", Some(7)), "--file=main.db --revision=7");

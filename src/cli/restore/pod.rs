@@ -13,11 +13,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use crate::connect::Host;
-use crate::problem::{Problem, sentences};
-use crate::style::printable;
+use crate::problem::{Problem, to_sentences};
+use crate::style::strip_control_characters;
 use crate::terminal;
 
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The events of a pending Pod are read at this interval.
 const EVENTS_PAUSE: Duration = Duration::from_secs(2);
 /// After this time a pending Pod is reported, also if nothing says what it waits for.
@@ -40,12 +40,12 @@ impl<'a> CommandPod<'a> {
         grace: u32,
         work: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
-        let done = interruptible(work).await;
+        let done = until_interrupted(work).await;
         let parameters = DeleteParams::default().grace_period(grace);
         let pods = self.host.objects::<Pod>();
         let deleted = pods.send("delete", Some(&self.name), pods.api.delete(&self.name, &parameters)).await;
         if let Err(problem) = deleted {
-            terminal::print_error(&sentences(&problem.into()));
+            terminal::print_error(&to_sentences(&problem.into()));
         }
         done
     }
@@ -64,11 +64,11 @@ impl<'a> CommandPod<'a> {
                 return Ok(Ok(shown));
             }
             // The phase can lag behind a container that has ended, whose message is no obstacle.
-            if end(&pod).is_some() {
-                sleep(PAUSE).await;
+            if terminated_state(&pod).is_some() {
+                sleep(POLL_INTERVAL).await;
                 continue;
             }
-            let is_pending = phase(&pod) == Some("Pending");
+            let is_pending = pod_phase(&pod) == Some("Pending");
             if is_pending && events_read.elapsed() >= EVENTS_PAUSE {
                 (warning, events_read) = (self.last_warning(&pod).await, Instant::now());
             }
@@ -76,7 +76,10 @@ impl<'a> CommandPod<'a> {
             let name = &self.name;
             match &obstacle {
                 Some(why) if obstacle != before => {
-                    terminal::print_error(&format!("The Pod {name} waits: {}", printable(why)));
+                    terminal::print_error(&format!(
+                        "The Pod {name} waits: {}",
+                        strip_control_characters(why)
+                    ));
                 }
                 None if is_pending && !has_printed && begun.elapsed() >= SILENT_WAIT => {
                     terminal::print_error(&format!(
@@ -87,7 +90,7 @@ impl<'a> CommandPod<'a> {
                 Some(_) => has_printed = true,
                 None => {}
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(Err(obstacle))
     }
@@ -102,7 +105,7 @@ impl<'a> CommandPod<'a> {
 }
 
 /// Fails at Ctrl-C or SIGTERM, so that the caller can clean up.
-pub(crate) async fn interruptible<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+pub(crate) async fn until_interrupted<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let mut terminate = signal(SignalKind::terminate()).context("could not listen to signals")?;
     tokio::select! {
         done = work => done,
@@ -117,15 +120,15 @@ pub(crate) async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Ve
 }
 
 /// The member's Pod that is the model for a command's: it has the operator's latest settings.
-pub(crate) fn newest(pods: &[Pod]) -> Option<&Pod> {
+pub(crate) fn newest_member_pod(pods: &[Pod]) -> Option<&Pod> {
     pods.iter().max_by_key(|pod| pod.creation_timestamp().map(|at| at.0))
 }
 
-pub(crate) fn phase(pod: &Pod) -> Option<&str> {
+pub(crate) fn pod_phase(pod: &Pod) -> Option<&str> {
     pod.status.as_ref()?.phase.as_deref()
 }
 
 /// How the Pod's container has ended.
-pub(crate) fn end(pod: &Pod) -> Option<ContainerStateTerminated> {
+pub(crate) fn terminated_state(pod: &Pod) -> Option<ContainerStateTerminated> {
     pod.status.as_ref()?.container_statuses.iter().flatten().find_map(|one| one.state.clone()?.terminated)
 }

@@ -8,13 +8,13 @@ use quorate_api::backup::BackupStore;
 use quorate_api::reference::SecretRef;
 use quorate_api::restore::{RestoreFrom, SourceRef};
 
-use super::upload::upload;
+use super::upload::upload_file;
 use crate::backup::schedule::ScheduleChoice;
 use crate::connect::Host;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::status::backups::{schedules, single_backups};
-use crate::terminal::quoted;
+use crate::status::backups::{list_schedules, single_backups};
+use crate::terminal::shell_quote;
 
 /// Without these flags it is the cluster's schedule, or else its newest EtcdBackup.
 #[derive(clap::Args, Debug)]
@@ -65,13 +65,13 @@ impl Source {
                 });
             }
             (_, Some(file), _) => {
-                let (claim, file) = upload(host, cluster, Path::new(file), output).await?;
+                let (claim, file) = upload_file(host, cluster, Path::new(file), output).await?;
                 (store.claim_name, from.file) = (Some(claim), Some(file));
             }
             (_, _, Some(claim)) => store.claim_name = Some(claim.clone()),
             (None, None, None) => {
                 let name = cluster.name_any();
-                let all = schedules(host, &name).await?;
+                let all = list_schedules(host, &name).await?;
                 if all.is_empty()
                     && let Some(newest) = single_backups(host, &name).await?.pop()
                 {
@@ -94,7 +94,7 @@ impl Source {
 }
 
 /// The flags that name this source again.
-pub(super) fn flags(from: &RestoreFrom) -> Vec<String> {
+pub(super) fn source_flags(from: &RestoreFrom) -> Vec<String> {
     let BackupStore { url, secret_ref, claim_name, .. } = from.store.clone().unwrap_or_default();
     let name = |source: &Option<SourceRef>| source.clone().map(|source| source.name);
     let all = [
@@ -104,5 +104,5 @@ pub(super) fn flags(from: &RestoreFrom) -> Vec<String> {
         ("claim", claim_name),
         ("secret", secret_ref.map(|secret| secret.name)),
     ];
-    all.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", quoted(&value?)))).collect()
+    all.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", shell_quote(&value?)))).collect()
 }

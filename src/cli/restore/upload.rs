@@ -21,7 +21,7 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::restore::pods::Model;
 use serde_json::json;
 
-use super::pod::{CommandPod, end, member_pods, newest, phase};
+use super::pod::{CommandPod, member_pods, newest_member_pod, pod_phase, terminated_state};
 use crate::connect::Host;
 use crate::ctl::Forward;
 use crate::exit::Exit;
@@ -34,7 +34,7 @@ const FILE: &str = "uploaded.db";
 /// Annotation on the volume of an upload: it has the whole file.
 const UPLOADED: &str = "quorate.dev/uploaded";
 /// Either side may take so long to send or take the next bytes.
-const PATIENCE: Duration = Duration::from_mins(5);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// What the Pod answers when the file is on its disk.
 const KEPT: &[u8] = b"kept";
 
@@ -47,7 +47,7 @@ pub(crate) struct Receive {
 }
 
 /// Takes one file, and returns when the sender has closed the connection.
-pub(crate) async fn receive(Receive { directory, bytes }: Receive) -> anyhow::Result<Exit> {
+pub(crate) async fn receive_file(Receive { directory, bytes }: Receive) -> anyhow::Result<Exit> {
     let store = Store::folder(directory);
     // The volume has no room for what an earlier try has left.
     for left in Store::unfinished(&store.list().await?).map(|file| file.name.as_str()).chain([FILE]) {
@@ -55,7 +55,7 @@ pub(crate) async fn receive(Receive { directory, bytes }: Receive) -> anyhow::Re
     }
     let mut part = store.begin()?;
     let (mut stream, _) = TcpListener::bind((Ipv4Addr::LOCALHOST, CLIENT_PORT))?.accept()?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(IDLE_TIMEOUT))?;
     let got =
         io::copy(&mut (&stream).take(bytes), &mut part).context("could not copy the file to the volume")?;
     anyhow::ensure!(got == bytes, "the connection has ended after {got} of {bytes} bytes");
@@ -67,13 +67,13 @@ pub(crate) async fn receive(Receive { directory, bytes }: Receive) -> anyhow::Re
 }
 
 /// Returns the names of the volume and of the file on it.
-pub(crate) async fn upload(
+pub(crate) async fn upload_file(
     host: &Host,
     cluster: &EtcdCluster,
     path: &Path,
     output: Output,
 ) -> anyhow::Result<(String, String)> {
-    let (hash, bytes) = fingerprint(path)
+    let (hash, bytes) = hash_and_size(path)
         .map_err(|error| Problem::Usage(format!("could not read the file {}: {error}", path.display())))?;
     let name = format!("{}-upload-{hash:016x}", cluster.name_any());
     let claims = host.objects::<PersistentVolumeClaim>();
@@ -88,8 +88,8 @@ pub(crate) async fn upload(
     if found.as_ref().is_some_and(|claim| claim.annotations().contains_key(UPLOADED)) {
         return Ok((name, FILE.to_owned()));
     }
-    let inherited = crate::clusters::inherited(host, cluster).await;
-    let mut pod = receiver(host, cluster, &name, bytes).await?;
+    let inherited = crate::clusters::read_inherited(host, cluster).await;
+    let mut pod = start_receiver_pod(host, cluster, &name, bytes).await?;
     inherited.add_without_record(&mut pod.metadata);
     if found.is_none() {
         let claim = json!({
@@ -105,7 +105,7 @@ pub(crate) async fn upload(
         claims.send("create", Some(&name), claims.api.create(&PostParams::default(), &claim)).await?;
     }
     let pod = CommandPod::create(host, &pod).await?;
-    let sent = pod.run(1, send(host, &pod, path, bytes)).await;
+    let sent = pod.run(1, send_file(host, &pod, path, bytes)).await;
     sent.with_context(|| format!("could not copy {} to the volume {name}", path.display()))?;
     let done = Patch::Merge(json!({"metadata": {"annotations": {UPLOADED: "true"}}}));
     claims.send("patch", Some(&name), claims.api.patch(&name, &PatchParams::default(), &done)).await?;
@@ -117,7 +117,7 @@ pub(crate) async fn upload(
 }
 
 /// A hash of the file's content, and its size.
-fn fingerprint(path: &Path) -> io::Result<(u64, u64)> {
+fn hash_and_size(path: &Path) -> io::Result<(u64, u64)> {
     let (mut file, mut hasher, mut bytes) =
         (BufReader::with_capacity(1 << 20, File::open(path)?), DefaultHasher::new(), 0);
     loop {
@@ -133,9 +133,14 @@ fn fingerprint(path: &Path) -> io::Result<(u64, u64)> {
 }
 
 /// The Pod, with the user, limits and image of a member's.
-async fn receiver(host: &Host, cluster: &EtcdCluster, claim: &str, bytes: u64) -> anyhow::Result<Pod> {
+async fn start_receiver_pod(
+    host: &Host,
+    cluster: &EtcdCluster,
+    claim: &str,
+    bytes: u64,
+) -> anyhow::Result<Pod> {
     let members = member_pods(host, cluster).await?;
-    let newest = newest(&members);
+    let newest = newest_member_pod(&members);
     let image = newest.and_then(|pod| MemberPod::of(pod, jiff::Timestamp::now()).guard_image);
     let (member, image) = newest.and_then(|pod| pod.spec.clone()).zip(image).context(
         "no member has a Pod that shows Quorate's image: set spec.state to Running, or put the file into a bucket or on a volume",
@@ -143,9 +148,11 @@ async fn receiver(host: &Host, cluster: &EtcdCluster, claim: &str, bytes: u64) -
     Ok(Model { cluster, member, image }.upload(claim, bytes))
 }
 
-async fn send(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> anyhow::Result<()> {
+async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> anyhow::Result<()> {
     let name = &pod.name;
-    let started = |pod: &Pod| end(pod).map(Some).or_else(|| (phase(pod)? == "Running").then_some(None));
+    let started = |pod: &Pod| {
+        terminated_state(pod).map(Some).or_else(|| (pod_phase(pod)? == "Running").then_some(None))
+    };
     let late = |why: Option<String>| {
         Problem::Late(format!("the Pod {name} does not start: {}", why.unwrap_or_default()))
     };
@@ -161,8 +168,8 @@ async fn send(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> any
     let copy = move || {
         let (mut stream, progress, mut sent) =
             (TcpStream::connect((Ipv4Addr::LOCALHOST, port))?, Progress::new("copied"), 0);
-        stream.set_write_timeout(Some(PATIENCE))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_write_timeout(Some(IDLE_TIMEOUT))?;
+        stream.set_read_timeout(Some(IDLE_TIMEOUT))?;
         while let part @ [_, ..] = file.fill_buf()? {
             let length = part.len();
             stream.write_all(part)?;

@@ -42,7 +42,7 @@ impl Arguments {
             return Ok(None);
         }
         let host = target.connection.open().await?;
-        let schedules = match status::backups::schedules(&host, name).await {
+        let schedules = match status::backups::list_schedules(&host, name).await {
             // etcd's own history is left.
             Err(Problem::Forbidden(_)) if self.undo => Vec::new(),
             schedules => schedules?,

@@ -10,7 +10,7 @@ use crate::exit::Exit;
 use crate::terminal;
 
 /// How many keys of each kind are shown.
-const SHOWN: usize = 10;
+const MAX_SHOWN_KEYS: usize = 10;
 
 /// Numbers of keys by their state.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl Report {
                 KeyState::Changed(key) => (&mut self.first_changed, key, self.overwrites),
                 KeyState::Same | KeyState::New(_) | KeyState::Expired => continue,
             };
-            if shown.len() < SHOWN {
+            if shown.len() < MAX_SHOWN_KEYS {
                 shown.push(escaped(&key.key));
             }
             if is_wanted {

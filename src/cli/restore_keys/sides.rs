@@ -23,7 +23,7 @@ use crate::reach::{Members, Target};
 #[derive(clap::Args, Debug)]
 pub(crate) struct Sides {
     /// Name of the EtcdCluster; left out with --endpoints.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     pub(crate) name: Option<String>,
     /// The snapshot, from `backup save` or `etcdctl snapshot save`; or a directory or bucket, for the newest one in it.
     /// Default: the store of the cluster's EtcdBackupSchedule.
@@ -128,7 +128,7 @@ impl Sides {
     }
 
     pub(crate) async fn snapshot(&self, from: &Path, output: Output) -> anyhow::Result<Snapshot> {
-        Ok(state::snapshot(&self.access.open(from)?, &self.request(), output).await?.0)
+        Ok(state::fetch_snapshot(&self.access.open(from)?, &self.request(), output).await?.0)
     }
 
     /// Begins to compare them.
@@ -138,7 +138,7 @@ impl Sides {
             let (id, revision) = self.members().await?.head()?;
             place.wait_for_revision(&request, &id.to_string(), revision).await?;
         }
-        let (snapshot, choice) = state::snapshot(&place, &request, output).await?;
+        let (snapshot, choice) = state::fetch_snapshot(&place, &request, output).await?;
         let comparison =
             Comparison::of(&snapshot, self.prefix()).context("could not sort the snapshot's keys")?;
         let members = self.members().await?;

@@ -15,8 +15,8 @@ use quorate_report::{counted, grouped};
 
 use super::arguments::Arguments;
 use super::report::{Counts, Report};
-use crate::backup::state::refused;
-use crate::backup::time::utc;
+use crate::backup::state::explain_refusal;
+use crate::backup::time::format_utc;
 use crate::diagnosis::source::checked_snapshot;
 use crate::exit::Exit;
 use crate::problem::Problem;
@@ -79,7 +79,7 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     if counts.is_empty() {
         terminal::print(&format!(
             "No key that existed then below {} was deleted since. Check the prefix, or name an earlier state.\n",
-            shown(sides.prefix())
+            format_prefix(sides.prefix())
         ))?;
     }
     terminal::print(&notes)?;
@@ -140,7 +140,7 @@ async fn named_revision(
         (Target::Time(_), Some(place)) => {
             let request = &Request { cluster_id: Some(id.to_owned()), ..request.clone() };
             let (catalog, choice) = place.try_choose(request).await?;
-            let choice = choice.map_err(|refusal| refused(place, &catalog, request, refusal))?;
+            let choice = choice.map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
             Ok(Some(choice.revision.context("the store does not know the revision of that time")?))
         }
     }
@@ -181,12 +181,15 @@ async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<Found, Pro
 
 async fn find_last(search: &mut Search<'_>) -> Option<Found> {
     let (deletion, is_whole) = search.find_last().await?;
-    let heading =
-        format!("The last deletion below {}: {}.\n", shown(search.deletions.prefix()), describe(deletion));
+    let heading = format!(
+        "The last deletion below {}: {}.\n",
+        format_prefix(search.deletions.prefix()),
+        describe_deletion(deletion)
+    );
     let notes = match search.find_previous(deletion).await {
         Some(previous) => format!(
             "The deletion before it: {}. To undo both, add --revision={}.\n",
-            describe(previous),
+            describe_deletion(previous),
             previous.first_revision - 1
         ),
         None if is_whole => String::new(),
@@ -198,22 +201,22 @@ async fn find_last(search: &mut Search<'_>) -> Option<Found> {
     Some(Found { after: deletion.first_revision - 1, until: deletion.last_revision, heading, notes })
 }
 
-fn shown(prefix: &[u8]) -> String {
+fn format_prefix(prefix: &[u8]) -> String {
     if prefix.is_empty() { "any prefix".to_owned() } else { escaped(prefix) }
 }
 
-fn describe(Deletion { first_revision, last_revision, keys, time, .. }: Deletion) -> String {
+fn describe_deletion(Deletion { first_revision, last_revision, keys, time, .. }: Deletion) -> String {
     let revisions = if first_revision == last_revision {
         format!("revision {}", grouped(first_revision))
     } else {
         format!("revisions {} to {}", grouped(first_revision), grouped(last_revision))
     };
-    let time = time.map(|time| format!(", {} UTC", utc(time))).unwrap_or_default();
+    let time = time.map(|time| format!(", {} UTC", format_utc(time))).unwrap_or_default();
     format!("{} at {revisions}{time}", counted(keys, "key"))
 }
 
 fn describe_no_deletion(deletions: &Deletions) -> String {
-    let none = format!("No key without a lease was deleted below {}", shown(deletions.prefix()));
+    let none = format!("No key without a lease was deleted below {}", format_prefix(deletions.prefix()));
     match deletions.known_after() {
         ..=1 => format!("{none}. Check the prefix.\n"),
         revision => format!(

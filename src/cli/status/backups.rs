@@ -11,11 +11,11 @@ use serde::de::DeserializeOwned;
 
 use crate::connect::Host;
 use crate::problem::Problem;
-use crate::style::{Ink, Style, printable};
+use crate::style::{Ink, Style, strip_control_characters};
 
 /// The schedules of a cluster.
-pub(crate) async fn schedules(host: &Host, cluster: &str) -> Result<Vec<EtcdBackupSchedule>, Problem> {
-    let mut all = list::<EtcdBackupSchedule>(host).await?;
+pub(crate) async fn list_schedules(host: &Host, cluster: &str) -> Result<Vec<EtcdBackupSchedule>, Problem> {
+    let mut all = list_objects::<EtcdBackupSchedule>(host).await?;
     all.retain(|schedule| schedule.spec.cluster_ref.name == cluster);
     Ok(all)
 }
@@ -23,13 +23,15 @@ pub(crate) async fn schedules(host: &Host, cluster: &str) -> Result<Vec<EtcdBack
 /// The EtcdBackups of a cluster that have a verified backup, the newest last.
 pub(crate) async fn single_backups(host: &Host, cluster: &str) -> Result<Vec<EtcdBackup>, Problem> {
     let time = |backup: &EtcdBackup| Some(backup.status.as_ref()?.last.as_ref()?.time.clone());
-    let mut all = list::<EtcdBackup>(host).await?;
+    let mut all = list_objects::<EtcdBackup>(host).await?;
     all.retain(|backup| backup.spec.cluster_ref.name == cluster && time(backup).is_some());
     all.sort_by_key(time);
     Ok(all)
 }
 
-async fn list<K: Resource<DynamicType = ()> + DeserializeOwned>(host: &Host) -> Result<Vec<K>, Problem> {
+async fn list_objects<K: Resource<DynamicType = ()> + DeserializeOwned>(
+    host: &Host,
+) -> Result<Vec<K>, Problem> {
     let found = host.untyped(&ApiResource::erase::<K>(&()), Some(&host.namespace)).labelled("").await?;
     Ok(found.into_iter().filter_map(|found| found.try_parse().ok()).collect())
 }
@@ -44,10 +46,10 @@ pub(super) struct Backups {
 }
 
 /// `None` if this user may not read them.
-pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Backups> {
-    let all = schedules(host, cluster).await.ok()?;
+pub(super) async fn read_backups(host: &Host, cluster: &str, style: &Style) -> Option<Backups> {
+    let all = list_schedules(host, cluster).await.ok()?;
     let told: Vec<String> =
-        all.iter().map(|one| about(&one.name_any(), one.status.as_ref(), style)).collect();
+        all.iter().map(|one| describe_schedule(&one.name_any(), one.status.as_ref(), style)).collect();
     let problem = all.iter().find_map(|one| {
         let conditions = &one.status.as_ref()?.conditions;
         let find = |type_: &str, status: &str| {
@@ -58,20 +60,20 @@ pub(super) async fn read(host: &Host, cluster: &str, style: &Style) -> Option<Ba
             .or_else(|| find(STORE_TOO_SMALL, "True"))
             // A schedule also pauses while its cluster hibernates.
             .or_else(|| if one.spec.paused { find(PAUSED, "True") } else { None })?;
-        Some(printable(&format!("EtcdBackupSchedule {}: {}", one.name_any(), problem.message)))
+        Some(strip_control_characters(&format!("EtcdBackupSchedule {}: {}", one.name_any(), problem.message)))
     });
     let line = if !told.is_empty() {
         told.join("; ")
     } else if let Some(single) = single_backups(host, cluster).await.ok()?.pop() {
         let none = style.paint("no schedule", Ink::Warning);
-        format!("{}; {none}", about(&single.name_any(), single.status.as_ref(), style))
+        format!("{}; {none}", describe_schedule(&single.name_any(), single.status.as_ref(), style))
     } else {
         format!("{}: create an EtcdBackupSchedule", style.paint("none", Ink::Warning))
     };
     Some(Backups { line, problem, last: all.into_iter().filter_map(|one| one.status?.last).collect() })
 }
 
-fn about(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {
+fn describe_schedule(name: &str, status: Option<&BackupStatus>, style: &Style) -> String {
     let status = status.cloned().unwrap_or_default();
     let last = status.last.as_ref().map(|last| {
         let age = last.time.parse().map(|time| style.since(time)).unwrap_or_default();

@@ -8,7 +8,7 @@ use quorate_api::EtcdCluster;
 use super::summary::{State, summarize};
 
 /// So many clusters are listed whatever their state, and on a terminal no more.
-const SCREENFUL: usize = 20;
+const MAX_LISTED_CLUSTERS: usize = 20;
 
 pub(crate) struct Fleet<'a> {
     pub(crate) listed: Vec<&'a EtcdCluster>,
@@ -25,7 +25,7 @@ impl<'a> Fleet<'a> {
         for (state, _) in &judged {
             *states.entry(*state).or_default() += 1;
         }
-        let count = (judged.len() > SCREENFUL).then(|| {
+        let count = (judged.len() > MAX_LISTED_CLUSTERS).then(|| {
             let states: Vec<String> =
                 states.iter().map(|(state, count)| format!("{count} {}", state.word())).collect();
             let rest = if is_terminal { " To list all, add `| less`." } else { "" };
@@ -33,7 +33,7 @@ impl<'a> Fleet<'a> {
         });
         if is_terminal && count.is_some() {
             judged.retain(|(state, _)| *state != State::Healthy);
-            judged.truncate(SCREENFUL);
+            judged.truncate(MAX_LISTED_CLUSTERS);
         }
         Self { listed: judged.into_iter().map(|(_, cluster)| cluster).collect(), count }
     }

@@ -16,11 +16,11 @@ use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 use quorate_plan::names;
 
-use super::summary::{HEALTHY, OUTDATED, Voters, find};
-use crate::clusters::{Key, get, key, list, understand};
+use super::summary::{HEALTHY, OUTDATED, Voters, find_condition};
+use crate::clusters::{Key, key_of, list_clusters, parse_cluster, read_untyped};
 use crate::connect::Host;
 use crate::problem::Problem;
-use crate::style::printable;
+use crate::style::strip_control_characters;
 use crate::version::USUAL_NAMESPACE;
 
 /// Time between two looks. The operator asks every member, and renews its Lease, every 2 s.
@@ -28,10 +28,10 @@ pub(super) const PAUSE: Duration = Duration::from_secs(3);
 /// The operator may see that a new etcd serves before its kubelet does.
 const FIRST_PROBES: SignedDuration = SignedDuration::from_secs(30);
 /// No operator writes so long after its last renewal.
-const LONGEST_LEASE: SignedDuration = SignedDuration::from_mins(5);
+const MAX_LEASE: SignedDuration = SignedDuration::from_mins(5);
 
 /// Reads the cluster of this name, or all in the scope. Returns them as they are stored, and with the marks of outdated ones.
-pub(crate) async fn read(
+pub(crate) async fn read_with_freshness(
     host: &Host,
     scope: Option<&str>,
     name: Option<&str>,
@@ -39,10 +39,10 @@ pub(crate) async fn read(
     let mut freshness = Freshness::default();
     let mut look = async || {
         let objects = match name {
-            Some(name) => vec![get(host, name).await?],
-            None => list(host, scope).await?,
+            Some(name) => vec![read_untyped(host, name).await?],
+            None => list_clusters(host, scope).await?,
         };
-        let mut clusters = objects.iter().map(understand).collect::<anyhow::Result<Vec<_>>>()?;
+        let mut clusters = objects.iter().map(parse_cluster).collect::<anyhow::Result<Vec<_>>>()?;
         freshness.look(host, scope, &clusters).await;
         for cluster in &mut clusters {
             freshness.mark(cluster);
@@ -59,7 +59,7 @@ pub(crate) async fn read(
 
 /// The same for one cluster.
 pub(crate) async fn read_one(host: &Host, name: &str) -> anyhow::Result<EtcdCluster> {
-    let (_, mut clusters) = read(host, Some(&host.namespace), Some(name)).await?;
+    let (_, mut clusters) = read_with_freshness(host, Some(&host.namespace), Some(name)).await?;
     clusters.pop().ok_or_else(|| anyhow::anyhow!("the EtcdCluster {name} could not be read"))
 }
 
@@ -93,10 +93,10 @@ struct Evidence {
 impl Freshness {
     /// Returns whether the result differs from that of the last look.
     pub(super) async fn look(&mut self, host: &Host, scope: Option<&str>, clusters: &[EtcdCluster]) -> bool {
-        if clusters.iter().all(|cluster| reported(cluster).is_none()) {
+        if clusters.iter().all(|cluster| reported_status(cluster).is_none()) {
             return false;
         }
-        let (pods, leases) = tokio::join!(pods(host, scope, clusters), leases(host));
+        let (pods, leases) = tokio::join!(list_pods(host, scope, clusters), list_leases(host));
         self.judge(clusters, &Evidence { pods, leases, now: Timestamp::now() })
     }
 
@@ -104,7 +104,7 @@ impl Freshness {
         let doubted_before = std::mem::take(&mut self.doubted);
         let mut doubts = BTreeMap::new();
         for cluster in clusters {
-            let Some(status) = reported(cluster) else { continue };
+            let Some(status) = reported_status(cluster) else { continue };
             let versions = |leases: &[Lease]| {
                 leases_of(cluster, leases).map(Lease::resource_version).collect::<Vec<_>>()
             };
@@ -116,11 +116,11 @@ impl Freshness {
             if !lacks_operator && down.is_empty() {
                 continue;
             }
-            self.doubted.insert(key(cluster), down.keys().cloned().collect());
-            let Some(down_before) = doubted_before.get(&key(cluster)) else { continue };
+            self.doubted.insert(key_of(cluster), down.keys().cloned().collect());
+            let Some(down_before) = doubted_before.get(&key_of(cluster)) else { continue };
             down.retain(|name, _| lacks_operator || down_before.contains(name));
             if lacks_operator || !down.is_empty() {
-                doubts.insert(key(cluster), Doubt { lacks_operator, down });
+                doubts.insert(key_of(cluster), Doubt { lacks_operator, down });
             }
         }
         let has_changed = doubts != self.outdated;
@@ -140,7 +140,7 @@ impl Freshness {
 
     /// Corrects an outdated status by what the Pods show, and adds the condition [`OUTDATED`].
     pub(super) fn mark(&self, cluster: &mut EtcdCluster) {
-        let (Some(doubt), Some(status)) = (self.outdated.get(&key(cluster)), &mut cluster.status) else {
+        let (Some(doubt), Some(status)) = (self.outdated.get(&key_of(cluster)), &mut cluster.status) else {
             return;
         };
         for member in &mut status.members {
@@ -199,7 +199,7 @@ impl Evidence {
             let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
             renewed
                 .zip(written)
-                .is_some_and(|(renewed, written)| written.duration_since(renewed.0) > LONGEST_LEASE)
+                .is_some_and(|(renewed, written)| written.duration_since(renewed.0) > MAX_LEASE)
         };
         leases_of(cluster, &self.leases)
             .filter(|lease| !is_former(lease))
@@ -225,7 +225,7 @@ impl Evidence {
             down.extend(failure.map(|why| (member.name.clone(), why)));
         }
         // With this reason the status claims that a majority of the Pods is ready.
-        let is_unreachable = find(status, condition::READY)
+        let is_unreachable = find_condition(status, condition::READY)
             .is_some_and(|ready| ready.reason == Reason::Unreachable.to_string());
         let lacks_majority =
             Voters::of(status).is_some_and(|voters| status.members.len() - down.len() < voters.quorum());
@@ -239,7 +239,7 @@ impl Evidence {
 }
 
 /// The status, once the operator has reported a condition.
-fn reported(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
+fn reported_status(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
     cluster.status.as_ref().filter(|status| !status.conditions.is_empty())
 }
 
@@ -251,7 +251,8 @@ fn describe_failure(pod: Option<&Pod>, heeds_probe: bool, now: Timestamp) -> Opt
     let state = etcd.and_then(|etcd| etcd.state.as_ref());
     let Some(running) = state.and_then(|state| state.running.as_ref()) else {
         let reason = state.and_then(|state| state.waiting.as_ref()?.reason.as_deref());
-        let reason = reason.map(|reason| format!(" ({})", printable(reason))).unwrap_or_default();
+        let reason =
+            reason.map(|reason| format!(" ({})", strip_control_characters(reason))).unwrap_or_default();
         return Some(format!("etcd does not run in its Pod{reason}."));
     };
     let is_new =
@@ -284,17 +285,17 @@ fn has_expired(lease: &Lease, now: Timestamp) -> bool {
         || spec.renew_time.is_none_or(|renewed| now.duration_since(renewed.0) > duration)
 }
 
-async fn pods(host: &Host, scope: Option<&str>, clusters: &[EtcdCluster]) -> Option<BTreeMap<Key, Pod>> {
+async fn list_pods(host: &Host, scope: Option<&str>, clusters: &[EtcdCluster]) -> Option<BTreeMap<Key, Pod>> {
     let selector = match clusters {
         [only] => format!("{},{}={}", names::MEMBER, names::CLUSTER, only.name_any()),
         _ => names::MEMBER.to_owned(),
     };
     let pods = host.objects_in::<Pod>(scope).labelled(&selector).await.ok()?;
-    Some(pods.into_iter().map(|pod| (key(&pod), pod)).collect())
+    Some(pods.into_iter().map(|pod| (key_of(&pod), pod)).collect())
 }
 
 /// Those of all namespaces. A user who may not list these gets that of the usual one.
-async fn leases(host: &Host) -> Vec<Lease> {
+async fn list_leases(host: &Host) -> Vec<Lease> {
     let named = ListParams::default().fields(&format!("metadata.name={}", names::LEASE));
     match host.objects_in(None).list(&named).await {
         Err(Problem::Forbidden(_)) => {
@@ -309,7 +310,7 @@ mod tests {
     use expect_test::expect;
     use serde_json::{Value, json};
 
-    use super::super::render::{Related, details, samples};
+    use super::super::render::{Related, render_details, samples};
     use super::super::summary::summarize;
     use super::*;
     use crate::exit::Exit;
@@ -330,7 +331,7 @@ mod tests {
             let metadata = json!({"name": format!("main-{number}"), "namespace": "default"});
             let pod = json!({"metadata": metadata, "status": {"containerStatuses": [container]}});
             let pod: Pod = serde_json::from_value(pod).unwrap();
-            (key(&pod), pod)
+            (key_of(&pod), pod)
         };
         let spec = json!({"holderIdentity": "a", "leaseDurationSeconds": 15, "renewTime": ago(age)});
         let lease =
@@ -377,7 +378,7 @@ mod tests {
             What now  Outdated: The operator's last report is older than the state of the Pods, so it is overloaded or restarts.
             Details   Check it with `kubectl get pods -A -l app.kubernetes.io/name=quorate`.
                       More: kubectl quorate explain Outdated
-        "#]].assert_eq(&details(&after(&[&seen, &seen]), &Related::default(), &samples::style()));
+        "#]].assert_eq(&render_details(&after(&[&seen, &seen]), &Related::default(), &samples::style()));
     }
 
     #[test]

@@ -11,8 +11,8 @@ mod watch;
 use self::render::Related;
 pub(crate) use self::show::Arguments;
 use self::show::Output;
-pub(crate) use self::summary::{outdated, serves, verdict, worst};
-use crate::clusters::none;
+pub(crate) use self::summary::{is_serving, state_and_phrase, why_outdated, worst_exit_code};
+use crate::clusters::empty_list_message;
 use crate::exit::Exit;
 use crate::style::Style;
 use crate::terminal;
@@ -24,9 +24,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return watch::execute(&host, &arguments).await;
     }
     let (objects, clusters) =
-        freshness::read(&host, arguments.scope(&host), arguments.name.as_deref()).await?;
+        freshness::read_with_freshness(&host, arguments.scope(&host), arguments.name.as_deref()).await?;
     if objects.is_empty() && arguments.output == Output::Table {
-        terminal::print_error(&none(&host, arguments.all_namespaces).await);
+        terminal::print_error(&empty_list_message(&host, arguments.all_namespaces).await);
         return Ok(Exit::Done);
     }
     let related = match clusters.as_slice() {
@@ -34,12 +34,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         _ => Related::default(),
     };
     terminal::print(&arguments.text(&objects, &clusters, &related)?)?;
-    Ok(worst(&clusters))
+    Ok(worst_exit_code(&clusters))
 }
 
 /// What `status` prints for a cluster on a terminal with so many columns. The simulator's transcripts record it.
-pub fn screen(cluster: &quorate_api::EtcdCluster, now: jiff::Timestamp, columns: usize) -> String {
-    render::details(
+pub fn render_screen(cluster: &quorate_api::EtcdCluster, now: jiff::Timestamp, columns: usize) -> String {
+    render::render_details(
         cluster,
         &Related::default(),
         &Style { color: false, ascii: false, width: Some(columns), now },

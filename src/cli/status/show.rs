@@ -10,13 +10,13 @@ use super::backups;
 use super::fleet::Fleet;
 use super::render::{self, Related};
 use crate::connect::{self, Host};
-use crate::fences::orphans;
+use crate::fences::find_orphaned_fences;
 use crate::terminal::{self, Appearance};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
     /// Name of an EtcdCluster; default: all in the namespace.
-    #[arg(value_name = "NAME", value_parser = crate::object_name::cluster)]
+    #[arg(value_name = "NAME", value_parser = crate::object_name::parse_cluster)]
     pub(super) name: Option<String>,
     /// Show the EtcdClusters of all namespaces.
     #[arg(short = 'A', long, conflicts_with_all = ["name", "namespace"])]
@@ -59,8 +59,8 @@ impl Arguments {
         let name = cluster.name_any();
         let fences = cluster.status.as_ref().map(|status| status.fenced_by.as_slice()).unwrap_or_default();
         Related {
-            backups: backups::read(host, &name, &self.appearance.style()).await,
-            orphaned_fences: orphans(host, &name, fences).await.unwrap_or_default(),
+            backups: backups::read_backups(host, &name, &self.appearance.style()).await,
+            orphaned_fences: find_orphaned_fences(host, &name, fences).await.unwrap_or_default(),
         }
     }
 
@@ -72,7 +72,7 @@ impl Arguments {
         related: &Related,
     ) -> anyhow::Result<String> {
         let value = || match objects {
-            [named] if self.name.is_some() => plain(named),
+            [named] if self.name.is_some() => without_managed_fields(named),
             objects => list_value(objects),
         };
         match self.output {
@@ -86,13 +86,13 @@ impl Arguments {
     /// The details of a single cluster, else one row per cluster.
     pub(super) fn table(&self, clusters: &[EtcdCluster], related: &Related) -> String {
         match clusters {
-            [only] if !self.all_namespaces => render::details(only, related, &self.appearance.style()),
+            [only] if !self.all_namespaces => render::render_details(only, related, &self.appearance.style()),
             clusters => {
                 let Fleet { listed, count } = Fleet::of(clusters, terminal::is_terminal());
                 let rows = if listed.is_empty() {
                     String::new()
                 } else {
-                    render::overview(&listed, self.all_namespaces, &self.appearance.style())
+                    render::render_overview(&listed, self.all_namespaces, &self.appearance.style())
                 };
                 match count {
                     Some(count) if terminal::is_terminal() => format!("{rows}{count}\n"),
@@ -108,7 +108,7 @@ impl Arguments {
 }
 
 /// The object without the records of server-side apply, which kubectl does not show either.
-pub(super) fn plain(object: &DynamicObject) -> anyhow::Result<Value> {
+pub(super) fn without_managed_fields(object: &DynamicObject) -> anyhow::Result<Value> {
     let mut object = object.clone();
     object.metadata.managed_fields = None;
     // The items of a list have no type of their own.
@@ -121,7 +121,7 @@ pub(super) fn plain(object: &DynamicObject) -> anyhow::Result<Value> {
 }
 
 fn list_value(objects: &[DynamicObject]) -> anyhow::Result<Value> {
-    let items: Vec<Value> = objects.iter().map(plain).collect::<anyhow::Result<_>>()?;
+    let items: Vec<Value> = objects.iter().map(without_managed_fields).collect::<anyhow::Result<_>>()?;
     Ok(json!({"apiVersion": "v1", "kind": "List", "metadata": {}, "items": items}))
 }
 

@@ -9,7 +9,7 @@ use quorate_api::reason::Reason;
 use quorate_api::{EtcdCluster, EtcdClusterStatus, condition};
 
 use crate::exit::Exit;
-use crate::style::printable;
+use crate::style::strip_control_characters;
 
 /// State of a cluster, the worst first, which is the order of the overview.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,7 +103,7 @@ pub(super) struct Voters {
 impl Voters {
     /// `None` while no member is known.
     pub(super) fn of(status: &EtcdClusterStatus) -> Option<Self> {
-        let voters: Vec<_> = all_members(status).into_iter().filter(votes).collect();
+        let voters: Vec<_> = all_members(status).into_iter().filter(is_voter).collect();
         let (total, healthy) =
             (voters.len(), voters.iter().filter(|member| member.health == HEALTHY).count());
         (total > 0).then_some(Self { total, healthy })
@@ -123,14 +123,14 @@ impl Voters {
 pub(super) fn all_members(status: &EtcdClusterStatus) -> Vec<MemberStatus> {
     let guests = || status.handover.iter().flat_map(|handover| &handover.guests);
     let guest = |guest: &GuestStatus| MemberStatus {
-        name: format!("{} (guest)", printable(&guest.name)),
+        name: format!("{} (guest)", strip_control_characters(&guest.name)),
         role: guest.role.clone(),
         health: if guest.healthy { HEALTHY.to_owned() } else { Reason::MemberDown.to_string() },
         version: guest.version.clone(),
         ..MemberStatus::default()
     };
     let foreign = |member: &ForeignMember| MemberStatus {
-        name: format!("{} (foreign)", printable(&member.member_id)),
+        name: format!("{} (foreign)", strip_control_characters(&member.member_id)),
         role: if member.learner { "learner" } else { "unknown" }.to_owned(),
         health: Reason::UnknownMember.to_string(),
         ..MemberStatus::default()
@@ -149,16 +149,16 @@ pub(super) const OUTDATED: &str = "Outdated";
 pub(super) const HEALTHY: &str = "Healthy";
 
 /// Whether a member votes. A joining member that has not answered yet has no role.
-pub(super) fn votes(member: &MemberStatus) -> bool {
+pub(super) fn is_voter(member: &MemberStatus) -> bool {
     member.role != "learner" && !member.joining
 }
 
-pub(super) fn find<'a>(status: &'a EtcdClusterStatus, type_: &str) -> Option<&'a Condition> {
+pub(super) fn find_condition<'a>(status: &'a EtcdClusterStatus, type_: &str) -> Option<&'a Condition> {
     status.conditions.iter().find(|condition| condition.type_ == type_)
 }
 
-fn is(status: &EtcdClusterStatus, type_: &str, value: &str) -> bool {
-    find(status, type_).is_some_and(|condition| condition.status == value)
+fn condition_is(status: &EtcdClusterStatus, type_: &str, value: &str) -> bool {
+    find_condition(status, type_).is_some_and(|condition| condition.status == value)
 }
 
 /// Phrase for a cluster that serves beside volumes of an earlier one.
@@ -171,39 +171,41 @@ const PAUSED_EARLY: &str = "not started yet, the operator changes nothing";
 pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);
-    let serving = is(status, condition::READY, "True");
+    let serving = condition_is(status, condition::READY, "True");
     let verdict = |state, phrase: &str| Summary { state, serving, phrase: phrase.to_owned() };
 
     if cluster.metadata.deletion_timestamp.is_some() {
         return verdict(State::Deleting, "being deleted");
     }
-    if find(status, OUTDATED).is_some() {
+    if find_condition(status, OUTDATED).is_some() {
         let has_majority = Voters::of(status).is_some_and(|voters| voters.tolerance().is_some());
         let phrase = status.summary.clone().unwrap_or_default();
         return Summary { state: State::Outdated, serving: serving && has_majority, phrase };
     }
-    let has_members = status.members.iter().any(votes);
-    if find(status, condition::HANDOVER).is_some()
-        && !is(status, condition::STALLED, "True")
+    let has_members = status.members.iter().any(is_voter);
+    if find_condition(status, condition::HANDOVER).is_some()
+        && !condition_is(status, condition::STALLED, "True")
         && (serving || !has_members)
     {
         let voters = Voters::of(status);
         let guests_serve = !has_members && voters.is_some_and(|voters| voters.tolerance().is_some());
         let phrase = match (serving, guests_serve) {
-            (true, _) => format!("serving, {}", capacity(voters)),
+            (true, _) => format!("serving, {}", describe_fault_tolerance(voters)),
             (false, true) => "only the guests serve".to_owned(),
             (false, false) => "no member serves".to_owned(),
         };
         return Summary { state: State::Handover, serving: serving || guests_serve, phrase };
     }
-    if let Some((state, phrase)) = operation(cluster, status, serving) {
+    if let Some((state, phrase)) = current_operation(cluster, status, serving) {
         return Summary { state, serving, phrase };
     }
     if serving {
-        return running(status);
+        return summarize_serving(status);
     }
-    let ready = find(status, condition::READY);
-    if let Some(stalled) = find(status, condition::STALLED).filter(|condition| condition.status == "True") {
+    let ready = find_condition(status, condition::READY);
+    if let Some(stalled) =
+        find_condition(status, condition::STALLED).filter(|condition| condition.status == "True")
+    {
         // The reason of Ready comes first: what is lost tells more than the obstacle to the recovery.
         let mut reasons = ready.iter().chain([&stalled]).map(|condition| condition.reason.as_str());
         let what =
@@ -211,31 +213,31 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
         return verdict(State::Stalled, &format!("{what}; you have to act"));
     }
     // A cluster that sleeps has no condition Ready, and may also be paused.
-    let members = find(status, condition::ALL_MEMBERS_HEALTHY);
+    let members = find_condition(status, condition::ALL_MEMBERS_HEALTHY);
     if members.is_some_and(|members| members.reason == Reason::Hibernated.to_string()) {
-        if is(status, condition::RECONCILING, "True") {
+        if condition_is(status, condition::RECONCILING, "True") {
             return verdict(State::Asleep, "the members are being stopped, their data are kept");
         }
         return verdict(State::Asleep, "all members are stopped, their data are kept");
     }
     match ready {
-        None if is(status, condition::PAUSED, "True") => verdict(State::Paused, PAUSED_EARLY),
+        None if condition_is(status, condition::PAUSED, "True") => verdict(State::Paused, PAUSED_EARLY),
         // The operator records what it will create before it reports any condition.
         None if status.observed_generation.is_some_and(|generation| generation >= 0) => {
             verdict(State::Starting, "bootstrap")
         }
         None => verdict(State::Pending, "the operator has not seen it yet"),
         // A cluster that has never formed has no data to lose, whatever the obstacle is.
-        Some(_) if status.cluster_id.is_none() && is(status, condition::PAUSED, "True") => {
+        Some(_) if status.cluster_id.is_none() && condition_is(status, condition::PAUSED, "True") => {
             verdict(State::Paused, PAUSED_EARLY)
         }
         Some(_)
             if status.cluster_id.is_none() || status.reason == Some(Reason::Bootstrapping.to_string()) =>
         {
-            verdict(State::Starting, &format!("bootstrap, {}", progress(cluster, status)))
+            verdict(State::Starting, &format!("bootstrap, {}", describe_progress(cluster, status)))
         }
         Some(ready) if ready.reason == Reason::Recovering.to_string() => {
-            verdict(State::Starting, &format!("members are starting, {}", progress(cluster, status)))
+            verdict(State::Starting, &format!("members are starting, {}", describe_progress(cluster, status)))
         }
         Some(ready) => {
             let what = phrase_for(&ready.reason).map_or_else(|| unknown_reason(&ready.reason), str::to_owned);
@@ -245,11 +247,15 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
 }
 
 /// The operation that the operator names in its headline, unless something else is wrong, too.
-fn operation(cluster: &EtcdCluster, status: &EtcdClusterStatus, serving: bool) -> Option<(State, String)> {
+fn current_operation(
+    cluster: &EtcdCluster,
+    status: &EtcdClusterStatus,
+    serving: bool,
+) -> Option<(State, String)> {
     let reason = Reason::parse(status.reason.as_deref()?)?;
-    let has_other_trouble = is(status, condition::STALLED, "True")
-        || is(status, condition::CERTIFICATES_VALID, "False")
-        || find(status, condition::DATA_CONSISTENT)
+    let has_other_trouble = condition_is(status, condition::STALLED, "True")
+        || condition_is(status, condition::CERTIFICATES_VALID, "False")
+        || find_condition(status, condition::DATA_CONSISTENT)
             .is_some_and(|data| data.reason == Reason::DataDiffer.to_string())
         || !status.alarms.is_empty();
     if has_other_trouble {
@@ -263,7 +269,7 @@ fn operation(cluster: &EtcdCluster, status: &EtcdClusterStatus, serving: bool) -
     let margin = if voters.total > 1 && voters.tolerance() == Some(0) {
         AT_RISK.to_owned()
     } else {
-        capacity(Some(voters))
+        describe_fault_tolerance(Some(voters))
     };
     let is_one_down = voters.healthy + 1 == voters.total;
     let has_enough = status.ready_replicas >= cluster.spec.replicas;
@@ -284,47 +290,49 @@ fn operation(cluster: &EtcdCluster, status: &EtcdClusterStatus, serving: bool) -
 }
 
 /// The state of a cluster that serves.
-fn running(status: &EtcdClusterStatus) -> Summary {
+fn summarize_serving(status: &EtcdClusterStatus) -> Summary {
     let voters = Voters::of(status);
     let single = voters.is_some_and(|voters| voters.total == 1);
     // A cluster of one member never tolerates a failure. The user has chosen that, so it is not reported.
-    let unsafe_quorum = is(status, condition::QUORUM_SAFE, "False") && !single
+    let unsafe_quorum = condition_is(status, condition::QUORUM_SAFE, "False") && !single
         || voters.is_some_and(|voters| voters.total > 1 && voters.tolerance() == Some(0));
-    let member_down = is(status, condition::ALL_MEMBERS_HEALTHY, "False")
+    let member_down = condition_is(status, condition::ALL_MEMBERS_HEALTHY, "False")
         || voters.is_some_and(|voters| voters.healthy < voters.total);
 
-    let data = find(status, condition::DATA_CONSISTENT).and_then(|data| Reason::parse(&data.reason));
-    let kept_volumes = is(status, condition::FOREIGN_VOLUMES, "True");
-    let (state, what) =
-        if let Some(stalled) = find(status, condition::STALLED).filter(|one| one.status == "True") {
-            let undecided = kept_volumes && stalled.reason == Reason::ForeignVolume.to_string();
-            let act = if data == Some(Reason::DataDiffer) {
-                "members have different data; you have to act"
-            } else {
-                "you have to act"
-            };
-            (State::Degraded, if undecided { KEPT_VOLUMES } else { act }.to_owned())
-        } else if let Some(alarm) = status.alarms.first() {
-            (State::Degraded, format!("alarm {alarm}"))
-        } else if data == Some(Reason::DataDiffer) {
-            (State::Degraded, "members have different data".to_owned())
-        } else if unsafe_quorum {
-            (State::Degraded, AT_RISK.to_owned())
-        } else if is(status, condition::CERTIFICATES_VALID, "False") {
-            (State::Degraded, "certificates need attention".to_owned())
-        } else if is_scaling(status) {
-            (State::Scaling, capacity(voters))
-        } else if member_down {
-            (State::Degraded, capacity(voters))
-        } else if data == Some(Reason::DataNotCompared) {
-            (State::Degraded, "the members' data could not be compared".to_owned())
-        } else if is(status, condition::PAUSED, "True") {
-            (State::Paused, "the operator changes nothing".to_owned())
-        } else if kept_volumes {
-            (State::Undecided, KEPT_VOLUMES.to_owned())
+    let data =
+        find_condition(status, condition::DATA_CONSISTENT).and_then(|data| Reason::parse(&data.reason));
+    let kept_volumes = condition_is(status, condition::FOREIGN_VOLUMES, "True");
+    let (state, what) = if let Some(stalled) =
+        find_condition(status, condition::STALLED).filter(|one| one.status == "True")
+    {
+        let undecided = kept_volumes && stalled.reason == Reason::ForeignVolume.to_string();
+        let act = if data == Some(Reason::DataDiffer) {
+            "members have different data; you have to act"
         } else {
-            (State::Healthy, capacity(voters))
+            "you have to act"
         };
+        (State::Degraded, if undecided { KEPT_VOLUMES } else { act }.to_owned())
+    } else if let Some(alarm) = status.alarms.first() {
+        (State::Degraded, format!("alarm {alarm}"))
+    } else if data == Some(Reason::DataDiffer) {
+        (State::Degraded, "members have different data".to_owned())
+    } else if unsafe_quorum {
+        (State::Degraded, AT_RISK.to_owned())
+    } else if condition_is(status, condition::CERTIFICATES_VALID, "False") {
+        (State::Degraded, "certificates need attention".to_owned())
+    } else if is_scaling(status) {
+        (State::Scaling, describe_fault_tolerance(voters))
+    } else if member_down {
+        (State::Degraded, describe_fault_tolerance(voters))
+    } else if data == Some(Reason::DataNotCompared) {
+        (State::Degraded, "the members' data could not be compared".to_owned())
+    } else if condition_is(status, condition::PAUSED, "True") {
+        (State::Paused, "the operator changes nothing".to_owned())
+    } else if kept_volumes {
+        (State::Undecided, KEPT_VOLUMES.to_owned())
+    } else {
+        (State::Healthy, describe_fault_tolerance(voters))
+    };
     let phrase = if what.is_empty() { "serving".to_owned() } else { format!("serving, {what}") };
     Summary { state, serving: true, phrase }
 }
@@ -333,14 +341,14 @@ fn running(status: &EtcdClusterStatus) -> Summary {
 fn is_scaling(status: &EtcdClusterStatus) -> bool {
     let failed =
         [Reason::EtcdFailed.to_string(), Reason::VolumeFull.to_string(), Reason::MemberDown.to_string()];
-    let members = find(status, condition::ALL_MEMBERS_HEALTHY);
+    let members = find_condition(status, condition::ALL_MEMBERS_HEALTHY);
     members.is_some_and(|members| members.reason == Reason::Scaling.to_string())
         && Voters::of(status).is_some_and(|voters| voters.healthy == voters.total)
         && !status.members.iter().any(|member| failed.contains(&member.health))
-        && !is(status, condition::PAUSED, "True")
+        && !condition_is(status, condition::PAUSED, "True")
 }
 
-fn capacity(voters: Option<Voters>) -> String {
+fn describe_fault_tolerance(voters: Option<Voters>) -> String {
     match voters {
         None => String::new(),
         Some(Voters { total: 1, .. }) => "a single member".to_owned(),
@@ -351,7 +359,7 @@ fn capacity(voters: Option<Voters>) -> String {
     }
 }
 
-fn progress(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> String {
+fn describe_progress(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> String {
     let total = Voters::of(status)
         .map_or_else(|| cluster.spec.replicas.to_string(), |voters| voters.total.to_string());
     format!("{} of {total} members healthy", status.ready_replicas)
@@ -379,26 +387,26 @@ fn phrase_for(reason: &str) -> Option<&'static str> {
 
 /// Other reasons, such as those of a newer operator, are shown as they are.
 fn unknown_reason(reason: &str) -> String {
-    format!("not serving ({})", printable(reason))
+    format!("not serving ({})", strip_control_characters(reason))
 }
 
 /// The state of a cluster as a word and a phrase.
-pub(crate) fn verdict(cluster: &EtcdCluster) -> (&'static str, String) {
+pub(crate) fn state_and_phrase(cluster: &EtcdCluster) -> (&'static str, String) {
     let verdict = summarize(cluster);
     (verdict.state.word(), verdict.phrase)
 }
 
-pub(crate) fn serves(cluster: &EtcdCluster) -> bool {
+pub(crate) fn is_serving(cluster: &EtcdCluster) -> bool {
     summarize(cluster).serving
 }
 
 /// What speaks against the status, if it is marked as outdated.
-pub(crate) fn outdated(cluster: &EtcdCluster) -> Option<String> {
+pub(crate) fn why_outdated(cluster: &EtcdCluster) -> Option<String> {
     let summary = summarize(cluster);
     (summary.state == State::Outdated).then_some(summary.phrase)
 }
 
 /// The exit code for several clusters.
-pub(crate) fn worst(clusters: &[EtcdCluster]) -> Exit {
+pub(crate) fn worst_exit_code(clusters: &[EtcdCluster]) -> Exit {
     Exit::worst(clusters.iter().map(|cluster| summarize(cluster).exit()))
 }

@@ -13,9 +13,9 @@ use quorate_api::EtcdCluster;
 
 use super::freshness::{Freshness, PAUSE};
 use super::render::{self, Related};
-use super::show::{Arguments, Output, json_text, name_text, plain, yaml_text};
-use super::summary::worst;
-use crate::clusters::{Key, RESOURCE, key, missing, objects, understand};
+use super::show::{Arguments, Output, json_text, name_text, without_managed_fields, yaml_text};
+use super::summary::worst_exit_code;
+use crate::clusters::{Key, RESOURCE, key_of, missing_cluster_problem, parse_cluster, untyped_clusters};
 use crate::connect::Host;
 use crate::exit::Exit;
 use crate::problem::{Problem, Request, classify};
@@ -45,12 +45,12 @@ pub(super) async fn execute(host: &Host, arguments: &Arguments) -> anyhow::Resul
     if let Some(name) = &arguments.name {
         config = config.fields(&format!("metadata.name={name}"));
     }
-    let events = watcher(objects(host, arguments.scope(host)).api, config).default_backoff();
-    let scene = follow(host, arguments, pin!(events)).await?;
-    Ok(worst(&scene.clusters()?))
+    let events = watcher(untyped_clusters(host, arguments.scope(host)).api, config).default_backoff();
+    let scene = follow_changes(host, arguments, pin!(events)).await?;
+    Ok(worst_exit_code(&scene.clusters()?))
 }
 
-async fn follow(
+async fn follow_changes(
     host: &Host,
     arguments: &Arguments,
     mut events: impl Stream<Item = watcher::Result<Event<DynamicObject>>> + Unpin,
@@ -78,11 +78,11 @@ async fn follow(
         };
         match event {
             None => return Ok(scene),
-            Some(Err(error)) => endure(error, &request, host, scene.complete)?,
+            Some(Err(error)) => tolerate_failure(error, &request, host, scene.complete)?,
             Some(Ok(event)) => {
                 let Some(changed) = scene.take(event) else { continue };
                 if let (Some(name), true) = (&arguments.name, scene.objects.is_empty()) {
-                    return Err(missing(host, name).await.into());
+                    return Err(missing_cluster_problem(host, name).await.into());
                 }
                 scene.show(host, &changed, arguments).await?;
             }
@@ -92,7 +92,12 @@ async fn follow(
 
 /// After the first output, failures such as a restart of the API server do not end the watch. A refusal always does,
 /// and before the first output every failure.
-fn endure(error: watcher::Error, request: &Request<'_>, host: &Host, shown: bool) -> Result<(), Problem> {
+fn tolerate_failure(
+    error: watcher::Error,
+    request: &Request<'_>,
+    host: &Host,
+    shown: bool,
+) -> Result<(), Problem> {
     let problem = match error {
         watcher::Error::InitialListFailed(source) => {
             classify(source, &Request { verb: "list", ..*request }, &host.address)
@@ -138,7 +143,7 @@ impl Scene {
                 None
             }
             Event::InitApply(object) => {
-                self.objects.insert(key(&object), object);
+                self.objects.insert(key_of(&object), object);
                 None
             }
             Event::InitDone => {
@@ -146,13 +151,13 @@ impl Scene {
                 Some(self.objects.keys().cloned().collect())
             }
             Event::Apply(object) => {
-                let changed = key(&object);
+                let changed = key_of(&object);
                 self.objects.insert(changed.clone(), object);
                 self.freshness.forget(&changed);
                 Some(vec![changed])
             }
             Event::Delete(object) => {
-                let changed = key(&object);
+                let changed = key_of(&object);
                 self.objects.remove(&changed);
                 Some(vec![changed])
             }
@@ -164,14 +169,14 @@ impl Scene {
     }
 
     fn marked(&self, object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
-        let mut cluster = understand(object)?;
+        let mut cluster = parse_cluster(object)?;
         self.freshness.mark(&mut cluster);
         Ok(cluster)
     }
 
     /// An operator that has stopped causes no event.
     async fn check_freshness(&mut self, host: &Host, arguments: &Arguments) -> anyhow::Result<()> {
-        let stored = self.objects.values().map(understand).collect::<anyhow::Result<Vec<_>>>()?;
+        let stored = self.objects.values().map(parse_cluster).collect::<anyhow::Result<Vec<_>>>()?;
         let has_changed = self.freshness.look(host, arguments.scope(host), &stored).await;
         if has_changed && arguments.output == Output::Table {
             let all: Vec<Key> = self.objects.keys().cloned().collect();
@@ -188,9 +193,11 @@ impl Scene {
             let text = match (self.objects.get(key), arguments.output) {
                 (None, Output::Table) => format!("{}/{} was deleted", key.0, key.1),
                 (None, _) => continue,
-                (Some(object), Output::Table) => render::line(&self.marked(object)?),
-                (Some(object), Output::Json) => json_text(&plain(object)?)?,
-                (Some(object), Output::Yaml) => format!("---\n{}", yaml_text(&plain(object)?)?),
+                (Some(object), Output::Table) => render::render_change_line(&self.marked(object)?),
+                (Some(object), Output::Json) => json_text(&without_managed_fields(object)?)?,
+                (Some(object), Output::Yaml) => {
+                    format!("---\n{}", yaml_text(&without_managed_fields(object)?)?)
+                }
                 (Some(object), Output::Name) => name_text(object),
             };
             if arguments.output != Output::Table {

@@ -9,7 +9,7 @@
 use etcd_client::{Client, GetOptions, HashKvResponse, WatchOptions};
 use quorate_etcd::hash::{CompactionHashes, Hashes, KeyHash, Participants};
 
-use super::member::{Connected, Member, NotCompared, each};
+use super::member::{Connected, Member, NotCompared, ask_each};
 use crate::connect::Dialer;
 use crate::error::EtcdError;
 use crate::key_pages::LARGEST_KEY;
@@ -31,7 +31,7 @@ pub async fn compaction_hashes(
     let Some(revision) = earlier.filter(|revision| (1..last).contains(revision)).max() else {
         return Ok(Some(CompactionHashes { last, revision: 0, hashes: Hashes::new() }));
     };
-    let hashes = each(&voters, |voter| stored_hash(voter, revision)).await?;
+    let hashes = ask_each(&voters, |voter| stored_hash(voter, revision)).await?;
     let hashes = hashes.into_iter().filter_map(|(id, hash)| Some((id, hash?))).collect();
     Ok(Some(CompactionHashes { last, revision, hashes }))
 }

@@ -8,13 +8,13 @@ use quorate_etcd::hash::Participants;
 
 use super::lists::{self, Account, Partial};
 use super::lockstep::{Lockstep, fresh_revision};
-use super::member::{Connected, Member, NotCompared, Record, each};
-use super::revisions::{self, catch_up, common, is_off};
+use super::member::{Connected, Member, NotCompared, Record, ask_each};
+use super::revisions::{self, catch_up, is_off, read_common_revision};
 use crate::connect::Dialer;
 use crate::key_ranges::KeyRanges;
 
 /// How often a key is read again while clients change it.
-const ATTEMPTS: usize = 10;
+const MAX_READ_ATTEMPTS: usize = 10;
 
 pub struct Differences<T> {
     /// Of each member. While clients write, they are not of the same instant.
@@ -32,7 +32,7 @@ pub struct Differences<T> {
 }
 
 /// Stops after `limit` keys. Values may be large, so `keep` chooses what stays of a record.
-pub async fn differences<T>(
+pub async fn find_differences<T>(
     members: &Participants,
     dialer: &Dialer,
     prefix: &[u8],
@@ -40,25 +40,25 @@ pub async fn differences<T>(
     keep: impl Fn(Record) -> T,
 ) -> Result<Differences<T>, NotCompared> {
     let members = &Connected::to(members, dialer).await?;
-    let mut diverged = revisions::compare(&members.voters).await?.differ();
+    let mut diverged = revisions::compare_revisions(&members.voters).await?.differ();
     for learner in &members.learners {
         diverged = diverged || is_off(learner, &members.voters).await?;
     }
     apply_log(members).await?;
     let mut found = Differences {
-        revisions: each(&members.all(), Member::local_revision).await?,
+        revisions: ask_each(&members.all(), Member::local_revision).await?,
         diverged,
         keys: BTreeMap::new(),
         has_more_keys: false,
         unsettled: 0,
-        leases: lists::leases(&members.voters).await,
-        accounts: lists::accounts(&members.voters).await,
+        leases: lists::compare_leases(&members.voters).await,
+        accounts: lists::compare_accounts(&members.voters).await,
     };
     let revision = if diverged { None } else { Some(fresh_revision(members).await?) };
     let mut pages = Lockstep::new(members, KeyRanges::of(prefix), revision);
     while let Some(keys) = pages.next_differences().await? {
         for (key, records) in keys {
-            match if diverged { settle(members, &key, records).await? } else { Key::Differs(records) } {
+            match if diverged { recheck_key(members, &key, records).await? } else { Key::Differs(records) } {
                 Key::Equal => {}
                 Key::Changing => found.unsettled += 1,
                 Key::Differs(_) if found.keys.len() == limit => {
@@ -82,12 +82,12 @@ enum Key {
 }
 
 /// Tells a difference from a write that had reached only some members: it is still there when all have applied the log.
-async fn settle(
+async fn recheck_key(
     members: &Connected,
     key: &[u8],
     mut records: BTreeMap<MemberId, Record>,
 ) -> Result<Key, NotCompared> {
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_READ_ATTEMPTS {
         let all = members.voters.iter().chain(&members.learners);
         let contents = all.map(|member| records.get(&member.id).map(|record| (&record.value, record.lease)));
         if contents.clone().min() == contents.max() {
@@ -95,7 +95,8 @@ async fn settle(
         }
         apply_log(members).await?;
         let again =
-            each(&members.all(), |member| member.record(key, GetOptions::new().with_serializable())).await?;
+            ask_each(&members.all(), |member| member.record(key, GetOptions::new().with_serializable()))
+                .await?;
         let again = again.into_iter().filter_map(|(id, record)| Some((id, record?))).collect();
         if records == again {
             return Ok(Key::Differs(records));
@@ -107,6 +108,6 @@ async fn settle(
 
 /// Waits until every member has applied what is committed now.
 async fn apply_log(members: &Connected) -> Result<(), NotCompared> {
-    common(&members.voters).await?;
-    each(&members.learners, |learner| catch_up(learner, &members.voters, i64::MAX)).await.map(drop)
+    read_common_revision(&members.voters).await?;
+    ask_each(&members.learners, |learner| catch_up(learner, &members.voters, i64::MAX)).await.map(drop)
 }

@@ -9,10 +9,13 @@ use super::lockstep::{Lockstep, fresh_revision};
 use super::member::{Connected, NotCompared};
 use super::revisions::is_off;
 use crate::key_ranges::KeyRanges;
-use crate::pace::{LONG_DEADLINE, turn};
+use crate::pace::{LONG_DEADLINE, wait_for_turn};
 
 /// The voters must have equal revisions.
-pub(super) async fn compare(members: &Connected, progress: &Progress) -> Result<Groups, NotCompared> {
+pub(super) async fn compare_all_keys(
+    members: &Connected,
+    progress: &Progress,
+) -> Result<Groups, NotCompared> {
     let mut groups = Groups::of(&members.all());
     let mut aligned = Connected { voters: members.voters.clone(), learners: Vec::new(), ..*members };
     for learner in &members.learners {
@@ -22,13 +25,13 @@ pub(super) async fn compare(members: &Connected, progress: &Progress) -> Result<
             aligned.learners.push(learner.clone());
         }
     }
-    let Groups(by_keys) = read(&aligned, None, progress).await?;
+    let Groups(by_keys) = read_in_lockstep(&aligned, None, progress).await?;
     groups.split(|id| by_keys.get(&id));
     Ok(groups)
 }
 
 /// Begins at `revision`, or else at a current one.
-pub(super) async fn read(
+pub(super) async fn read_in_lockstep(
     members: &Connected,
     revision: Option<i64>,
     progress: &Progress,
@@ -38,7 +41,7 @@ pub(super) async fn read(
         Some((key, groups)) => (KeyRanges::starting_at(key), Groups(groups)),
         None => (KeyRanges::of(&[]), Groups::of(&all)),
     };
-    let _turn = turn(all.len(), members.is_large).await;
+    let _turn = wait_for_turn(all.len(), members.is_large).await;
     let read = async {
         let revision = if revision.is_some() { revision } else { Some(fresh_revision(members).await?) };
         let mut pages = Lockstep::new(members, ranges, revision);

@@ -7,15 +7,15 @@ use etcd_client::{Client, LeaseLeasesResponse, LeaseStatus, RoleListResponse, Us
 use futures::future::join_all;
 use quorate_etcd::MemberId;
 
-use super::member::{Member, NotCompared, each};
+use super::member::{Member, NotCompared, ask_each};
 use crate::error::EtcdError;
-use crate::pace::turn;
+use crate::pace::wait_for_turn;
 
 /// Three rounds rule out an entry that is created and deleted once. One that clients create again and again is present at one member and
 /// absent at another in at most a quarter of the rounds, on average.
-const ROUNDS: u32 = 20;
+const MAX_ROUNDS: u32 = 20;
 /// The pause grows by this with each round, so that the rounds keep step with no client.
-const PAUSE: Duration = Duration::from_millis(2);
+const PAUSE_INCREMENT: Duration = Duration::from_millis(2);
 
 /// The entries that not all voters have, each with those that have it.
 pub type Partial<T> = BTreeMap<T, BTreeSet<MemberId>>;
@@ -26,8 +26,8 @@ pub enum Account {
     Role(String),
 }
 
-pub(super) async fn leases(voters: &[Member]) -> Result<Partial<i64>, NotCompared> {
-    lasting(voters, leases_of).await
+pub(super) async fn compare_leases(voters: &[Member]) -> Result<Partial<i64>, NotCompared> {
+    lasting_differences(voters, leases_of).await
 }
 
 /// etcd has no pages for leases, and the client takes 4 MiB.
@@ -36,12 +36,12 @@ pub(super) async fn all_have_too_many_leases(voters: &[Member]) -> bool {
     lists.into_iter().all(|list| list.is_err_and(|error| error.kind == Some(EtcdError::ResponseTooLarge)))
 }
 
-pub(super) async fn accounts(voters: &[Member]) -> Result<Partial<Account>, NotCompared> {
-    lasting(voters, accounts_of).await
+pub(super) async fn compare_accounts(voters: &[Member]) -> Result<Partial<Account>, NotCompared> {
+    lasting_differences(voters, accounts_of).await
 }
 
 /// The entries that differ in the same way in every round.
-async fn lasting<'a, T: Ord + Clone, F: Future<Output = Result<Vec<T>, NotCompared>>>(
+async fn lasting_differences<'a, T: Ord + Clone, F: Future<Output = Result<Vec<T>, NotCompared>>>(
     voters: &'a [Member],
     list: impl Fn(&'a Member) -> F + Copy,
 ) -> Result<Partial<T>, NotCompared> {
@@ -49,33 +49,37 @@ async fn lasting<'a, T: Ord + Clone, F: Future<Output = Result<Vec<T>, NotCompar
     if voters.len() < 2 {
         return Ok(suspects);
     }
-    let _turn = turn(voters.len(), false).await;
-    for round in 0..ROUNDS {
-        let mut lists = each(voters, list).await?;
+    let _turn = wait_for_turn(voters.len(), false).await;
+    for round in 0..MAX_ROUNDS {
+        let mut lists = ask_each(voters, list).await?;
         for list in lists.values_mut() {
             list.sort_unstable();
         }
         if round == 0 {
-            suspects = partial(&lists);
+            suspects = partial_entries(&lists);
         }
-        suspects.retain(|entry, before| holders(&lists, entry).eq(before.iter().copied()));
+        suspects.retain(|entry, before| members_with_entry(&lists, entry).eq(before.iter().copied()));
         if suspects.is_empty() {
             break;
         }
-        tokio::time::sleep(PAUSE * round).await;
+        tokio::time::sleep(PAUSE_INCREMENT * round).await;
     }
     Ok(suspects)
 }
 
-fn partial<T: Ord + Clone>(lists: &BTreeMap<MemberId, Vec<T>>) -> Partial<T> {
+fn partial_entries<T: Ord + Clone>(lists: &BTreeMap<MemberId, Vec<T>>) -> Partial<T> {
     if lists.values().min() == lists.values().max() {
         return Partial::new();
     }
-    let entries = lists.values().flatten().filter(|entry| holders(lists, entry).count() < lists.len());
-    entries.map(|entry| (entry.clone(), holders(lists, entry).collect())).collect()
+    let entries =
+        lists.values().flatten().filter(|entry| members_with_entry(lists, entry).count() < lists.len());
+    entries.map(|entry| (entry.clone(), members_with_entry(lists, entry).collect())).collect()
 }
 
-fn holders<T: Ord>(lists: &BTreeMap<MemberId, Vec<T>>, entry: &T) -> impl Iterator<Item = MemberId> {
+fn members_with_entry<T: Ord>(
+    lists: &BTreeMap<MemberId, Vec<T>>,
+    entry: &T,
+) -> impl Iterator<Item = MemberId> {
     lists.iter().filter(move |(_, list)| list.binary_search(entry).is_ok()).map(|(id, _)| *id)
 }
 

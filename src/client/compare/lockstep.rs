@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 use etcd_client::{GetResponse, KeyValue};
 use quorate_etcd::MemberId;
 
-use super::member::{Connected, Member, NotCompared, Record, each};
-use super::revisions::{catch_up, common};
+use super::member::{Connected, Member, NotCompared, Record, ask_each};
+use super::revisions::{catch_up, read_common_revision};
 use crate::error::EtcdError;
 use crate::key_pages::KeyPages;
 use crate::key_ranges::KeyRanges;
 use crate::pace::Pace;
 
 /// How often one page is tried.
-const ATTEMPTS: usize = 50;
+const MAX_PAGE_ATTEMPTS: usize = 50;
 
 /// Keys that differ, with the record of each member that has them.
 pub(super) type Unequal = BTreeMap<Vec<u8>, BTreeMap<MemberId, Record>>;
@@ -26,8 +26,8 @@ type Page = BTreeMap<MemberId, Vec<KeyValue>>;
 
 /// A current revision that all members have.
 pub(super) async fn fresh_revision(members: &Connected) -> Result<i64, NotCompared> {
-    let revision = common(&members.voters).await?;
-    each(&members.learners, |learner| catch_up(learner, &members.voters, revision)).await?;
+    let revision = read_common_revision(&members.voters).await?;
+    ask_each(&members.learners, |learner| catch_up(learner, &members.voters, revision)).await?;
     Ok(revision)
 }
 
@@ -61,8 +61,8 @@ impl<'a> Lockstep<'a> {
     /// What differs in the next page, in two readings of it; `None` at the end.
     pub(super) async fn next_differences(&mut self) -> Result<Option<Unequal>, NotCompared> {
         let (position, mut seen) = (self.pages.clone(), Unequal::new());
-        for _ in 0..ATTEMPTS {
-            let Some(found) = self.next_page().await?.map(unequal) else { return Ok(None) };
+        for _ in 0..MAX_PAGE_ATTEMPTS {
+            let Some(found) = self.next_page().await?.map(find_unequal) else { return Ok(None) };
             if found == seen || self.revision.is_none() {
                 return Ok(Some(found));
             }
@@ -73,7 +73,7 @@ impl<'a> Lockstep<'a> {
 
     /// `None` at the end.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Page>, NotCompared> {
-        let mut attempts = 1..ATTEMPTS;
+        let mut attempts = 1..MAX_PAGE_ATTEMPTS;
         while self.next_key().is_some() {
             let error = match self.ask().await {
                 Ok(answers) => {
@@ -99,7 +99,7 @@ impl<'a> Lockstep<'a> {
         let (mut answers, mut longest) = (BTreeMap::new(), Duration::ZERO);
         for members in &self.order {
             let begun = Instant::now();
-            answers.extend(each(members, |member| member.range(&from, options.clone(), largest)).await?);
+            answers.extend(ask_each(members, |member| member.range(&from, options.clone(), largest)).await?);
             longest = longest.max(begun.elapsed());
         }
         let newest = answers.values().filter_map(|answer| Some(answer.header()?.revision())).max();
@@ -110,7 +110,7 @@ impl<'a> Lockstep<'a> {
     }
 }
 
-fn unequal(page: Page) -> Unequal {
+fn find_unequal(page: Page) -> Unequal {
     let (mut keys, members) = (Unequal::new(), page.len());
     let are_equal = |(one, other): (&Vec<KeyValue>, &Vec<KeyValue>)| {
         one.len() == other.len() && one.iter().zip(other).all(|(one, other)| one.0 == other.0)

@@ -16,7 +16,7 @@ use crate::key_pages::LARGEST_KEY;
 /// Above etcd's own timeout, whose message says more.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// An election, or a change of users or roles, fails the requests that are under way.
-const RETRIES: usize = 3;
+const MAX_RETRIES: usize = 3;
 
 /// Why a comparison has no result. The same trouble gives the same text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,7 +122,7 @@ impl Connected {
 }
 
 /// Asks all members at the same time. Of several errors it returns that of the first member, not the fastest.
-pub(super) async fn each<'a, T, F: Future<Output = Result<T, NotCompared>>>(
+pub(super) async fn ask_each<'a, T, F: Future<Output = Result<T, NotCompared>>>(
     members: &'a [Member],
     ask: impl Fn(&'a Member) -> F,
 ) -> Result<BTreeMap<MemberId, T>, NotCompared> {
@@ -144,7 +144,7 @@ impl Member {
         request: impl Fn(&Client) -> F,
         header: fn(&T) -> Option<&ResponseHeader>,
     ) -> Result<T, NotCompared> {
-        let (end, mut retries) = (tokio::time::Instant::now() + DEADLINE, 0..RETRIES);
+        let (end, mut retries) = (tokio::time::Instant::now() + DEADLINE, 0..MAX_RETRIES);
         loop {
             let error = match tokio::time::timeout_at(end, Box::pin(request(&self.client))).await {
                 Err(_) => return Err(NotCompared::at(self.id, "does not answer in time")),

@@ -16,7 +16,7 @@ use quorate_etcd::hash::{Compared, Depth, Hashes, Participants, Subject};
 use quorate_etcd::progress::Progress;
 
 pub use self::compactions::compaction_hashes;
-pub use self::differences::{Differences, differences};
+pub use self::differences::{Differences, find_differences};
 use self::groups::Groups;
 pub use self::lists::{Account, Partial};
 pub(crate) use self::lockstep::Lockstep;
@@ -36,7 +36,7 @@ pub async fn compare(
     let mut members = members.clone();
     members.retain(|_, member| !member.learner || depth == Depth::Keys);
     let members = Connected::to(&members, dialer).await?;
-    let revisions = revisions::compare(&members.voters).await?.about(Subject::Revisions);
+    let revisions = revisions::compare_revisions(&members.voters).await?.about(Subject::Revisions);
     if revisions.differs() || depth == Depth::Revisions {
         return Ok(revisions);
     }
@@ -45,7 +45,7 @@ pub async fn compare(
         return lists;
     }
     // Lists that are forbidden to this user must not hide keys that differ.
-    let keys = keys::compare(&members, progress).await?.about(Subject::Keys);
+    let keys = keys::compare_all_keys(&members, progress).await?.about(Subject::Keys);
     if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
 }
 
@@ -55,12 +55,12 @@ pub(crate) async fn compare_keys(
     revision: i64,
     progress: &Progress,
 ) -> Result<Hashes, NotCompared> {
-    Ok(keys::read(members, Some(revision), progress).await?.about(Subject::Keys).hashes)
+    Ok(keys::read_in_lockstep(members, Some(revision), progress).await?.about(Subject::Keys).hashes)
 }
 
 async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
     let mut groups = Groups::of(&members.voters);
-    let leases = match lists::leases(&members.voters).await {
+    let leases = match lists::compare_leases(&members.voters).await {
         // With an error, such a cluster would never get a new witness.
         Err(error)
             if error.kind == Some(EtcdError::ResponseTooLarge)
@@ -76,7 +76,7 @@ async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
     if groups.differ() {
         return Ok(groups.about(Subject::Leases));
     }
-    for holders in lists::accounts(&members.voters).await?.values() {
+    for holders in lists::compare_accounts(&members.voters).await?.values() {
         groups.split(|id| holders.contains(&id));
     }
     Ok(groups.about(Subject::Users))

@@ -8,21 +8,21 @@ use quorate_etcd::MemberId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::groups::Groups;
-use super::member::{Member, NotCompared, Record, each};
+use super::member::{Member, NotCompared, Record, ask_each};
 use crate::error::EtcdError;
 use crate::key_pages::LARGEST_KEY;
 
 /// A round has no result if the writes pause in it, or a compaction overtakes it.
-const ROUNDS: usize = 30;
+const MAX_ROUNDS: usize = 30;
 /// Without a write in this time, the next round will probably find the members at rest.
 const NEXT_WRITE: Duration = Duration::from_millis(250);
 /// How long a learner may take to apply what the voters have.
 const CATCH_UP: Duration = Duration::from_secs(15);
 
-pub(super) async fn compare(voters: &[Member]) -> Result<Groups, NotCompared> {
+pub(super) async fn compare_revisions(voters: &[Member]) -> Result<Groups, NotCompared> {
     let mut last = Groups::of(voters);
-    for _ in 0..ROUNDS {
-        match round(voters).await {
+    for _ in 0..MAX_ROUNDS {
+        match run_round(voters).await {
             Ok(Some(groups)) if groups == last => return Ok(groups),
             Ok(Some(groups)) => last = groups,
             Err(error) if error.kind != Some(EtcdError::Compacted) => return Err(error),
@@ -32,9 +32,9 @@ pub(super) async fn compare(voters: &[Member]) -> Result<Groups, NotCompared> {
     Err(NotCompared::because("writes and compactions have disturbed every reading of the revisions"))
 }
 
-async fn round(voters: &[Member]) -> Result<Option<Groups>, NotCompared> {
-    let before = each(voters, Member::revision).await?;
-    let after = each(voters, Member::revision).await?;
+async fn run_round(voters: &[Member]) -> Result<Option<Groups>, NotCompared> {
+    let before = ask_each(voters, Member::revision).await?;
+    let after = ask_each(voters, Member::revision).await?;
     if before != after {
         return by_writes(voters, &after).await;
     }
@@ -55,7 +55,7 @@ async fn by_writes(
     rest.sort_by_key(|member| revisions.get(&member.id));
     while let [_, .., highest] = rest.as_slice() {
         let Some((key, revision)) = next_write(highest).await? else { return Ok(None) };
-        let changes = each(&rest, |member| change(member, &key, revision)).await?;
+        let changes = ask_each(&rest, |member| read_last_change(member, &key, revision)).await?;
         let expected @ Some(Some(_)) = changes.get(&highest.id) else { return Ok(None) };
         groups.split(|id| changes.get(&id) == expected);
         rest.retain(|member| changes.get(&member.id) != expected);
@@ -84,7 +84,7 @@ async fn next_write(member: &Member) -> Result<Option<(Vec<u8>, i64)>, NotCompar
 
 /// When the key last changed before a revision, and what it is at that revision.
 /// `None` if the member has applied the write and still lacks the revision.
-async fn change(
+async fn read_last_change(
     member: &Member,
     key: &[u8],
     revision: i64,
@@ -98,14 +98,14 @@ async fn change(
 }
 
 /// A current revision that all voters have.
-pub(super) async fn common(voters: &[Member]) -> Result<i64, NotCompared> {
-    Ok(each(voters, Member::revision).await?.into_values().min().unwrap_or_default())
+pub(super) async fn read_common_revision(voters: &[Member]) -> Result<i64, NotCompared> {
+    Ok(ask_each(voters, Member::revision).await?.into_values().min().unwrap_or_default())
 }
 
 /// Waits until a learner has reached `revision`, or else has applied all that the voters have committed by now. Returns its revision.
 pub(super) async fn catch_up(learner: &Member, voters: &[Member], revision: i64) -> Result<i64, NotCompared> {
     let committed =
-        each(voters, Member::status).await?.values().map(etcd_client::StatusResponse::raft_index).max();
+        ask_each(voters, Member::status).await?.values().map(etcd_client::StatusResponse::raft_index).max();
     let begun = Instant::now();
     while begun.elapsed() < CATCH_UP {
         // The revision in a status is older than its index, so it is read afterwards.
@@ -123,9 +123,9 @@ pub(super) async fn catch_up(learner: &Member, voters: &[Member], revision: i64)
 /// shows in the revisions of their keys.
 pub(super) async fn is_off(learner: &Member, voters: &[Member]) -> Result<bool, NotCompared> {
     for _ in 0..2 {
-        let before = common(voters).await?;
+        let before = read_common_revision(voters).await?;
         let reached = catch_up(learner, voters, before).await?;
-        if (before..=common(voters).await?).contains(&reached) {
+        if (before..=read_common_revision(voters).await?).contains(&reached) {
             return Ok(false);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Compared, groups};
+use quorate_etcd::hash::{Compared, group_by_hash};
 use quorate_etcd::survey::{Answer, Silence, Survey};
 
 use super::report::Check;
@@ -25,32 +25,33 @@ pub fn name_of(survey: &Survey, id: MemberId) -> String {
 }
 
 /// Says so if the members are not one cluster.
-pub fn split(survey: &Survey) -> Option<String> {
+pub fn describe_split(survey: &Survey) -> Option<String> {
     let list = |answer: &Answer| {
         let members = answer.quorum.as_ref()?.members.iter();
         let members =
             members.map(|member| format!("{}{}", member.id, if member.learner { " (learner)" } else { "" }));
-        Some(format!("[{}]", sorted(members, ", ")))
+        Some(format!("[{}]", join_sorted(members, ", ")))
     };
-    if let Some(sides) = sides(survey, |answer| Some(answer.cluster_id.to_string())) {
+    if let Some(sides) = describe_sides(survey, |answer| Some(answer.cluster_id.to_string())) {
         return Some(format!("the endpoints belong to different clusters: {sides}"));
     }
-    sides(survey, list).map(|sides| format!("the member lists differ: {sides}"))
+    describe_sides(survey, list).map(|sides| format!("the member lists differ: {sides}"))
 }
 
 /// Who has answered what, unless all agree.
-fn sides(survey: &Survey, property: impl Fn(&Answer) -> Option<String>) -> Option<String> {
+fn describe_sides(survey: &Survey, property: impl Fn(&Answer) -> Option<String>) -> Option<String> {
     let mut sides: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, answer) in survey {
         if let Some(value) = answer.as_ref().ok().and_then(&property) {
             sides.entry(value).or_default().push(name);
         }
     }
-    (sides.len() > 1)
-        .then(|| sorted(sides.iter().map(|(value, names)| format!("{value} at {}", names.join(", "))), "; "))
+    (sides.len() > 1).then(|| {
+        join_sorted(sides.iter().map(|(value, names)| format!("{value} at {}", names.join(", "))), "; ")
+    })
 }
 
-fn sorted(parts: impl Iterator<Item = String>, separator: &str) -> String {
+fn join_sorted(parts: impl Iterator<Item = String>, separator: &str) -> String {
     Vec::from_iter(parts.collect::<BTreeSet<_>>()).join(separator)
 }
 
@@ -73,14 +74,14 @@ impl Data {
                 format!("the members' data were not compared: {cause}"),
             )),
             Self::Compared(compared) if compared.differs() => {
-                Some((Check::Status(Reason::DataDiffer), difference(compared, survey, status)))
+                Some((Check::Status(Reason::DataDiffer), describe_difference(compared, survey, status)))
             }
             Self::Compared(_) | Self::NotAsked => None,
         }
     }
 }
 
-fn difference(
+fn describe_difference(
     Compared { subject, hashes }: &Compared,
     survey: &Survey,
     status: Option<&EtcdClusterStatus>,
@@ -94,13 +95,13 @@ fn difference(
     // A witness that has left does not turn a tie into a majority.
     let recorded = status.and_then(|status| usize::try_from(status.dispute.as_ref()?.witnesses).ok());
     let needed = (witnesses.len().max(recorded.unwrap_or_default()) / 2 + 1).max(2);
-    let names = |ids: &BTreeSet<MemberId>| sorted(ids.iter().map(|id| name_of(survey, *id)), ", ");
-    let groups = groups(hashes);
+    let names = |ids: &BTreeSet<MemberId>| join_sorted(ids.iter().map(|id| name_of(survey, *id)), ", ");
+    let groups = group_by_hash(hashes);
     if let Some(majority) = groups.iter().find(|group| group.intersection(&witnesses).count() >= needed) {
         let others = hashes.keys().filter(|id| !majority.contains(id)).copied().collect();
         return format!("the data of {} differ from the majority's ({subject})", names(&others));
     }
-    let sides = sorted(groups.iter().map(names), " against ");
+    let sides = join_sorted(groups.iter().map(names), " against ");
     let copies = if copies.is_empty() {
         String::new()
     } else {

@@ -12,13 +12,13 @@ use super::report::{Check, Report};
 pub const WARNING: Duration = Duration::from_hours(14 * 24);
 
 /// When each certificate in a PEM file expires.
-pub fn expiries(pem: &[u8]) -> impl Iterator<Item = Timestamp> {
+pub fn expiry_times(pem: &[u8]) -> impl Iterator<Item = Timestamp> {
     let expiry =
         |block: Pem| Timestamp::from_second(block.parse_x509().ok()?.validity().not_after.timestamp()).ok();
     Pem::iter_from_buffer(pem).map_while(Result::ok).filter_map(expiry)
 }
 
-pub(super) fn check(facts: &Facts, report: &mut Report) {
+pub(super) fn check_certificates(facts: &Facts, report: &mut Report) {
     for Certificate { what, expires, .. } in &facts.certificates {
         match expires {
             Ok(Some(time)) if *time <= facts.now => {
@@ -34,7 +34,7 @@ pub(super) fn check(facts: &Facts, report: &mut Report) {
 }
 
 /// Whether an expired certificate explains that a member does not answer.
-pub(super) fn block(facts: &Facts, member: &str) -> bool {
+pub(super) fn explains_silence(facts: &Facts, member: &str) -> bool {
     facts.certificates.iter().any(|one| {
         one.needed_for.iter().any(|name| name == member)
             && matches!(one.expires, Ok(Some(time)) if time <= facts.now)

@@ -25,29 +25,29 @@ const FAILURES: [&str; 10] = [
 /// `etcdctl endpoint health` takes the first for success, and etcd's Go client ignores the second while auth is off.
 const EXPECTED: [(&str, &str); 2] = [("Range", "PermissionDenied"), ("Authenticate", "FailedPrecondition")];
 /// Fewer failures may be chance. They must also be a twentieth of the method's requests.
-const FEWEST_FAILURES: f64 = 5.0;
+const MIN_FAILURES: f64 = 5.0;
 /// Logins in a second. Each checks a password with bcrypt, which takes about a tenth of a second of CPU.
 const MANY_LOGINS: f64 = 3.0;
 /// Fewer watches or goroutines do not matter for etcd's memory.
-const MANY: u64 = 10_000;
+const MIN_NOTABLE_COUNT: u64 = 10_000;
 /// One client seldom has a use for more.
 const WATCHES_OF_ONE_CLIENT: u64 = 1_000;
 
 /// A member's metrics are read also if it does not answer its status.
-pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
+pub(super) fn check_clients(facts: &Facts, member: &Member, report: &mut Report) {
     let Ok((before, now)) = &member.metrics else { return };
     let (interval, seconds) = (now.since(before), facts.interval.as_secs().max(1));
     let mut add = |check, evidence: String| report.add(check, format!("{}: {evidence}.", member.name));
-    for evidence in failures(&interval, seconds) {
+    for evidence in describe_failures(&interval, seconds) {
         add(Check::FailedRequests, evidence);
     }
     let logins = interval.sum(HANDLED, "grpc_method=\"Authenticate\"");
-    if logins >= (MANY_LOGINS * facts.interval.as_secs_f64()).max(2.0 * FEWEST_FAILURES) {
+    if logins >= (MANY_LOGINS * facts.interval.as_secs_f64()).max(2.0 * MIN_FAILURES) {
         add(Check::FrequentLogins, format!("clients have logged in {logins} times in {seconds} s"));
     }
     let leaks = [
-        watches(before, now, seconds),
-        growth("goroutine", "go_goroutines", before, now, seconds),
+        describe_watch_leak(before, now, seconds),
+        describe_growth("goroutine", "go_goroutines", before, now, seconds),
         open_files(now),
     ];
     for evidence in leaks.into_iter().flatten() {
@@ -55,14 +55,14 @@ pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
     }
 }
 
-fn failures(interval: &Metrics, seconds: u64) -> Vec<String> {
+fn describe_failures(interval: &Metrics, seconds: u64) -> Vec<String> {
     let mut found = Vec::new();
     for method in METHODS {
         let label = format!("grpc_method=\"{method}\"");
         let all = interval.sum(HANDLED, &label);
         for code in FAILURES.into_iter().filter(|code| !EXPECTED.contains(&(method, code))) {
             let failed = interval.sum(HANDLED, &format!("grpc_code=\"{code}\",{label}"));
-            if failed >= FEWEST_FAILURES.max(all / 20.0) {
+            if failed >= MIN_FAILURES.max(all / 20.0) {
                 found.push(format!("{failed} of {all} {method} requests in {seconds} s ended with {code}"));
             }
         }
@@ -71,28 +71,34 @@ fn failures(interval: &Metrics, seconds: u64) -> Vec<String> {
     let committed = interval.get("etcd_server_proposals_committed_total").unwrap_or_default();
     let proposals = interval
         .get("etcd_server_proposals_failed_total")
-        .filter(|failed| *failed >= FEWEST_FAILURES.max(committed / 20.0));
+        .filter(|failed| *failed >= MIN_FAILURES.max(committed / 20.0));
     found
         .extend(proposals.map(|failed| format!("{failed} writes in {seconds} s were not committed in time")));
     found
 }
 
 /// A slow leak does not show in one interval, but its watches share the stream of one client.
-fn watches(before: &Metrics, now: &Metrics, seconds: u64) -> Option<String> {
-    growth("watcher", WATCHERS, before, now, seconds).or_else(|| {
+fn describe_watch_leak(before: &Metrics, now: &Metrics, seconds: u64) -> Option<String> {
+    describe_growth("watcher", WATCHERS, before, now, seconds).or_else(|| {
         let (watchers, streams) =
             (now.whole(WATCHERS)?, now.whole("etcd_debugging_mvcc_watch_stream_total")?);
-        (watchers >= MANY && watchers >= streams.saturating_mul(WATCHES_OF_ONE_CLIENT)).then(|| {
-            format!("it has {} on only {}", counted(watchers, "watcher"), counted(streams, "stream"))
-        })
+        (watchers >= MIN_NOTABLE_COUNT && watchers >= streams.saturating_mul(WATCHES_OF_ONE_CLIENT)).then(
+            || format!("it has {} on only {}", counted(watchers, "watcher"), counted(streams, "stream")),
+        )
     })
 }
 
 /// Says so if there are many, and a hundredth more than before.
-fn growth(noun: &str, metric: &str, before: &Metrics, now: &Metrics, seconds: u64) -> Option<String> {
+fn describe_growth(
+    noun: &str,
+    metric: &str,
+    before: &Metrics,
+    now: &Metrics,
+    seconds: u64,
+) -> Option<String> {
     let (earlier, count) = (before.whole(metric)?, now.whole(metric)?);
     let more = count.saturating_sub(earlier);
-    (earlier >= MANY && more >= earlier / 100)
+    (earlier >= MIN_NOTABLE_COUNT && more >= earlier / 100)
         .then(|| format!("it has {}, {} more than {seconds} s ago", counted(count, noun), grouped(more)))
 }
 

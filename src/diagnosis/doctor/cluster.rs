@@ -9,38 +9,38 @@ use quorate_api::reason::Reason;
 use quorate_api::user::SIGNED_TOKENS;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 
-use super::agreement::{Data, split, voters};
+use super::agreement::{Data, describe_split, voters};
 use super::facts::{Facts, Member};
 use super::report::{Check, Report};
 
 /// So many leases without a key take about a megabyte of the database, and more of the memory.
 const UNUSED_LEASES: u64 = 10_000;
 /// A backup may take this long, as in the alert EtcdBackupOverdue.
-const OVERDUE: SignedDuration = SignedDuration::from_hours(1);
+const BACKUP_OVERDUE_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
-pub(super) fn check(facts: &Facts, report: &mut Report) {
-    together(facts, report);
-    blindness(facts, report);
-    leases(facts, report);
+pub(super) fn check_cluster(facts: &Facts, report: &mut Report) {
+    check_placement(facts, report);
+    report_missing_metrics(facts, report);
+    check_leases(facts, report);
     let Some(cluster) = &facts.cluster else {
         let unchecked = "backups, placement and the limits of containers, which only an EtcdCluster shows";
         return report.unchecked.push(unchecked.to_owned());
     };
-    conditions(cluster, report);
-    auth(cluster, report);
+    check_conditions(cluster, report);
+    check_auth(cluster, report);
     match facts.schedules.as_deref() {
         None => report.unchecked.push("backups, because the EtcdBackupSchedules cannot be listed".to_owned()),
         Some([]) => report.add(Check::NoBackup, "The cluster has no EtcdBackupSchedule.".to_owned()),
         Some(schedules) => {
             let problems: Option<Vec<String>> =
-                schedules.iter().map(|schedule| problem(schedule, facts.now)).collect();
+                schedules.iter().map(|schedule| schedule_problem(schedule, facts.now)).collect();
             problems.into_iter().flatten().for_each(|problem| report.add(Check::NoBackup, problem));
         }
     }
 }
 
 /// Most checks need the metrics, so without them no result is no good news.
-fn blindness(facts: &Facts, report: &mut Report) {
+fn report_missing_metrics(facts: &Facts, report: &mut Report) {
     let answering = || facts.members.iter().filter(|member| member.answer.is_ok());
     let (blind, all) = (answering().filter(|member| member.metrics.is_err()).count(), answering().count());
     if 2 * blind > all {
@@ -51,7 +51,7 @@ fn blindness(facts: &Facts, report: &mut Report) {
     }
 }
 
-fn leases(facts: &Facts, report: &mut Report) {
+fn check_leases(facts: &Facts, report: &mut Report) {
     let count = |member: &Member| member.metrics.as_ref().ok()?.1.whole("etcd_debugging_mvcc_keys_total");
     match (&facts.leases, facts.members.iter().find_map(count)) {
         (Ok(leases), Some(keys)) if *leases >= keys.saturating_add(UNUSED_LEASES) => {
@@ -65,10 +65,10 @@ fn leases(facts: &Facts, report: &mut Report) {
     }
 }
 
-fn together(facts: &Facts, report: &mut Report) {
+fn check_placement(facts: &Facts, report: &mut Report) {
     let (survey, status) =
         (facts.survey(), facts.cluster.as_ref().and_then(|cluster| cluster.status.as_ref()));
-    let split = split(&survey).map(|split| (Check::SplitCluster, split));
+    let split = describe_split(&survey).map(|split| (Check::SplitCluster, split));
     if let Some((check, mut evidence)) = split.or_else(|| facts.data.problem(&survey, status)) {
         if let Some(first) = evidence.get_mut(..1) {
             first.make_ascii_uppercase();
@@ -83,7 +83,7 @@ fn together(facts: &Facts, report: &mut Report) {
     }
 }
 
-fn conditions(cluster: &EtcdCluster, report: &mut Report) {
+fn check_conditions(cluster: &EtcdCluster, report: &mut Report) {
     let Some(status) = &cluster.status else {
         return report.unchecked.push(
             "everything, because no operator has written a status: see `kubectl quorate version`".to_owned(),
@@ -111,7 +111,7 @@ fn conditions(cluster: &EtcdCluster, report: &mut Report) {
 }
 
 /// Settings that defeat auth, or that do harm with it.
-fn auth(cluster: &EtcdCluster, report: &mut Report) {
+fn check_auth(cluster: &EtcdCluster, report: &mut Report) {
     let spec = &cluster.spec;
     if !spec.auth.enabled || spec.handover.is_some() {
         return;
@@ -133,7 +133,7 @@ fn auth(cluster: &EtcdCluster, report: &mut Report) {
     report.advice.extend((has_users && spec.auth.jwt.is_some()).then(|| SIGNED_TOKENS.to_owned()));
 }
 
-fn problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {
+fn schedule_problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {
     let (name, status) = (schedule.metadata.name.as_deref().unwrap_or_default(), schedule.status.as_ref());
     let due = status.and_then(|status| status.due.as_ref()?.parse::<Timestamp>().ok());
     let problem = if schedule.spec.paused {
@@ -141,7 +141,10 @@ fn problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {
     } else if status.is_none_or(|status| status.last.is_none()) {
         "has made no backup yet".to_owned()
     } else {
-        format!("lacks the backup that was due at {}", due.filter(|due| now.duration_since(*due) > OVERDUE)?)
+        format!(
+            "lacks the backup that was due at {}",
+            due.filter(|due| now.duration_since(*due) > BACKUP_OVERDUE_AFTER)?
+        )
     };
     Some(format!("The EtcdBackupSchedule {name} {problem}."))
 }

@@ -5,7 +5,7 @@ use quorate_api::cluster::{Plain, TlsMode};
 
 use super::facts::Facts;
 
-pub(super) fn advice(facts: &Facts) -> Option<&'static str> {
+pub(super) fn gateway_advice(facts: &Facts) -> Option<&'static str> {
     let Some(cluster) = &facts.cluster else {
         return facts.shares_port.then_some(
             "gRPC shares its port with HTTP, which makes it slower and can delay watches. Give HTTP another port, such as 2383, with \

@@ -16,9 +16,9 @@ use super::certificates;
 use super::facts::{Facts, Member};
 use super::report::{Check, Report};
 
-const HOUR: f64 = 3600.0;
+const SECONDS_PER_HOUR: f64 = 3600.0;
 /// Fewer slow operations may be chance.
-const FEWEST_SLOW: f64 = 5.0;
+const MIN_SLOW: f64 = 5.0;
 /// Seconds that half of the operations must not exceed, and that one in a hundred must not. These are bounds of etcd's histograms. A sync
 /// above its heartbeat interval of 100 ms delays heartbeats.
 const DISK: [(&str, &str, f64, f64); 2] =
@@ -38,7 +38,7 @@ struct Checks<'a> {
     report: &'a mut Report,
 }
 
-pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
+pub(super) fn check_member(facts: &Facts, member: &Member, report: &mut Report) {
     let name = &member.name;
     if let Some(killed) = member.killed.filter(|killed| facts.now.duration_since(*killed) < RECENT_KILL) {
         report.add(Check::LowMemory, format!("{name} was killed for lack of memory at {killed}."));
@@ -49,7 +49,7 @@ pub(super) fn check(facts: &Facts, member: &Member, report: &mut Report) {
         Err(_) if member.metrics.as_ref().is_ok_and(|(_, now)| now.whole(HAS_LEADER) == Some(0)) => {
             return without_leader(facts, name, report);
         }
-        Err(_) if certificates::block(facts, name) => return,
+        Err(_) if certificates::explains_silence(facts, name) => return,
         Err(silence) => {
             return report.add(Check::SilentMember, format!("{name} does not answer: {silence}."));
         }
@@ -171,9 +171,9 @@ impl Checks<'_> {
     fn disk(&mut self, now: &Metrics, interval: &Metrics) {
         for (metric, what, usual, rare) in DISK {
             let (times, period) =
-                self.recent(now.histogram(metric, ""), interval.histogram(metric, ""), 2.0 * FEWEST_SLOW);
+                self.recent(now.histogram(metric, ""), interval.histogram(metric, ""), 2.0 * MIN_SLOW);
             let is_exceeded =
-                |(bound, share): &(f64, f64)| times.above(*bound) >= FEWEST_SLOW.max(share * times.count());
+                |(bound, share): &(f64, f64)| times.above(*bound) >= MIN_SLOW.max(share * times.count());
             if let Some((bound, _)) = [(rare, 0.01), (usual, 0.5)].into_iter().find(is_exceeded) {
                 let (slow, all) = (times.above(bound), times.count());
                 self.add(
@@ -213,14 +213,14 @@ impl Checks<'_> {
         let recent = of(interval, LEADERS).min(changes);
         if recent >= 3.0 {
             self.add(Check::LeaderChanges, &format!("the leader changed {recent} times in {seconds} s"));
-        } else if changes >= 5.0_f64.max(uptime / HOUR) {
+        } else if changes >= 5.0_f64.max(uptime / SECONDS_PER_HOUR) {
             self.add(
                 Check::LeaderChanges,
                 &format!("the leader changed {changes} times in {:.0} minutes", (uptime / 60.0).ceil()),
             );
         }
         let slow = of(interval, "etcd_server_slow_apply_total");
-        if slow >= 2.0 * FEWEST_SLOW {
+        if slow >= 2.0 * MIN_SLOW {
             self.add(Check::SlowRequests, &format!("{slow} requests in {seconds} s were slow to apply"));
         }
         let sent = interval.whole(SENT).unwrap_or_default();
@@ -296,7 +296,8 @@ impl Checks<'_> {
         else {
             return;
         };
-        let hours = self.uptime(now).min(self.facts.now.as_duration().as_secs_f64() - last) / HOUR;
+        let hours =
+            self.uptime(now).min(self.facts.now.as_duration().as_secs_f64() - last) / SECONDS_PER_HOUR;
         let revisions = revision - compacted.max(0.0);
         if hours > 24.0 && revisions > 100_000.0 {
             self.add(

@@ -11,7 +11,7 @@ use super::facts::Facts;
 use super::report::{Check, Report};
 
 /// etcd's documentation recommends no more, since every write goes to each of them.
-const MOST_VOTERS: usize = 7;
+const MAX_VOTERS: usize = 7;
 /// Fewer messages are lost when a peer restarts.
 const LOST_MESSAGES: f64 = 5.0;
 
@@ -19,7 +19,7 @@ fn answers(facts: &Facts) -> impl Iterator<Item = &Answer> {
     facts.members.iter().filter_map(|member| member.answer.as_ref().ok())
 }
 
-pub(super) fn check(facts: &Facts, report: &mut Report) {
+pub(super) fn check_member_list(facts: &Facts, report: &mut Report) {
     let is_foreign = facts.cluster.is_none();
     let Some(listed) = answers(facts).find_map(|answer| answer.quorum.as_ref()).map(|quorum| &quorum.members)
     else {
@@ -27,13 +27,13 @@ pub(super) fn check(facts: &Facts, report: &mut Report) {
             "the member list and the network, which need quorum and the permission to read all keys";
         return report.unchecked.extend(is_foreign.then(|| unchecked.to_owned()));
     };
-    unstarted(listed, is_foreign, report);
-    connections(facts, listed, report);
+    check_unstarted(listed, is_foreign, report);
+    check_connections(facts, listed, report);
     // The operator chooses all this, and its conditions tell when it is changing it.
     if is_foreign {
-        size(listed, report);
-        addresses(listed, report);
-        versions(facts, report);
+        check_size(listed, report);
+        check_addresses(listed, report);
+        check_versions(facts, report);
         not_asked(facts, listed, report);
     }
 }
@@ -43,7 +43,7 @@ fn has_started(member: &ListedMember) -> bool {
     !member.name.is_empty()
 }
 
-fn unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Report) {
+fn check_unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Report) {
     let voters = || listed.iter().filter(|member| !member.learner);
     let (all, started) = (voters().count(), voters().filter(|member| has_started(member)).count());
     // The operator's own members are such learners for a moment.
@@ -68,7 +68,7 @@ fn unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Report) {
 }
 
 /// While a member is silent, that is the finding.
-fn connections(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
+fn check_connections(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
     if facts.members.iter().any(|member| member.answer.is_err()) {
         return;
     }
@@ -92,7 +92,7 @@ fn connections(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
     }
 }
 
-fn size(listed: &[ListedMember], report: &mut Report) {
+fn check_size(listed: &[ListedMember], report: &mut Report) {
     let voters = listed.iter().filter(|member| !member.learner).count();
     if voters == 1 {
         report.add(Check::FewVoters, "The only voter is a single point of failure.".to_owned());
@@ -100,7 +100,7 @@ fn size(listed: &[ListedMember], report: &mut Report) {
         report
             .add(Check::FewVoters, format!("{voters} voters survive no more failures than {}.", voters - 1));
     }
-    if voters > MOST_VOTERS {
+    if voters > MAX_VOTERS {
         report
             .advice
             .push(format!("Every write goes to all {voters} voters. Five are enough for two failures."));
@@ -113,7 +113,7 @@ fn size(listed: &[ListedMember], report: &mut Report) {
     }
 }
 
-fn addresses(listed: &[ListedMember], report: &mut Report) {
+fn check_addresses(listed: &[ListedMember], report: &mut Report) {
     let is_local = |url: &String| {
         let host = Address::of_url(url).map(|address| address.name).unwrap_or_default();
         host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
@@ -147,7 +147,7 @@ fn addresses(listed: &[ListedMember], report: &mut Report) {
     }
 }
 
-fn versions(facts: &Facts, report: &mut Report) {
+fn check_versions(facts: &Facts, report: &mut Report) {
     let minors: BTreeSet<&str> =
         answers(facts).filter_map(|answer| Some(answer.version.rsplit_once('.')?.0)).collect();
     if minors.len() > 1 {

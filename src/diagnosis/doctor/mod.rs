@@ -19,13 +19,13 @@ impl Report {
     pub fn of(facts: &Facts) -> Self {
         let mut report = Self::default();
         for member in &facts.members {
-            member::check(facts, member, &mut report);
-            clients::check(facts, member, &mut report);
+            member::check_member(facts, member, &mut report);
+            clients::check_clients(facts, member, &mut report);
         }
-        certificates::check(facts, &mut report);
-        cluster::check(facts, &mut report);
-        member_list::check(facts, &mut report);
-        report.advice.extend(gateway::advice(facts).map(str::to_owned));
+        certificates::check_certificates(facts, &mut report);
+        cluster::check_cluster(facts, &mut report);
+        member_list::check_member_list(facts, &mut report);
+        report.advice.extend(gateway::gateway_advice(facts).map(str::to_owned));
         report.findings.sort_by_key(|finding| !finding.check.is_critical());
         report
     }

@@ -3,7 +3,7 @@
 use super::config::AgentConfig;
 use super::engine_settings;
 use super::next_action::{NextAction, next_action, unknown};
-use super::progress::settle;
+use super::progress::close_finished_switchover;
 use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
 use super::status::{Problem, ProblemReason};
 use crate::stop::Stop;
@@ -64,7 +64,7 @@ impl Agent {
             NextAction::Follow(config) => {
                 (known.recorded, known.notice) = (None, None);
                 if !unread {
-                    settle(known, &config.active);
+                    close_finished_switchover(known, &config.active);
                 }
             }
             NextAction::NoFence(old) | NextAction::NotAsked(old) => {
@@ -72,7 +72,7 @@ impl Agent {
                 let asked = matches!(next_action, NextAction::NoFence(_));
                 known.notice = Some(if asked { no_fence(config, old) } else { not_asked(config, old) });
                 if !unread {
-                    settle(known, &old.active);
+                    close_finished_switchover(known, &old.active);
                 }
             }
             NextAction::TakeBack { old, .. } | NextAction::Switch { old, .. } => {

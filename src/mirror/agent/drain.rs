@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::problems::refused;
+use super::problems::refusal_problem;
 use super::run::{Agent, COMPARE_AGAIN};
 use super::status::Problem;
 use crate::client::changes;
@@ -20,11 +20,11 @@ pub(super) const DRAIN_LIMIT: Duration = Duration::from_mins(10);
 /// The target is near if it gets the newest changes within this time.
 const NEAR_WITHIN: Duration = Duration::from_secs(5);
 /// How long the target may refuse writes during a switch: a token that has ended is replaced sooner.
-const REFUSED: Duration = Duration::from_secs(1);
+const MAX_REFUSAL_DURATION: Duration = Duration::from_secs(1);
 /// How often the comparison of a switch is retried, and what has changed since is compared until little is left.
-const COMPARISONS: u32 = 12;
+const MAX_COMPARISONS: u32 = 12;
 /// Changes that can be compared while writers wait.
-const FEW: usize = 1000;
+const MAX_CHANGES_WHILE_WRITERS_WAIT: usize = 1000;
 /// How often it is looked whether the last write was copied.
 const COPIED_AGAIN: Duration = Duration::from_millis(5);
 
@@ -61,16 +61,18 @@ impl Agent {
                 };
                 (equal, rounds) = (verdict.revision, rounds + 1);
                 // With the fence it will take no longer, because clients write nothing more then.
-                let Ok(copied) = tokio::time::timeout(NEAR_WITHIN, self.copied(last(&changes))).await else {
+                let Ok(copied) =
+                    tokio::time::timeout(NEAR_WITHIN, self.copied(last_revision(&changes))).await
+                else {
                     continue;
                 };
                 copied?;
-                if changes.events.len() <= FEW || rounds >= COMPARISONS {
+                if changes.events.len() <= MAX_CHANGES_WHILE_WRITERS_WAIT || rounds >= MAX_COMPARISONS {
                     return Ok(equal);
                 }
             }
         };
-        tokio::time::timeout(DRAIN_LIMIT, near).await.map_err(|_| undrained())?
+        tokio::time::timeout(DRAIN_LIMIT, near).await.map_err(|_| not_drained_problem())?
     }
 
     /// Waits until the target has everything up to this revision of the source. The caller sets the deadline.
@@ -82,13 +84,12 @@ impl Agent {
                     return Ok(());
                 }
                 // Writers do not wait for what only a user can change.
-                let denied = report
-                    .target_refusal
-                    .as_ref()
-                    .filter(|refusal| refusal.since.elapsed() >= REFUSED && refusal.denial.is_some());
+                let denied = report.target_refusal.as_ref().filter(|refusal| {
+                    refusal.since.elapsed() >= MAX_REFUSAL_DURATION && refusal.denial.is_some()
+                });
                 let stopped = report.stopped.as_ref().map(ToString::to_string);
                 if let Some(why) = stopped.or_else(|| denied.map(|refusal| refusal.text.clone())) {
-                    return Err(refused(why));
+                    return Err(refusal_problem(why));
                 }
             }
             tokio::time::sleep(COPIED_AGAIN).await;
@@ -115,7 +116,7 @@ impl Agent {
             },
         };
         if verdict.revision < *last {
-            return Err(refused(format!(
+            return Err(refusal_problem(format!(
                 "the target has changes up to revision {} only, and the last write had revision {last}",
                 verdict.revision
             )));
@@ -129,8 +130,8 @@ impl Agent {
         request.settings.mode = Mode::Once;
         match self.mirror(request).await {
             Ended::Stopped(Stop::Done) => Ok(()),
-            Ended::Stopped(stop) => Err(refused(stop.to_string())),
-            Ended::Told => Err(refused("the mirror was asked to stop".to_owned())),
+            Ended::Stopped(stop) => Err(refusal_problem(stop.to_string())),
+            Ended::Told => Err(refusal_problem("the mirror was asked to stop".to_owned())),
         }
     }
 
@@ -143,7 +144,7 @@ impl Agent {
                     self.note(&verdict);
                     return no_difference(verdict);
                 }
-                Err(error) if tries == COMPARISONS => return Err(refused(error.to_string())),
+                Err(error) if tries == MAX_COMPARISONS => return Err(refusal_problem(error.to_string())),
                 Err(_) => tokio::time::sleep(COMPARE_AGAIN).await,
             }
             tries += 1;
@@ -156,13 +157,13 @@ fn no_difference(verdict: VerifyResult) -> Result<VerifyResult, Problem> {
     if missing + differing + extra == 0 {
         return Ok(verdict);
     }
-    Err(refused(format!(
+    Err(refusal_problem(format!(
         "the follower lacks {missing} keys, has {extra} additional ones, and {differing} differ"
     )))
 }
 
-pub(super) fn undrained() -> Problem {
-    refused(format!("the target did not catch up with the source within {} s", DRAIN_LIMIT.as_secs()))
+pub(super) fn not_drained_problem() -> Problem {
+    refusal_problem(format!("the target did not catch up with the source within {} s", DRAIN_LIMIT.as_secs()))
 }
 
 /// Compares the keys that have changed since both sides were equal. `None` if they are not known.
@@ -173,18 +174,22 @@ async fn newly_equal(
 ) -> Result<Option<(VerifyResult, Changes)>, Problem> {
     let (target, id) = (&request.target, &request.settings.id);
     let stand = stand(target, id).await?;
-    let Some(changes) = changes(request, writers, since).await else { return Ok(None) };
+    let Some(changes) = read_source_changes(request, writers, since).await else { return Ok(None) };
     let verdict = verify_changed(&stand, target, id, &changes.events).await?;
     Ok(Some((no_difference(verdict)?, changes)))
 }
 
 /// Revision of the last change.
-pub(super) fn last(changes: &Changes) -> i64 {
+pub(super) fn last_revision(changes: &Changes) -> i64 {
     changes.events.last().map_or(0, |event| event.revision)
 }
 
 /// The changes of the source after this revision, if they are known. The writers' root may watch all keys.
-pub(super) async fn changes(request: &RunRequest, writers: Option<&Writers>, since: i64) -> Option<Changes> {
+pub(super) async fn read_source_changes(
+    request: &RunRequest,
+    writers: Option<&Writers>,
+    since: i64,
+) -> Option<Changes> {
     let (side, settings) = (writers.map_or(&request.source, |writers| &writers.root), &request.settings);
     let keyspace = settings.config.keyspace().ok()?;
     let changes = changes::changes(side, &settings.id, &keyspace, since).await;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::config::{AgentConfig, CredentialFiles, Fence, ForeignWrites, GivesUp, Revisions, Site};
-use super::problems::refused;
+use super::problems::refusal_problem;
 use super::status::{Problem, ProblemReason};
 use crate::client::connect::{Access, UserName};
 use crate::client::discover::is_encrypted;
@@ -18,17 +18,17 @@ use crate::switchover::steps::BothSides;
 /// The engine's settings. `resync` is set if the file requests a new scan.
 pub fn run_request(config: &AgentConfig, resync: bool) -> Result<RunRequest, Problem> {
     let (source, target) = sites(config)?;
-    config.sites.iter().try_for_each(|site| check(config, site))?;
+    config.sites.iter().try_for_each(|site| check_credentials(config, site))?;
     let keys = Config {
-        mappings: mappings(config, &source.name, &target.name)?,
+        mappings: key_mappings(config, &source.name, &target.name)?,
         ignore: config.ignore.clone(),
         ignore_at: ignore_at(config, &target.name)?,
         leases: config.leases,
     }
     .in_order();
-    keys.keyspace().map_err(|error| problem(reason(&error), error.to_string()))?;
+    keys.keyspace().map_err(|error| new_problem(problem_reason(&error), error.to_string()))?;
     let id = MirrorId::new(&config.id)
-        .map_err(|error| problem(ProblemReason::MappingInvalid, error.to_string()))?;
+        .map_err(|error| new_problem(ProblemReason::MappingInvalid, error.to_string()))?;
     Ok(RunRequest {
         settings: RunSettings {
             id,
@@ -55,12 +55,12 @@ pub fn sites(config: &AgentConfig) -> Result<(&Site, &Site), Problem> {
     let [first, second] = &config.sites;
     if first.name == second.name {
         let text = format!("both sites are named {:?}; give them different names", first.name);
-        return Err(problem(ProblemReason::UnknownSite, text));
+        return Err(new_problem(ProblemReason::UnknownSite, text));
     }
     match &config.active {
         active if *active == first.name => Ok((first, second)),
         active if *active == second.name => Ok((second, first)),
-        active => Err(problem(
+        active => Err(new_problem(
             ProblemReason::UnknownSite,
             format!("active: {active:?} names no site; write {:?} or {:?}", first.name, second.name),
         )),
@@ -72,12 +72,13 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
     let Some(Fence::Roles { roles, root }) = &config.fence else { return Ok(None) };
     let config = config.with_active(site);
     let (source, _) = sites(&config)?;
-    let refused = |message: String| problem(ProblemReason::FenceRefused, message);
+    let refused = |message: String| new_problem(ProblemReason::FenceRefused, message);
     let missing = || refused(format!("fence.root has no entry for the site {site}; add one for each site"));
     let root = root.get(site).ok_or_else(missing)?;
-    whole(&format!("fence.root.{site}"), root).map_err(|problem| refused(problem.message))?;
+    check_file_pairs(&format!("fence.root.{site}"), root).map_err(|problem| refused(problem.message))?;
     let settings = run_request(&config, false)?.settings;
-    let keyspace = settings.config.keyspace().map_err(|error| problem(reason(&error), error.to_string()))?;
+    let keyspace =
+        settings.config.keyspace().map_err(|error| new_problem(problem_reason(&error), error.to_string()))?;
     Ok(Some(Writers {
         id: settings.id,
         site: site.to_owned(),
@@ -90,13 +91,13 @@ pub fn writers(config: &AgentConfig, site: &str) -> Result<Option<Writers>, Prob
 }
 
 /// Access to both sides for a switch.
-pub(super) fn pair(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
+pub(super) fn access_to_both_sites(old: &AgentConfig, to: &str) -> Result<BothSides, Problem> {
     let renames = old
         .mappings
         .iter()
         .any(|prefixes| prefixes.values().any(|one| prefixes.values().any(|other| one != other)));
     if renames && !old.ignore.is_empty() && old.ignore_site.is_none() {
-        return Err(refused(
+        return Err(refusal_problem(
             "the mappings rename keys, so ignoreSite must say which site's names the ignore patterns match"
                 .to_owned(),
         ));
@@ -121,7 +122,7 @@ pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
     let (active, follower) = (&config.active, config.other(&config.active));
     if let Some(site) = config.site.as_ref().filter(|site| *site != active && *site != follower) {
         let text = format!("site: {site:?} names no site; write {active:?} or {follower:?}");
-        return Err(problem(ProblemReason::UnknownSite, text));
+        return Err(new_problem(ProblemReason::UnknownSite, text));
     }
     let mistake = config.gives_up.as_ref().and_then(|GivesUp { site, attempt, .. }| match site {
         _ if site == active => {
@@ -131,29 +132,29 @@ pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
         _ => (*attempt == 0).then(|| "givesUp.attempt begins at 1; remove it".to_owned()),
     });
     if let Some(text) = mistake {
-        return Err(problem(ProblemReason::UnknownSite, text));
+        return Err(new_problem(ProblemReason::UnknownSite, text));
     }
     if config.revisions == Revisions::Rising && !config.mappings.is_empty() {
         let text = "revisions: Rising compacts the history of all keys, also of those outside the mappings; remove one of the two";
-        return Err(problem(ProblemReason::MappingInvalid, text.to_owned()));
+        return Err(new_problem(ProblemReason::MappingInvalid, text.to_owned()));
     }
     Ok(())
 }
 
 /// Without these fields the agent would connect as another user than its file says, or could not connect at all.
-fn check(config: &AgentConfig, site: &Site) -> Result<(), Problem> {
-    whole(&format!("the site {}", site.name), &site.credentials)?;
+fn check_credentials(config: &AgentConfig, site: &Site) -> Result<(), Problem> {
+    check_file_pairs(&format!("the site {}", site.name), &site.credentials)?;
     let encrypted = site.endpoints.iter().find(|endpoint| is_encrypted(endpoint) == Some(true));
     let (Some(endpoint), None) = (encrypted, &site.credentials.authority_file) else { return Ok(()) };
     let field = if config.is_in_kubernetes() { "tlsSecretRef" } else { "authorityFile" };
     let message =
         format!("the site {} has no {field} to check the certificate of {endpoint} by; add it", site.name);
-    Err(problem(ProblemReason::CertificateRefused, message))
+    Err(new_problem(ProblemReason::CertificateRefused, message))
 }
 
 /// Endpoints that are dialled without TLS although their site has certificates. They are not refused, because v0.1.0
 /// copies with such a file, and an upgrade must not stop a mirror.
-pub(super) fn unencrypted(config: &AgentConfig) -> Vec<&str> {
+pub(super) fn unencrypted_endpoints(config: &AgentConfig) -> Vec<&str> {
     let sites = config.sites.iter().filter(|site| {
         site.credentials.authority_file.is_some() || site.credentials.certificate_file.is_some()
     });
@@ -162,7 +163,7 @@ pub(super) fn unencrypted(config: &AgentConfig) -> Vec<&str> {
 }
 
 /// Checks that no half of a pair of files is missing.
-fn whole(place: &str, credentials: &CredentialFiles) -> Result<(), Problem> {
+fn check_file_pairs(place: &str, credentials: &CredentialFiles) -> Result<(), Problem> {
     let CredentialFiles { certificate_file, key_file, user_file, password_file, .. } = credentials;
     let halves = [
         ("certificateFile", certificate_file, "keyFile", key_file, ProblemReason::CertificateRefused),
@@ -174,12 +175,12 @@ fn whole(place: &str, credentials: &CredentialFiles) -> Result<(), Problem> {
             (None, Some(_)) => (other, one),
             (Some(_), Some(_)) | (None, None) => continue,
         };
-        return Err(problem(reason, format!("{place} has a {given} without a {missing}; add it")));
+        return Err(new_problem(reason, format!("{place} has a {given} without a {missing}; add it")));
     }
     Ok(())
 }
 
-fn mappings(config: &AgentConfig, source: &str, target: &str) -> Result<Vec<Mapping>, Problem> {
+fn key_mappings(config: &AgentConfig, source: &str, target: &str) -> Result<Vec<Mapping>, Problem> {
     if config.mappings.is_empty() {
         return Ok(Config::whole().mappings);
     }
@@ -187,7 +188,7 @@ fn mappings(config: &AgentConfig, source: &str, target: &str) -> Result<Vec<Mapp
         let of = |site: &str| {
             let missing =
                 || format!("mappings: one lacks a prefix for the site {site:?}; name both sites in each");
-            prefixes.get(site).cloned().ok_or_else(|| problem(ProblemReason::MappingInvalid, missing()))
+            prefixes.get(site).cloned().ok_or_else(|| new_problem(ProblemReason::MappingInvalid, missing()))
         };
         Ok(Mapping { source: of(source)?, target: of(target)? })
     };
@@ -201,7 +202,7 @@ fn ignore_at(config: &AgentConfig, target: &str) -> Result<Side, Problem> {
         Some(site) if site == target => Ok(Side::Target),
         Some(site) => {
             let text = format!("ignoreSite: {site:?} names no site; write {:?} or {target:?}", config.active);
-            Err(problem(ProblemReason::UnknownSite, text))
+            Err(new_problem(ProblemReason::UnknownSite, text))
         }
     }
 }
@@ -219,7 +220,7 @@ fn access(site: &Site) -> Access {
     }
 }
 
-fn reason(error: &InvalidKeyspace) -> ProblemReason {
+fn problem_reason(error: &InvalidKeyspace) -> ProblemReason {
     match error {
         InvalidKeyspace::Pattern { .. } | InvalidKeyspace::TooLarge(_) => ProblemReason::PatternInvalid,
         InvalidKeyspace::Overlap { .. } | InvalidKeyspace::NoMapping | InvalidKeyspace::OwnKeys(_) => {
@@ -228,7 +229,7 @@ fn reason(error: &InvalidKeyspace) -> ProblemReason {
     }
 }
 
-fn problem(reason: ProblemReason, message: String) -> Problem {
+fn new_problem(reason: ProblemReason, message: String) -> Problem {
     Problem { reason, message }
 }
 
@@ -328,7 +329,7 @@ mod tests {
         let mut config = config(r#", "active": "a""#);
         config.sites[0].credentials.authority_file = Some("ca".to_owned());
         config.sites[0].endpoints.extend(["a:2", "https://a:3"].map(str::to_owned));
-        assert_eq!(unencrypted(&config), ["http://a:1", "a:2"]);
+        assert_eq!(unencrypted_endpoints(&config), ["http://a:1", "a:2"]);
         assert!(run_request(&config, false).is_ok());
     }
 

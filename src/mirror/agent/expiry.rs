@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use super::config::{ActiveSite, AgentConfig};
 use super::duty::Records;
-use super::engine_settings::{pair, strongest_access};
+use super::engine_settings::{access_to_both_sites, strongest_access};
 use super::run::Agent;
-use super::sites::records;
+use super::sites::read_records;
 use super::status::Problem;
 use crate::config::LeasePolicy;
 use crate::store::checkpoint::FIRST_TERM;
 use crate::switchover::leases::sessions;
-use crate::switchover::steps::{BothSides, SwitchError, client, expire, switch_error};
+use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, expire, switch_error};
 
 /// How often the readings are checked for a new term.
 const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause between two looks at the old site's leases grows from the first value to the second.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+const POLL_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 /// How long the copies wait for an old site that does not answer.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// How long they wait for one whose leases keep their keys, as when the reverse mirror has stopped.
@@ -67,7 +67,7 @@ impl Agent {
 
     async fn end_leases_of_term(&self, config: &AgentConfig, active: &ActiveSite) -> Result<(), Problem> {
         let old = config.with_active(config.other(&active.site));
-        let pair = pair(&old, &active.site)?;
+        let pair = access_to_both_sites(&old, &active.site)?;
         let (begun, mut answered_at) = (Instant::now(), Instant::now());
         let (mut are_sessions_ended, mut are_copies_expiring) = (false, false);
         loop {
@@ -94,7 +94,8 @@ impl Agent {
             if are_sessions_ended && are_copies_expiring {
                 return Ok(());
             }
-            tokio::time::sleep((begun.elapsed() / 4).clamp(PAUSES.0, PAUSES.1)).await;
+            tokio::time::sleep((begun.elapsed() / 4).clamp(POLL_INTERVAL_RANGE.0, POLL_INTERVAL_RANGE.1))
+                .await;
         }
     }
 }
@@ -106,13 +107,16 @@ fn is_active_in(records: &Records, term: u64) -> bool {
 /// Revokes the old site's leases that are empty by now, and returns whether none is left to wait for.
 async fn end_sessions(old: &AgentConfig, pair: &BothSides, is_late: bool) -> Result<bool, SwitchError> {
     let access = &pair.old;
-    let follower = client(access).await?;
+    let follower = connect_to_site(access).await?;
     let active = match old.leases {
         // The leases that are left have clients at the new site.
         LeasePolicy::Recreate if is_late => {
-            return sessions::forget(&follower, &pair.id).await.map(|()| true).map_err(switch_error(access));
+            return sessions::delete_list(&follower, &pair.id)
+                .await
+                .map(|()| true)
+                .map_err(switch_error(access));
         }
-        LeasePolicy::Recreate => Some(client(&strongest_access(old, old.other(&old.active))).await?),
+        LeasePolicy::Recreate => Some(connect_to_site(&strongest_access(old, old.other(&old.active))).await?),
         LeasePolicy::Strip | LeasePolicy::Skip => None,
     };
     sessions::revoke_empty(&follower, active.as_ref(), &pair.id, &pair.keyspace()?)
@@ -122,7 +126,7 @@ async fn end_sessions(old: &AgentConfig, pair: &BothSides, is_late: bool) -> Res
 
 /// The site is read again first, because the copies at a follower must stay.
 async fn expire_copies(pair: &BothSides, term: u64) -> Result<(), SwitchError> {
-    match records(&pair.new, &pair.id).await {
+    match read_records(&pair.new, &pair.id).await {
         Some(own) if is_active_in(&own, term) => expire(&pair.new, &pair.id, &pair.back).await,
         Some(_) => Ok(()),
         None => Err(SwitchError("the active site does not answer".to_owned())),

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use super::config::{AgentConfig, Revisions};
 use super::duty::Records;
-use super::engine_settings::{pair, site_access, writers};
+use super::engine_settings::{access_to_both_sites, site_access, writers};
 use super::next_action::kept_out;
-use super::opening::{let_expire, raise, welcome};
+use super::opening::{admit_writers, let_expire, raise_revision};
 use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
-use super::sites::{Reader, SILENCE, records};
+use super::sites::{Reader, SILENCE, read_records};
 use super::status::Problem;
 use super::switchover::ASK_FOLLOWER;
 use crate::config::{LeasePolicy, MirrorId};
@@ -22,7 +22,7 @@ use crate::switchover::steps::{KEPT_OUT, take_back};
 /// Pause between the attempts to read it.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 /// How long an observer leaves a fence to the agent that closed it, which gives up after [`KEPT_OUT`].
-const OVERDUE: Duration = KEPT_OUT.saturating_add(Duration::from_secs(5));
+const FENCE_OVERDUE_AFTER: Duration = KEPT_OUT.saturating_add(Duration::from_secs(5));
 
 impl Agent {
     /// Reports a failed step, and waits before it is tried again.
@@ -44,7 +44,7 @@ impl Agent {
         asked: Instant,
     ) -> Result<(), Problem> {
         let lost = config.other(site);
-        let pair = pair(&config.with_active(lost), site)?;
+        let pair = access_to_both_sites(&config.with_active(lost), site)?;
         let (own, other) = (self.reading(site), self.reading(lost));
         let Some(seen) = own.sight.records() else { return Ok(()) };
         let mut reader = Reader::new(&pair.old, &pair.id);
@@ -71,7 +71,7 @@ impl Agent {
         self.step("Promote");
         loss::take_over(&pair.new, &pair.id, &seen.keys.site, Opening { term, above }).await?;
         let opened = self.open(config, site).await;
-        let missing = match records(&pair.new, &pair.id).await.filter(|_| !seen.is_active()) {
+        let missing = match read_records(&pair.new, &pair.id).await.filter(|_| !seen.is_active()) {
             Some(Records { is_exact: true, .. }) => {
                 format!("its writes after revision {copied} are missing at {site}")
             }
@@ -87,12 +87,12 @@ impl Agent {
     /// Lets writers into a site that has become active.
     pub(super) async fn open(&self, config: &AgentConfig, site: &str) -> Result<(), Problem> {
         let old = config.with_active(config.other(site));
-        let pair = pair(&old, site)?;
-        raise(&old, &pair, site).await?;
+        let pair = access_to_both_sites(&old, site)?;
+        raise_revision(&old, &pair, site).await?;
         // The other site may be back by now, and its agent may fence this one for a switch.
         let is_overtaken =
             matches!(writers(config, site), Ok(Some(_))) && !loss::begin_opening(&pair.new, &pair.id).await?;
-        let kept_out = if is_overtaken { None } else { welcome(&old, &pair, site).await };
+        let kept_out = if is_overtaken { None } else { admit_writers(&old, &pair, site).await };
         let_expire(&pair, site).await;
         self.state().known.problem = None;
         kept_out.map_or(Ok(()), Err)
@@ -102,12 +102,17 @@ impl Agent {
     pub(super) async fn refuse(&self, config: &AgentConfig, id: &MirrorId) -> Result<(), Problem> {
         let Some(gives_up) = &config.gives_up else { return Ok(()) };
         if self.reading(&gives_up.site).sight.records().is_some()
-            && let Err(error) =
-                loss::refuse(&site_access(config, &gives_up.site), id, gives_up.term, gives_up.attempt).await
+            && let Err(error) = loss::record_refusal(
+                &site_access(config, &gives_up.site),
+                id,
+                gives_up.term,
+                gives_up.attempt,
+            )
+            .await
         {
             tracing::warn!("the refusal of givesUp was not recorded at {}: {error}", gives_up.site);
         }
-        Ok(loss::refuse(
+        Ok(loss::record_refusal(
             &site_access(config, config.other(&gives_up.site)),
             id,
             gives_up.term,
@@ -124,15 +129,15 @@ impl Agent {
     ) -> Result<(), Problem> {
         let reading = self.reading(site);
         let Some(seen) = reading.sight.records().filter(|seen| !seen.is_active()) else { return Ok(()) };
-        Ok(loss::rejoin(&site_access(config, site), id, &seen.keys.site, term).await?)
+        Ok(loss::move_follower_to_term(&site_access(config, site), id, &seen.keys.site, term).await?)
     }
 
     /// Waits for the agent that closed the fence, and then lets the writers in if no promotion can follow.
     pub(super) async fn lift(&self, config: &AgentConfig, site: &str, fenced_at: i64) -> Result<(), Problem> {
         if self.reading(site).sight.records().is_none_or(|own| own.unsent != Some(Unsent::Lifting)) {
-            tokio::time::sleep(OVERDUE).await;
+            tokio::time::sleep(FENCE_OVERDUE_AFTER).await;
         }
-        let pair = pair(&config.with_active(site), config.other(site))?;
+        let pair = access_to_both_sites(&config.with_active(site), config.other(site))?;
         let no_root =
             || kept_out(site, "this file has no fence with root's credentials to restore their permissions");
         let root = writers(config, site)?.ok_or_else(no_root)?.root;
@@ -148,6 +153,6 @@ impl Agent {
         tracing::warn!(
             "writers of {site} have their permissions again: the switch that fenced them did not go on"
         );
-        Ok(loss::forget(&root, &pair.id, "unsent").await?)
+        Ok(loss::delete_own_key(&root, &pair.id, "unsent").await?)
     }
 }

@@ -13,8 +13,8 @@ use super::config::{
     ActiveSite, AgentConfig, CapitalizedLeasePolicy, CredentialFiles, Fence, ForeignWrites, GivesUp,
     LeasePolicy, RateLimits, Requests, Revisions, RunState, Site, Verify,
 };
-use super::engine_settings::{check_pair, run_request, unencrypted, writers};
-use super::sites::records;
+use super::engine_settings::{check_pair, run_request, unencrypted_endpoints, writers};
+use super::sites::read_records;
 use super::status::Problem;
 use crate::engine::machine::Mode;
 use crate::run::RunRequest;
@@ -22,7 +22,7 @@ use crate::run::RunRequest;
 /// The default of `verify.interval` in seconds, as in an EtcdMirror.
 const DEFAULT_INTERVAL: u64 = 24 * 60 * 60;
 /// Its lower limit.
-const SHORTEST_INTERVAL: u64 = 10;
+const MIN_INTERVAL: u64 = 10;
 
 /// The file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -61,9 +61,9 @@ pub async fn dry_run(config: &AgentConfig) -> Result<(RunRequest, Vec<String>), 
     let plain = |endpoint| {
         format!("{endpoint} is not encrypted, so the certificates of its site are not used; write https://")
     };
-    let mut notes: Vec<String> = unencrypted(config).into_iter().map(plain).collect();
+    let mut notes: Vec<String> = unencrypted_endpoints(config).into_iter().map(plain).collect();
     let id = &request.settings.id;
-    let (source, target) = tokio::join!(records(&request.source, id), records(&request.target, id));
+    let (source, target) = tokio::join!(read_records(&request.source, id), read_records(&request.target, id));
     match (source, target) {
         // With the name of the active site, the engine would first write the source's key `site`.
         (None, _) => request.settings.active = None,
@@ -240,9 +240,9 @@ impl TryFrom<VerifyFields> for VerifyEntry {
 
     fn try_from(VerifyFields { mode, interval, every_seconds }: VerifyFields) -> Result<Self, String> {
         let parsed = |text: String| {
-            seconds(&text).filter(|seconds| *seconds >= SHORTEST_INTERVAL).ok_or_else(|| {
+            parse_seconds(&text).filter(|seconds| *seconds >= MIN_INTERVAL).ok_or_else(|| {
                 format!(
-                    "verify.interval {text:?} is not a duration of at least {SHORTEST_INTERVAL}s; use numbers with h, m \
+                    "verify.interval {text:?} is not a duration of at least {MIN_INTERVAL}s; use numbers with h, m \
                      and s, such as 1h30m"
                 )
             })
@@ -255,7 +255,7 @@ impl TryFrom<VerifyFields> for VerifyEntry {
 }
 
 /// Parses a duration as an EtcdMirror has it. Its parser is in a crate that depends on Kubernetes.
-fn seconds(text: &str) -> Option<u64> {
+fn parse_seconds(text: &str) -> Option<u64> {
     text.split_inclusive(['h', 'm', 's']).try_fold(0_u64, |sum, part| {
         let mut units = [('h', 3600), ('m', 60), ('s', 1)].into_iter();
         let (number, unit) = units.find_map(|(name, unit)| Some((part.strip_suffix(name)?, unit)))?;

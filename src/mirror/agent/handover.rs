@@ -7,8 +7,8 @@ use etcd_client::{Client, Error};
 use quorate_client::error::error_message;
 
 use super::config::AgentConfig;
-use super::drain::changes;
-use super::engine_settings::{pair, strongest_access};
+use super::drain::read_source_changes;
+use super::engine_settings::{access_to_both_sites, strongest_access};
 use super::run::Agent;
 use super::status::Problem;
 use crate::client::connect::{Access, describe_error};
@@ -20,7 +20,7 @@ use crate::switchover::leases::listing::is_unlistable;
 use crate::switchover::leases::queues::RecordedOrder;
 use crate::switchover::leases::{order, sessions};
 use crate::switchover::permissions::Writers;
-use crate::switchover::steps::{BothSides, SwitchError, client, switch_error};
+use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, switch_error};
 
 /// How often the order of the locks is recorded for a failover. That costs the active site a request for each lease.
 const RECORD_INTERVAL: Duration = Duration::from_mins(1);
@@ -53,7 +53,7 @@ impl Sites {
     }
 
     async fn connect(&self) -> Result<(Client, Client), SwitchError> {
-        tokio::try_join!(client(&self.active), client(&self.follower))
+        tokio::try_join!(connect_to_site(&self.active), connect_to_site(&self.follower))
     }
 
     /// `None` if they cannot be listed.
@@ -63,10 +63,13 @@ impl Sites {
 
     /// Records the order unless it is `last`, and returns it.
     async fn record_order(&self, last: Option<RecordedOrder>) -> Result<Option<RecordedOrder>, SwitchError> {
-        let Some(leases) = self.read_leases(&client(&self.active).await?).await? else { return Ok(None) };
+        let Some(leases) = self.read_leases(&connect_to_site(&self.active).await?).await? else {
+            return Ok(None);
+        };
         let order = leases.order(&self.keyspace, false);
         if last.as_ref() != Some(&order) {
-            let recorded = order::record(&client(&self.follower).await?, &self.id, &order).await;
+            let recorded =
+                order::store_order(&connect_to_site(&self.follower).await?, &self.id, &order).await;
             recorded.map_err(switch_error(&self.follower))?;
         }
         Ok(Some(order))
@@ -74,12 +77,15 @@ impl Sites {
 }
 
 /// Does all that can be done while clients still write. `None` if there is nothing to hand over.
-pub(super) async fn prepare(old: &AgentConfig, pair: &BothSides) -> Result<Option<Handover>, Problem> {
+pub(super) async fn prepare_handover(
+    old: &AgentConfig,
+    pair: &BothSides,
+) -> Result<Option<Handover>, Problem> {
     let sites = Sites::of(old, pair)?;
     if old.leases != LeasePolicy::Recreate {
         // The follower's sessions from before the last switch could be renewed once it is active again.
         let revoked =
-            sessions::revoke_empty(&client(&pair.new).await?, None, &pair.id, &sites.keyspace).await;
+            sessions::revoke_empty(&connect_to_site(&pair.new).await?, None, &pair.id, &sites.keyspace).await;
         revoked.map_err(switch_error(&pair.new))?;
         return Ok(None);
     }
@@ -101,7 +107,8 @@ impl Handover {
         writers: Option<&Writers>,
     ) -> Result<(), Problem> {
         let Self { sites, leases } = self;
-        let (clients, changes) = tokio::join!(sites.connect(), changes(request, writers, leases.revision));
+        let (clients, changes) =
+            tokio::join!(sites.connect(), read_source_changes(request, writers, leases.revision));
         let (active, follower) = clients?;
         match changes {
             Some(changes) => leases.apply(&changes),
@@ -111,7 +118,7 @@ impl Handover {
         let order = leases.order(&sites.keyspace, true);
         let (copied, recorded) = tokio::join!(
             leases.copy_missing(&active, &follower, &sites.id),
-            order::record(&follower, &sites.id, &order)
+            order::store_order(&follower, &sites.id, &order)
         );
         copied.and(recorded).map_err(&failed)?;
         let (here, there) =
@@ -164,7 +171,7 @@ impl Agent {
         }
         let read = async {
             let sites = Sites::of(old, pair)?;
-            let leases = sites.read_leases(&client(&sites.active).await?).await?;
+            let leases = sites.read_leases(&connect_to_site(&sites.active).await?).await?;
             Ok::<_, SwitchError>(leases.map(|leases| Handover { sites, leases }))
         };
         outlive_sessions(read.await.ok().flatten().as_ref()).await;
@@ -172,7 +179,8 @@ impl Agent {
 
     /// Records the order of the locks at the follower after each scan, and regularly, while the mirror copies.
     pub(super) async fn record_queues(&self, config: &AgentConfig) -> Infallible {
-        let sites = pair(config, config.other(&config.active)).and_then(|pair| Ok(Sites::of(config, &pair)?));
+        let sites = access_to_both_sites(config, config.other(&config.active))
+            .and_then(|pair| Ok(Sites::of(config, &pair)?));
         let (LeasePolicy::Recreate, Ok(sites)) = (config.leases, sites) else {
             return std::future::pending().await;
         };

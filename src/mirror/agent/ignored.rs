@@ -12,8 +12,8 @@ use super::engine_settings::{run_request, site_access};
 use super::run::Agent;
 use super::status::AgentPhase;
 use crate::client::connect::{describe_error, reach};
-use crate::client::target::{counted, within};
-use crate::client::wire::{PAGE_BYTES, page_of, range};
+use crate::client::target::{count_keys, with_deadline};
+use crate::client::wire::{PAGE_BYTES, page_of, range_options};
 use crate::config::MirrorId;
 use crate::keyspace::{Fate, Keyspace, OWN_KEYS, Side, Span, next_key};
 use crate::release::renew_holding_lease;
@@ -24,25 +24,25 @@ const CHECK_AGAIN: Duration = Duration::from_millis(500);
 /// A count by patterns reads the names of all keys.
 const COUNT_AGAIN: Duration = Duration::from_hours(24);
 /// Pause after a count that has failed.
-const RETRY: Duration = Duration::from_mins(1);
+const RETRY_INTERVAL: Duration = Duration::from_mins(1);
 /// Names in one answer.
 const PAGE_KEYS: usize = 10_000;
 /// The shortest pause between two counts of the mirrored keys.
-const SHORTEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_PAUSE: Duration = Duration::from_secs(5);
 /// etcd counts by a walk through its index, so the pause grows by a second for each so many keys.
 const KEYS_PER_SECOND: u64 = 20_000;
 /// The target's names are read again after so many times as long as that has taken.
 const NAMES_PAUSE_FACTOR: u32 = 1000;
 
 /// A message for each pattern that probably does not mean what its author thinks.
-pub fn warnings(patterns: &[String]) -> Vec<String> {
+pub fn pattern_warnings(patterns: &[String]) -> Vec<String> {
     let warning =
         |pattern: &String| Some(format!("the ignore pattern '{pattern}' {}", likely_mistake(pattern)?));
     patterns.iter().filter_map(warning).collect()
 }
 
-/// A message for each result of [`count`].
-pub fn lines(counts: &BTreeMap<String, u64>) -> Vec<String> {
+/// A message for each result of [`count_matching_keys`].
+pub fn describe_counts(counts: &BTreeMap<String, u64>) -> Vec<String> {
     let line = |(pattern, keys): (&String, &u64)| match keys {
         0 => format!("the ignore pattern '{pattern}' matches no key"),
         1 => format!("the ignore pattern '{pattern}' matches 1 key"),
@@ -59,9 +59,9 @@ pub async fn count_daily(
     loop {
         tokio::time::sleep(CHECK_AGAIN).await;
         let Some(request) = streaming() else { continue };
-        let pause = match count(&request).await {
+        let pause = match count_matching_keys(&request).await {
             Ok(counts) => {
-                for line in lines(&counts) {
+                for line in describe_counts(&counts) {
                     tracing::info!("{line}");
                 }
                 keep(counts);
@@ -69,7 +69,7 @@ pub async fn count_daily(
             }
             Err(why) => {
                 tracing::info!("ignored keys were not counted: {why}");
-                RETRY
+                RETRY_INTERVAL
             }
         };
         tokio::time::sleep(pause).await;
@@ -77,7 +77,7 @@ pub async fn count_daily(
 }
 
 /// The number of the source's keys that each pattern matches.
-pub async fn count(request: &RunRequest) -> Result<BTreeMap<String, u64>, String> {
+pub async fn count_matching_keys(request: &RunRequest) -> Result<BTreeMap<String, u64>, String> {
     let config = &request.settings.config;
     if config.ignore.is_empty() {
         return Ok(BTreeMap::new());
@@ -98,8 +98,8 @@ async fn visit_names(client: &Client, spans: Vec<Span>, mut visit: impl FnMut(&[
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
     for mut span in spans {
         loop {
-            let options = range(&span, PAGE_KEYS).with_keys_only();
-            let page = page_of(within(kv.get(span.start.clone(), Some(options))).await?);
+            let options = range_options(&span, PAGE_KEYS).with_keys_only();
+            let page = page_of(with_deadline(kv.get(span.start.clone(), Some(options))).await?);
             for entry in &page.entries {
                 visit(&entry.key);
             }
@@ -114,7 +114,7 @@ impl Agent {
     /// Keeps the counts in the status current for one version of the file, and shows `doctor` that an agent runs.
     pub(super) async fn keep_counts_current(&self, config: &AgentConfig) -> Infallible {
         self.state().known.ignored.retain(|pattern, _| config.ignore.contains(pattern));
-        for warning in warnings(&config.ignore) {
+        for warning in pattern_warnings(&config.ignore) {
             tracing::warn!("{warning}");
         }
         // It was checked before.
@@ -152,7 +152,7 @@ impl Agent {
             let Ok(request) = run_request(&current, false) else { continue };
             let known = last.take().map(|(_, counter)| counter);
             // A connection that has worked may only need a new token.
-            let retry = if known.is_some() { SHORTEST_PAUSE } else { RETRY };
+            let retry = if known.is_some() { MIN_PAUSE } else { RETRY_INTERVAL };
             let pause = match FollowerCounter::count(known, &request, revision).await {
                 Ok((counter, keys)) => {
                     for (site, reading) in config.sites.iter().zip(&mut self.state().known.readings) {
@@ -160,7 +160,7 @@ impl Agent {
                     }
                     let pause = Duration::from_secs((keys + counter.ignored_keys()) / KEYS_PER_SECOND);
                     last = Some((follower.to_owned(), counter));
-                    pause.max(SHORTEST_PAUSE)
+                    pause.max(MIN_PAUSE)
                 }
                 Err(why) => {
                     tracing::info!("the mirrored keys were not counted: {why}");
@@ -232,8 +232,8 @@ impl FollowerCounter {
         let (own, mut keys) = (Span::of_prefix(OWN_KEYS), 0);
         for span in self.keyspace.spans(Side::Target) {
             // A mapping contains all of them or none.
-            let own = if span.contains(OWN_KEYS) { counted(&self.client, own.clone()).await? } else { 0 };
-            keys += counted(&self.client, span).await?.saturating_sub(own);
+            let own = if span.contains(OWN_KEYS) { count_keys(&self.client, own.clone()).await? } else { 0 };
+            keys += count_keys(&self.client, span).await?.saturating_sub(own);
         }
         Ok(keys)
     }

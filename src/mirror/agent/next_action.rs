@@ -77,18 +77,18 @@ pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed
         let closed =
             |record: &SiteKeys| record.site.role == SiteRole::Active && record.fenced && record.unsent;
         let opens = matches!(config.fence, Some(Fence::Roles { .. }));
-        return match alone(config, records).filter(|(.., record)| opens && closed(record)) {
+        return match only_answering_site(config, records).filter(|(.., record)| opens && closed(record)) {
             Some((active, other, _)) => NextAction::TakeBack { old: by(active), to: other.clone() },
             None => NextAction::Follow(Box::new(config.clone())),
         };
     };
-    let Some([(active, from), (other, to)]) = direction(config, records) else {
+    let Some([(active, from), (other, to)]) = active_and_follower(config, records) else {
         return match (here.site.role, there.site.role) {
             (SiteRole::Active, SiteRole::Active) if here.site.term < there.site.term => {
-                promoted(config, by(&first.name), &here.site, (&second.name, &there.site))
+                action_after_promotion(config, by(&first.name), &here.site, (&second.name, &there.site))
             }
             (SiteRole::Active, SiteRole::Active) if there.site.term < here.site.term => {
-                promoted(config, by(&second.name), &there.site, (&first.name, &here.site))
+                action_after_promotion(config, by(&second.name), &there.site, (&first.name, &here.site))
             }
             (SiteRole::Active | SiteRole::Follower, SiteRole::Active | SiteRole::Follower) => {
                 NextAction::Follow(Box::new(config.clone()))
@@ -120,7 +120,7 @@ fn has_fence(config: &AgentConfig, term: u64) -> bool {
 }
 
 /// The active site and its follower, with their records; `None` if the records contradict each other.
-fn direction<'a>(
+fn active_and_follower<'a>(
     config: &'a AgentConfig,
     records: &'a [Option<SiteKeys>; 2],
 ) -> Option<[(&'a String, &'a SiteKeys); 2]> {
@@ -137,7 +137,7 @@ fn direction<'a>(
 }
 
 /// The only site that answers, the other one, and the record of the first.
-fn alone<'a>(
+fn only_answering_site<'a>(
     config: &'a AgentConfig,
     records: &'a [Option<SiteKeys>; 2],
 ) -> Option<(&'a String, &'a String, &'a SiteKeys)> {
@@ -151,14 +151,14 @@ fn alone<'a>(
 
 /// The term of the records, if they name the same active site as the file.
 pub fn agreed_term(config: &AgentConfig, records: &[Option<SiteKeys>; 2]) -> Option<u64> {
-    let [(active, record), _] = direction(config, records)?;
+    let [(active, record), _] = active_and_follower(config, records)?;
     (config.active == *active).then_some(record.site.term)
 }
 
 /// Both sites are active, `to` in the later term: either a switch has not ended, or a user promoted `to` by hand. A
 /// manual promotion leaves `handled_active` as it was; then the old site may have changes of its own, which must not be
 /// overwritten without approval.
-fn promoted(
+fn action_after_promotion(
     config: &AgentConfig,
     old: Box<AgentConfig>,
     before: &SiteRecord,
@@ -186,7 +186,7 @@ pub fn unknown(
     records: &[Option<SiteKeys>; 2],
     switch: Option<&Switch>,
 ) -> Option<Problem> {
-    let (active, other, record) = alone(config, records)?;
+    let (active, other, record) = only_answering_site(config, records)?;
     if record.site.role != SiteRole::Active {
         return None;
     }
@@ -197,7 +197,7 @@ pub fn unknown(
         return Some(kept_out(active, &why));
     }
     let promoted = switch.is_some_and(|switch| switch.is_promoted() && switch.to == *active);
-    promoted.then(|| unfinished(active, other, "it does not answer"))
+    promoted.then(|| unfinished_switchover_problem(active, other, "it does not answer"))
 }
 
 /// Writers of the active site are still fenced.
@@ -210,7 +210,7 @@ pub(super) fn kept_out(active: &str, why: &str) -> Problem {
 }
 
 /// The new site is active, but the old one does not follow it yet.
-pub(super) fn unfinished(active: &str, old: &str, why: &str) -> Problem {
+pub(super) fn unfinished_switchover_problem(active: &str, old: &str, why: &str) -> Problem {
     let message = format!(
         "{active} is active, and {old} does not follow it yet: {why}. Until then new writes exist only at {active}. \
          The agent keeps retrying. Solve the problem."

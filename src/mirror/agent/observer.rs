@@ -7,7 +7,7 @@ use super::config::AgentConfig;
 use super::duty::{Records, Sight, Situation};
 use super::engine_settings::run_request;
 use super::next_action::unknown;
-use super::progress::settle;
+use super::progress::close_finished_switchover;
 use super::report::Observation;
 use super::run::Agent;
 use super::sites::Reading;
@@ -21,10 +21,10 @@ use crate::store::checkpoint::{Checkpoint, Position};
 /// How often the report is made from the newest readings.
 const REPORT_AGAIN: Duration = Duration::from_millis(250);
 /// How long the other agent may take to start, to get the same edit, or to finish a switch.
-const PATIENCE: Duration = Duration::from_secs(30);
+const OTHER_AGENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// From this lag on, the checkpoint is expected to move.
-const IDLE: Duration = Duration::from_secs(5);
+const MIN_LAG_FOR_PROGRESS: Duration = Duration::from_secs(5);
 
 /// Something that a user should know, unless it ends by itself.
 #[derive(Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Agent {
                 source.revision,
             );
         }
-        let view = view(source, target);
+        let view = view_of_other_agent(source, target);
         let reached = if view.exact { view.revision } else { 0 };
         lag.reached(reached);
         let lag_seconds = lag.seconds(begun.elapsed(), reached);
@@ -88,16 +88,17 @@ impl Agent {
             ..Report::default()
         };
         let follows = target.sight.records().is_some_and(|follower| !follower.is_active());
-        let is_left = follows && source.trouble.is_none() && lag_seconds >= IDLE.as_secs_f64();
+        let is_left =
+            follows && source.trouble.is_none() && lag_seconds >= MIN_LAG_FOR_PROGRESS.as_secs_f64();
         let idle = || {
             target
                 .checkpoint
                 .as_ref()
                 .filter(|_| is_left)
-                .map(|stored| Finding::Early(uncopied(config, &active, stored)))
+                .map(|stored| Finding::Early(not_copying_problem(config, &active, stored)))
         };
         let finding =
-            finding(&situation, &active, target, own.as_ref()).or_else(idle).filter(|_| known.is_read());
+            find_problem(&situation, &active, target, own.as_ref()).or_else(idle).filter(|_| known.is_read());
         let has_stopped = situation.realignment_term().is_some() && known.is_read();
         let (problem, is_certain, switches) = match finding {
             Some(Finding::Certain(problem)) => (Some(problem), true, false),
@@ -107,7 +108,7 @@ impl Agent {
         };
         found.take_if(|(earlier, _)| Some(&*earlier) != problem.as_ref());
         let since = problem.as_ref().map(|problem| found.get_or_insert((problem.clone(), Instant::now())).1);
-        let is_due = is_certain || since.is_some_and(|since| since.elapsed() >= PATIENCE);
+        let is_due = is_certain || since.is_some_and(|since| since.elapsed() >= OTHER_AGENT_TIMEOUT);
         // The follower's checkpoint would otherwise be reported as that of a mirror that streams.
         if has_stopped {
             known.problem.clone_from(&problem);
@@ -119,14 +120,14 @@ impl Agent {
         // Requests are for the agent that copies. This one must not carry them out when that is its turn.
         (known.done, known.plan) = (config.requests.clone(), None);
         if follows {
-            settle(known, &active);
+            close_finished_switchover(known, &active);
         }
         known.recorded = Some(active);
     }
 }
 
 /// What the engine of the other agent would report, as far as the records show it.
-fn view(source: &Reading, target: &Reading) -> View {
+fn view_of_other_agent(source: &Reading, target: &Reading) -> View {
     let is_active = target.sight.records().is_some_and(Records::is_active);
     // The checkpoint of an active site is left from before its promotion.
     let checkpoint = target.checkpoint.as_ref().filter(|_| !is_active);
@@ -147,7 +148,7 @@ fn view(source: &Reading, target: &Reading) -> View {
     }
 }
 
-fn finding(
+fn find_problem(
     situation: &Situation,
     active: &str,
     follower: &Reading,
@@ -228,7 +229,7 @@ fn finding(
 }
 
 /// The message changes with every checkpoint, so it is reported only if that stays.
-fn uncopied(config: &AgentConfig, active: &str, checkpoint: &Checkpoint) -> Problem {
+fn not_copying_problem(config: &AgentConfig, active: &str, checkpoint: &Checkpoint) -> Problem {
     let follower = config.other(active);
     let message = format!(
         "Nothing has been copied to {follower} since its checkpoint number {}. That is the job of the agent there: check that \

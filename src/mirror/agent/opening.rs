@@ -3,19 +3,23 @@
 use super::config::{AgentConfig, Revisions};
 use super::engine_settings::{strongest_access, writers};
 use super::next_action::kept_out;
-use super::sites::records;
+use super::sites::read_records;
 use super::status::{Problem, ProblemReason};
 use crate::client::connect::Access;
-use crate::client::target::within;
+use crate::client::target::with_deadline;
 use crate::config::LeasePolicy;
 use crate::keyspace::Side;
 use crate::store::checkpoint::Opening;
 use crate::switchover::leases::order;
-use crate::switchover::steps::{BothSides, SwitchError, client, expire, switch_error};
+use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, expire, switch_error};
 use crate::switchover::{loss, permissions, revisions};
 
 /// Does what the promotion of a site asks for before it is published: puts its queues in order, and raises its revision.
-pub(super) async fn raise(config: &AgentConfig, pair: &BothSides, site: &str) -> Result<(), Problem> {
+pub(super) async fn raise_revision(
+    config: &AgentConfig,
+    pair: &BothSides,
+    site: &str,
+) -> Result<(), Problem> {
     let waits = |until: &str, error: SwitchError| Problem {
         reason: ProblemReason::WritersKeptOut,
         message: format!(
@@ -35,20 +39,22 @@ pub(super) async fn raise(config: &AgentConfig, pair: &BothSides, site: &str) ->
 
 /// Clients that wait for a lock would be confused if their keys were created again.
 async fn order_queues_if_unpublished(site: &Access, pair: &BothSides) -> Result<(), SwitchError> {
-    let client = client(site).await?;
-    let read =
-        within(client.kv_client().get(pair.id.key("opening"), None)).await.map_err(switch_error(site))?;
+    let client = connect_to_site(site).await?;
+    let read = with_deadline(client.kv_client().get(pair.id.key("opening"), None))
+        .await
+        .map_err(switch_error(site))?;
     let opening = read.kvs().first().and_then(|stored| Opening::parse(stored.value()).ok());
     if opening.is_none_or(|opening| opening.above.is_none()) {
         return Ok(());
     }
-    order::restore(&client, &pair.id, &pair.keyspace()?, Side::Source).await.map_err(switch_error(site))
+    order::restore_order(&client, &pair.id, &pair.keyspace()?, Side::Source).await.map_err(switch_error(site))
 }
 
 /// Gives the writers of a site the permissions back that a fence took from them.
 pub(super) async fn let_in(config: &AgentConfig, pair: &BothSides, site: &str) -> Result<(), Problem> {
     let access = if site == config.active { &pair.old } else { &pair.new };
-    let fenced = records(access, &pair.id).await.map(|records| records.keys.fenced && records.is_active());
+    let fenced =
+        read_records(access, &pair.id).await.map(|records| records.keys.fenced && records.is_active());
     // The other agent may have made it a follower meanwhile, whose fence stays.
     if fenced == Some(false) {
         return Ok(());
@@ -82,7 +88,7 @@ pub(super) async fn let_expire(pair: &BothSides, site: &str) {
 
 /// Lets writers into the site that has become active. Returns what prevents that; the records keep saying so until it
 /// is done.
-pub(super) async fn welcome(config: &AgentConfig, pair: &BothSides, site: &str) -> Option<Problem> {
+pub(super) async fn admit_writers(config: &AgentConfig, pair: &BothSides, site: &str) -> Option<Problem> {
     let Err(problem) = let_in(config, pair, site).await else {
         if let Err(error) = loss::end_opening(&pair.new, &pair.id).await {
             tracing::warn!("the key `opening` of {site} was not deleted: {error}");

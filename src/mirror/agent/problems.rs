@@ -5,13 +5,13 @@ use crate::switchover::permissions::FenceError;
 use crate::switchover::steps::SwitchError;
 use crate::verify::VerifyError;
 
-pub(super) fn refused(message: String) -> Problem {
+pub(super) fn refusal_problem(message: String) -> Problem {
     Problem { reason: ProblemReason::SwitchRefused, message }
 }
 
 impl From<SwitchError> for Problem {
     fn from(SwitchError(message): SwitchError) -> Self {
-        refused(message)
+        refusal_problem(message)
     }
 }
 
@@ -19,13 +19,13 @@ impl From<FenceError> for Problem {
     fn from(error: FenceError) -> Self {
         match error {
             FenceError::Refused(message) => Self { reason: ProblemReason::FenceRefused, message },
-            FenceError::Failed(message) => refused(message),
+            FenceError::Failed(message) => refusal_problem(message),
         }
     }
 }
 
 impl From<VerifyError> for Problem {
     fn from(error: VerifyError) -> Self {
-        refused(error.to_string())
+        refusal_problem(error.to_string())
     }
 }

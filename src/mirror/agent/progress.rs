@@ -7,7 +7,7 @@ use super::run::Agent;
 use super::status::{Switch, SwitchResult, SwitchStep};
 
 /// Steps kept in the status; older steps of a switch that is retried for long are dropped.
-const STEPS: usize = 24;
+const MAX_KEPT_STEPS: usize = 24;
 
 impl Agent {
     /// Records the start of a switch, or its continuation.
@@ -34,7 +34,7 @@ impl Agent {
         let now = Timestamp::now();
         switch.end_step(now);
         switch.steps.push(SwitchStep { name: name.to_owned(), started_at: now, finished_at: None });
-        let old = switch.steps.len().saturating_sub(STEPS);
+        let old = switch.steps.len().saturating_sub(MAX_KEPT_STEPS);
         switch.steps.drain(..old);
     }
 
@@ -48,7 +48,7 @@ impl Agent {
 }
 
 /// Closes a switch in the status that is over: another agent may have finished it, or it was cancelled.
-pub(super) fn settle(known: &mut AgentFacts, active: &str) {
+pub(super) fn close_finished_switchover(known: &mut AgentFacts, active: &str) {
     known.switching = false;
     if let Some(switch) = known.switch.as_mut().filter(|switch| switch.result.is_none()) {
         let done = switch.to == active;

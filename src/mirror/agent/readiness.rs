@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 use quorate_client::error::{EtcdError, classify};
 
 use super::config::{ActiveSite, AgentConfig, Revisions};
-use super::engine_settings::{pair, site_access, strongest_access, writers};
-use super::problems::refused;
+use super::engine_settings::{access_to_both_sites, site_access, strongest_access, writers};
+use super::problems::refusal_problem;
 use super::run::Agent;
 use super::status::{Problem, ProblemReason, Readiness};
-use crate::client::connect::{reach, status};
+use crate::client::connect::{reach, read_status};
 use crate::client::quirks::checks_renewals;
-use crate::client::target::within;
+use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::keyspace::Span;
 use crate::store::checkpoint::FIRST_TERM;
 use crate::switchover::fence::find_without_writer;
-use crate::switchover::leases::listing::{describe, list_ids};
-use crate::switchover::leases::warnings::{Renewals, warnings};
+use crate::switchover::leases::listing::{list_ids, read_lease_details};
+use crate::switchover::leases::warnings::{Renewals, warnings_about_leases};
 use crate::switchover::permissions;
 use crate::switchover::revisions::{self, LARGEST_GAP, MARGIN, may_compact, too_large};
 use crate::text::shown;
@@ -91,8 +91,11 @@ impl Agent {
         let (there, back) = tokio::join!(list_writable(old, from), back);
         let there = there?;
         self.check_sites(old, to).await?;
-        let keyspace =
-            pair(old, to)?.back.reversed().keyspace().map_err(|error| refused(error.to_string()))?;
+        let keyspace = access_to_both_sites(old, to)?
+            .back
+            .reversed()
+            .keyspace()
+            .map_err(|error| refusal_problem(error.to_string()))?;
         let Some((role, span)) = find_without_writer(&there, &back?, &keyspace) else { return Ok(()) };
         Err(Problem {
             reason: ProblemReason::FenceRefused,
@@ -115,10 +118,13 @@ impl Agent {
         let from = &old.active;
         let (own_alarm, other_alarm) = tokio::join!(read_alarm(old, from), read_alarm(old, to));
         if let Some(alarm) = other_alarm {
-            return Err(refused(format!("{to} takes no writes, because it has {}", alarm.with_remedy())));
+            return Err(refusal_problem(format!(
+                "{to} takes no writes, because it has {}",
+                alarm.with_remedy()
+            )));
         }
         if let (Some(alarm), true) = (own_alarm, old.fences_roles()) {
-            return Err(refused(format!(
+            return Err(refusal_problem(format!(
                 "the fence cannot be recorded at {from}, because it has {}. To switch without that, stop the writers and set \
                  the fence to Manual",
                 alarm.with_remedy()
@@ -127,7 +133,7 @@ impl Agent {
         if old.revisions == Revisions::Rising {
             let head = self.reading(to).revision;
             if let Some(why) = too_large(to, head, head.saturating_add(self.gap(old).unwrap_or(0))) {
-                return Err(refused(why));
+                return Err(refusal_problem(why));
             }
             may_compact(&strongest_access(old, to)).await.map_err(|error| Problem {
                 reason: ProblemReason::SwitchRefused,
@@ -165,7 +171,7 @@ impl Agent {
             else {
                 continue;
             };
-            match revisions::pad(&client, id, head, goal).await {
+            match revisions::raise_revision(&client, id, head, goal).await {
                 Ok(head) => (padded, connection) = (head, Some(client)),
                 Err(error) => tracing::debug!("the revision of {follower} was not raised: {error}"),
             }
@@ -175,7 +181,7 @@ impl Agent {
 
 /// The mirrored ranges that applications can write at a site; none without a fence of roles. It fails if that fence would not hold.
 async fn list_writable(config: &AgentConfig, site: &str) -> Result<Vec<(String, Span)>, Problem> {
-    pair(config, config.other(&config.active))?;
+    access_to_both_sites(config, config.other(&config.active))?;
     let Some(writers) = writers(config, site)? else { return Ok(Vec::new()) };
     Ok(permissions::list_writable(&writers).await?)
 }
@@ -184,7 +190,7 @@ async fn list_writable(config: &AgentConfig, site: &str) -> Result<Vec<(String, 
 /// A site that does not answer, or refuses the credentials, is reported by the other checks.
 async fn read_alarm(config: &AgentConfig, site: &str) -> Option<Alarm> {
     let client = reach(&strongest_access(config, site)).await.ok()?;
-    let status = within(status(&client)).await.ok()??;
+    let status = with_deadline(read_status(&client)).await.ok()??;
     let has = |name: &str| status.errors().iter().any(|error| error.contains(name));
     if has("CORRUPT") { Some(Alarm::Corrupt) } else { has("NOSPACE").then_some(Alarm::NoSpace) }
 }
@@ -192,7 +198,7 @@ async fn read_alarm(config: &AgentConfig, site: &str) -> Option<Alarm> {
 /// What a switch would do to the active site's leased keys and locks.
 async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
     let (site, access) = (&config.active, strongest_access(config, &config.active));
-    let Ok(pair) = pair(config, config.other(site)) else { return Vec::new() };
+    let Ok(pair) = access_to_both_sites(config, config.other(site)) else { return Vec::new() };
     let (Ok(keyspace), Ok(client)) = (pair.back.reversed().keyspace(), reach(&access).await) else {
         return Vec::new();
     };
@@ -201,7 +207,7 @@ async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
         // The same ones each time, so that the status does not change with every check.
         ids.sort_unstable();
         ids.truncate(MAX_CHECKED_LEASES);
-        tokio::try_join!(describe(&client, ids), within(status(&client)))
+        tokio::try_join!(read_lease_details(&client, ids), with_deadline(read_status(&client)))
     };
     match read.await {
         Ok((leases, status)) => {
@@ -210,7 +216,7 @@ async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
                 Some(status) if !checks_renewals(status.version()) => Renewals::Unchecked,
                 Some(_) | None => Renewals::Denied,
             };
-            warnings(config.leases, renewals, &leases, &keyspace)
+            warnings_about_leases(config.leases, renewals, &leases, &keyspace)
         }
         Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => vec![format!(
             "The mirror's user may not list the leases of {site}, so a switchover does not protect locks. Let it read all \

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use super::config::{AgentConfig, GivesUp, Revisions};
 use super::duty::{Duty, Records};
-use super::engine_settings::{pair, run_request, strongest_access, writers};
-use super::opening::welcome;
-use super::problems::refused;
-use super::report::approval;
-use super::reversal::{Unapproved, first_names, late_writes, reverse};
+use super::engine_settings::{access_to_both_sites, run_request, strongest_access, writers};
+use super::opening::admit_writers;
+use super::problems::refusal_problem;
+use super::report::describe_approval;
+use super::reversal::{Unapproved, first_names, late_writes, make_old_site_follow};
 use super::run::{Agent, RunOutcome};
 use super::status::{Problem, ProblemReason, SwitchStep};
-use super::withdraw::withdraw;
+use super::withdraw::keep_writers_out;
 use crate::config::{LeasePolicy, MirrorId};
 use crate::keyspace::Side;
 use crate::store::checkpoint::Scan;
 use crate::switchover::leases::order;
 use crate::switchover::lost_writes::Lost;
-use crate::switchover::returned_site::{Baseline, has_keys, plan};
-use crate::switchover::steps::{client, switch_error};
+use crate::switchover::returned_site::{Baseline, has_keys, plan_for_approval};
+use crate::switchover::steps::{connect_to_site, switch_error};
 use crate::switchover::{loss, revisions};
 
 /// How often an empty site is checked for whether it was restored.
@@ -44,7 +44,7 @@ impl Agent {
 
     /// Whether a site has neither records nor keys. A plan would then delete the only copy.
     async fn is_empty(&self, old: &AgentConfig, site: &str) -> bool {
-        let Ok(pair) = pair(old, site) else { return false };
+        let Ok(pair) = access_to_both_sites(old, site) else { return false };
         self.reading(site).sight.records().is_none() && !has_keys(&pair).await.unwrap_or(false)
     }
 
@@ -75,23 +75,23 @@ impl Agent {
         site: &str,
         term: u64,
     ) -> Result<Option<Unapproved>, Problem> {
-        let (pair, other) = (pair(old, site)?, &old.active);
+        let (pair, other) = (access_to_both_sites(old, site)?, &old.active);
         let (own, others) = (self.reading(site), self.reading(other));
         let (own_records, other_records) = (own.sight.records(), others.sight.records());
         let above = others.revision.saturating_add(revisions::MARGIN);
         let rises = old.revisions == Revisions::Rising;
         if rises && let Some(why) = revisions::too_large(site, own.revision, above) {
-            return Err(refused(format!(
+            return Err(refusal_problem(format!(
                 "The records of {site} and {other} do not fit, as after a restore, and {why}."
             )));
         }
         let mut is_fenced = false;
         // The plan is checked again behind the fence, because a write may have come before it.
         let found = loop {
-            let (found, counts) = plan(&pair, other, term, Baseline::None).await?;
+            let (found, counts) = plan_for_approval(&pair, other, term, Baseline::None).await?;
             if !self.is_approved(old, &found, counts) {
                 let gives_up = self.state().known.situation(old).failover(other);
-                let problem = misfit(old, own_records, other_records, &found, gives_up.as_ref());
+                let problem = mismatch_problem(old, own_records, other_records, &found, gives_up.as_ref());
                 return Ok(Some(Unapproved { problem, revision: found.revision }));
             }
             if is_fenced {
@@ -99,15 +99,15 @@ impl Agent {
             }
             self.begin_anew(other, site);
             self.step("Fence");
-            withdraw(old, &pair.id, other).await?;
+            keep_writers_out(old, &pair.id, other).await?;
             is_fenced = true;
         };
         self.step("Promote");
         // Both come before the record: while an opening waits for them, the other site would be published.
         let access = strongest_access(old, site);
-        let connection = client(&access).await?;
+        let connection = connect_to_site(&access).await?;
         if old.leases == LeasePolicy::Recreate && own_records.is_some_and(|own| !own.is_active()) {
-            let ordered = order::restore(&connection, &pair.id, &pair.keyspace()?, Side::Source).await;
+            let ordered = order::restore_order(&connection, &pair.id, &pair.keyspace()?, Side::Source).await;
             ordered.map_err(switch_error(&access))?;
         }
         if rises {
@@ -115,27 +115,27 @@ impl Agent {
             raised.map_err(switch_error(&access))?;
         }
         // The other agent may have lifted the fence meanwhile, if its file still names its own site.
-        withdraw(old, &pair.id, other).await?;
+        keep_writers_out(old, &pair.id, other).await?;
         let (request, writers) = (run_request(old, false)?, writers(old, other)?);
         if late_writes(&pair, &request, writers.as_ref(), found.revision, other).await.is_some() {
-            return Err(refused(format!(
+            return Err(refusal_problem(format!(
                 "Clients may have written to {other} since the plan was made, so it is not carried out. Stop them, and \
                  approve the next plan."
             )));
         }
-        loss::realign(&pair.new, &pair.id, own_records.map(|own| &own.keys.site), term).await?;
+        loss::realign_site(&pair.new, &pair.id, own_records.map(|own| &own.keys.site), term).await?;
         self.step(SwitchStep::REVERSE);
         // The result does not matter here: the records say what is left to do.
-        drop(welcome(old, &pair, site).await);
+        drop(admit_writers(old, &pair, site).await);
         let begins = Scan { approved: true, ..Scan::new(0) };
-        reverse(old, &pair, other_records.map(Records::term), term, begins).await?;
+        make_old_site_follow(old, &pair, other_records.map(Records::term), term, begins).await?;
         self.finish(Some(describe_loss(&found, site)));
         Ok(None)
     }
 }
 
 /// What a user must know before the approval.
-fn misfit(
+fn mismatch_problem(
     old: &AgentConfig,
     own: Option<&Records>,
     others: Option<&Records>,
@@ -160,7 +160,7 @@ fn misfit(
         role(own),
         role(others),
         describe_loss(lost, site),
-        approval(old)
+        describe_approval(old)
     );
     Problem { reason: ProblemReason::SourceRewound, message }
 }

@@ -23,7 +23,7 @@ use crate::switchover::revisions::MARGIN;
 use crate::text::shown;
 
 /// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SILENCE_BEFORE_REPORT: Duration = Duration::from_secs(5);
 /// How long etcd may refuse writes before it is reported, since permissions may be changing just then. It is short so
 /// that an operator that polls every five seconds learns of it within ten.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
@@ -134,7 +134,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
     let is_read = known.is_read();
     let failover = situation.offered_failover().filter(|_| is_read);
     let config = &known.carried_out(config);
-    let problem = known.problem.clone().or_else(|| standing(config, report, now));
+    let problem = known.problem.clone().or_else(|| blocking_problem(config, report, now));
     let urgent =
         known.notice.clone().filter(|notice| known.observes.is_some() && notice.reason.keeps_writers_out());
     let switching = known.switching || known.observes == Some(Observation::Switch);
@@ -142,28 +142,31 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
     let first = known
         .problem
         .clone()
-        .or_else(|| refusal(&situation).filter(|_| is_read && !known.switching))
+        .or_else(|| why_failover_is_refused(&situation).filter(|_| is_read && !known.switching))
         .or(urgent);
     let counted = known.readings.iter().find_map(|reading| reading.mirrored_keys);
     let mut status = AgentStatus {
         fingerprint: config.fingerprint.clone(),
         started_at: known.started_at,
         // A switch that is stuck is not reported as switching, because alerts are silent in that phase.
-        phase: phase(
+        phase: agent_phase(
             config,
             report,
             switching && known.problem.is_none() && (known.switching || !stands),
             stands,
         ),
-        problem: first.or(problem).or_else(|| known.notice.clone()).or_else(|| foreign(config, report)),
+        problem: first
+            .or(problem)
+            .or_else(|| known.notice.clone())
+            .or_else(|| foreign_writes_problem(config, report)),
         active: known.recorded.clone(),
         switch: known.switch.clone(),
         done: known.done.clone(),
         initial_sync_done: known.synced,
         verification: known.verification.clone(),
         last_resync: known.resync.as_ref().map(|(_, resync)| resync.clone()),
-        plan: known.plan.clone().or_else(|| report.stopped.as_ref().and_then(plan)),
-        sites: seen(config, report, known),
+        plan: known.plan.clone().or_else(|| report.stopped.as_ref().and_then(waiting_plan)),
+        sites: observed_sites(config, report, known),
         observes: known.observes.is_some(),
         withdrawn: is_read && situation.is_withdrawn(),
         failover,
@@ -175,7 +178,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         ..AgentStatus::default()
     };
     if let Some(view) = &report.view {
-        numbers(&mut status, config, report, view);
+        fill_numbers(&mut status, config, report, view);
     }
     if let Some(ActiveSite { site, term }) = known.published.clone().filter(|_| is_read) {
         // An engine knows no checkpoint until its source has answered, and a failover needs it most then.
@@ -207,7 +210,7 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
 }
 
 /// Why the file's `givesUp` is not carried out.
-fn refusal(situation: &Situation) -> Option<Problem> {
+fn why_failover_is_refused(situation: &Situation) -> Option<Problem> {
     let lost = &situation.config.gives_up.as_ref()?.site;
     let remaining = situation.other(lost);
     let next = situation.failover(remaining);
@@ -239,7 +242,7 @@ fn refusal(situation: &Situation) -> Option<Problem> {
     Some(Problem { reason: ProblemReason::FailoverRefused, message })
 }
 
-fn phase(config: &AgentConfig, report: &Report, switching: bool, problem: bool) -> AgentPhase {
+fn agent_phase(config: &AgentConfig, report: &Report, switching: bool, problem: bool) -> AgentPhase {
     if config.state == RunState::Paused {
         return AgentPhase::Paused;
     }
@@ -257,7 +260,7 @@ fn phase(config: &AgentConfig, report: &Report, switching: bool, problem: bool) 
     }
 }
 
-fn numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report, view: &View) {
+fn fill_numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report, view: &View) {
     let some = |revision: i64| (revision > 0).then_some(revision);
     status.checkpoint_revision = some(view.revision);
     status.source_revision = some(view.head);
@@ -285,7 +288,7 @@ fn numbers(status: &mut AgentStatus, config: &AgentConfig, report: &Report, view
 }
 
 /// Both sites, in the order of the file; empty while paused, because then no engine polls them.
-fn seen(config: &AgentConfig, report: &Report, known: &AgentFacts) -> Vec<SiteSeen> {
+fn observed_sites(config: &AgentConfig, report: &Report, known: &AgentFacts) -> Vec<SiteSeen> {
     if config.state == RunState::Paused {
         return Vec::new();
     }
@@ -293,7 +296,7 @@ fn seen(config: &AgentConfig, report: &Report, known: &AgentFacts) -> Vec<SiteSe
     let refusal = report.target_refusal.as_ref();
     // A write without any answer is not a refusal.
     let silent =
-        report.target_problem.as_ref().or(refusal.filter(|trouble| refused(trouble.denial).is_none()));
+        report.target_problem.as_ref().or(refusal.filter(|trouble| denied_reason(trouble.denial).is_none()));
     let site = |name: &String| {
         let is_source = *name == config.active;
         let (cluster, trouble) =
@@ -314,7 +317,7 @@ fn seen(config: &AgentConfig, report: &Report, known: &AgentFacts) -> Vec<SiteSe
 }
 
 /// The problem that keeps the mirror from copying.
-fn standing(config: &AgentConfig, report: &Report, now: Instant) -> Option<Problem> {
+fn blocking_problem(config: &AgentConfig, report: &Report, now: Instant) -> Option<Problem> {
     if config.state == RunState::Paused {
         return None;
     }
@@ -322,21 +325,22 @@ fn standing(config: &AgentConfig, report: &Report, now: Instant) -> Option<Probl
         return Some(Problem { reason: reason(stop), message: stop_message(config, stop) });
     }
     let lasting = |trouble: &Option<Trouble>, unreachable| {
-        let trouble = trouble.as_ref().filter(|trouble| now.duration_since(trouble.since) >= PATIENCE)?;
+        let trouble =
+            trouble.as_ref().filter(|trouble| now.duration_since(trouble.since) >= SILENCE_BEFORE_REPORT)?;
         Some(Problem {
-            reason: refused(trouble.denial).unwrap_or(unreachable),
+            reason: denied_reason(trouble.denial).unwrap_or(unreachable),
             message: trouble.text.clone(),
         })
     };
     lasting(&report.source_problem, ProblemReason::SourceUnreachable)
         .or_else(|| lasting(&report.target_problem, ProblemReason::TargetUnreachable))
-        .or_else(|| unwritable(config, report.target_refusal.as_ref()?, now))
+        .or_else(|| unwritable_target_problem(config, report.target_refusal.as_ref()?, now))
 }
 
 /// The target answers, but refuses writes.
-fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<Problem> {
-    let reason = refused(trouble.denial);
-    let patience = if reason.is_some() { REFUSAL_PATIENCE } else { PATIENCE };
+fn unwritable_target_problem(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<Problem> {
+    let reason = denied_reason(trouble.denial);
+    let patience = if reason.is_some() { REFUSAL_PATIENCE } else { SILENCE_BEFORE_REPORT };
     if now.duration_since(trouble.since) < patience {
         return None;
     }
@@ -348,7 +352,7 @@ fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<P
     } else {
         "Check its members"
     };
-    let target = follower(config);
+    let target = follower_name(config);
     let message = format!(
         "{target} takes no writes: {}. Nothing is copied; the agent retries every few seconds. {remedy}.",
         trouble.text
@@ -357,12 +361,12 @@ fn unwritable(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<P
 }
 
 /// Name of the target site.
-fn follower(config: &AgentConfig) -> &str {
+fn follower_name(config: &AgentConfig) -> &str {
     config.other(&config.active)
 }
 
 /// Another client writes keys that only the mirror may write. The mirror continues.
-fn foreign(config: &AgentConfig, report: &Report) -> Option<Problem> {
+fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Problem> {
     let standing = &report.view.as_ref()?.foreign;
     if standing.writes == 0 {
         return None;
@@ -389,7 +393,7 @@ fn foreign(config: &AgentConfig, report: &Report) -> Option<Problem> {
 }
 
 /// What a server denies that is reachable.
-fn refused(denial: Option<Denial>) -> Option<ProblemReason> {
+fn denied_reason(denial: Option<Denial>) -> Option<ProblemReason> {
     Some(match denial? {
         Denial::Space => ProblemReason::TargetNoSpace,
         Denial::Permission => ProblemReason::PermissionDenied,
@@ -418,7 +422,7 @@ pub fn reason(stop: &Stop) -> ProblemReason {
         Stop::Nameless(_) => ProblemReason::MappingInvalid,
         Stop::TooFewOperations => ProblemReason::TooFewOperations,
         Stop::TooManyLeases(_) => ProblemReason::TooManyLeases,
-        Stop::Denied(_, denial) => refused(*denial).unwrap_or(ProblemReason::SourceUnreachable),
+        Stop::Denied(_, denial) => denied_reason(*denial).unwrap_or(ProblemReason::SourceUnreachable),
         Stop::Apart(_) => ProblemReason::PermissionDenied,
         Stop::Strays(_) => ProblemReason::EndpointsDisagree,
         Stop::Agent(problem) => problem.reason,
@@ -426,7 +430,7 @@ pub fn reason(stop: &Stop) -> ProblemReason {
 }
 
 /// How a user approves the plan that waits.
-pub(super) fn approval(config: &AgentConfig) -> String {
+pub(super) fn describe_approval(config: &AgentConfig) -> String {
     if config.is_in_kubernetes() {
         let name = &config.name;
         return format!("kubectl quorate mirror resync {name} --approve, with the hash of status.plan");
@@ -436,7 +440,7 @@ pub(super) fn approval(config: &AgentConfig) -> String {
 
 /// Message for a stop, in terms of the file: the engine's own messages speak of flags.
 pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
-    let follows = follower(config);
+    let follows = follower_name(config);
     match stop {
         Stop::TargetDiffers(Counts { missing, differing, extra, .. }) => format!(
             "{follows} differs from {} (keys with other values: {differing}, only in {follows}: {extra}, missing there: \
@@ -455,7 +459,7 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
             config.active
         ),
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } | Stop::PruneGuard { .. } => {
-            format!("{}. If that is meant: {}.", stop.description(), approval(config))
+            format!("{}. If that is meant: {}.", stop.description(), describe_approval(config))
         }
         Stop::Done
         | Stop::Counted { .. }
@@ -477,7 +481,7 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
     }
 }
 
-fn plan(stop: &Stop) -> Option<WaitingPlan> {
+fn waiting_plan(stop: &Stop) -> Option<WaitingPlan> {
     match stop {
         Stop::SourceChanged { counts, plan, .. }
         | Stop::SourceRewound { counts, plan, .. }
@@ -538,7 +542,7 @@ mod tests {
         let silent = |text: &str| Some(trouble(text, since));
         let report = Report { source_problem: silent("a:1: connection refused"), ..Report::default() };
         assert_eq!(reported(&report, since), (AgentPhase::Starting, None));
-        let later = since + PATIENCE;
+        let later = since + SILENCE_BEFORE_REPORT;
         assert_eq!(reported(&report, later), (AgentPhase::Stopped, Some(ProblemReason::SourceUnreachable)));
         for (text, reason) in [
             ("b:1: etcdserver: permission denied", ProblemReason::PermissionDenied),
@@ -567,7 +571,7 @@ mod tests {
         assert_eq!(reported_after(full, REFUSAL_PATIENCE), (AgentPhase::Stopped, problem));
         assert_eq!(reported_after(late, REFUSAL_PATIENCE), (AgentPhase::Streaming, None));
         let problem = Some(ProblemReason::TargetUnreachable);
-        assert_eq!(reported_after(late, PATIENCE), (AgentPhase::Stopped, problem));
+        assert_eq!(reported_after(late, SILENCE_BEFORE_REPORT), (AgentPhase::Stopped, problem));
         let reachable =
             |text: &str| status(&config(), &refusing(text), &AgentFacts::default(), since).sites[1].reachable;
         assert!(reachable(full) && !reachable(late));

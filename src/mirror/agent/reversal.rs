@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::config::AgentConfig;
-use super::drain::changes;
+use super::drain::read_source_changes;
 use super::duty::Records;
-use super::engine_settings::{self, pair, strongest_access, writers};
+use super::engine_settings::{self, access_to_both_sites, strongest_access, writers};
 use super::handover;
-use super::next_action::unfinished;
-use super::opening::{let_expire, raise, welcome};
-use super::report::approval;
+use super::next_action::unfinished_switchover_problem;
+use super::opening::{admit_writers, let_expire, raise_revision};
+use super::report::describe_approval;
 use super::run::{Agent, RECORDS_AGAIN, RunOutcome, SWITCH_AGAIN};
 use super::status::{Problem, ProblemReason, Switch, SwitchStep, WaitingPlan};
-use super::withdraw::withdraw;
+use super::withdraw::keep_writers_out;
 use crate::config::LeasePolicy;
 use crate::engine::assembler::WatchEvent;
 use crate::engine::resync::Counts;
@@ -23,12 +23,12 @@ use crate::switchover::leases::sessions;
 use crate::switchover::loss;
 use crate::switchover::lost_writes::Lost;
 use crate::switchover::permissions::Writers;
-use crate::switchover::returned_site::{Baseline, is_at, plan};
-use crate::switchover::steps::{BothSides, Reversal, SwitchError, client, put_since, reverse_from};
+use crate::switchover::returned_site::{Baseline, is_at, plan_for_approval};
+use crate::switchover::steps::{BothSides, Reversal, SwitchError, connect_to_site, put_since, reverse_from};
 use crate::text::shown;
 
 /// Keys that a message names at most.
-const NAMED: usize = 10;
+const MAX_NAMED_KEYS: usize = 10;
 /// How often a returned site is checked for new writes while its resync waits for approval.
 const RECHECK_INTERVAL: Duration = Duration::from_mins(10);
 
@@ -63,25 +63,26 @@ impl Agent {
 
     /// Writers that are still kept out of the new site are reported first, because they keep applications from working.
     async fn end_steps(&self, old: &AgentConfig, to: &str, term: u64) -> Result<Ending, Problem> {
-        let waits = |problem: Problem| unfinished(to, &old.active, &problem.message);
-        let pair = pair(old, to).map_err(waits)?;
+        let waits = |problem: Problem| unfinished_switchover_problem(to, &old.active, &problem.message);
+        let pair = access_to_both_sites(old, to).map_err(waits)?;
         self.begin(&old.active, to);
         if !self.state().known.switch.as_ref().is_some_and(Switch::is_promoted) {
             self.step(SwitchStep::REVERSE);
         }
-        raise(old, &pair, to).await?;
-        let kept_out = welcome(old, &pair, to).await;
+        raise_revision(old, &pair, to).await?;
+        let kept_out = admit_writers(old, &pair, to).await;
         self.outlive_sessions_once(old, &pair, term).await;
         if old.site.is_some() {
-            loss::retire(&pair.old, &pair.id, term).await.map_err(|error| waits(error.into()))?;
-            withdraw(old, &pair.id, &old.active).await.map_err(waits)?;
+            loss::retire_site(&pair.old, &pair.id, term).await.map_err(|error| waits(error.into()))?;
+            keep_writers_out(old, &pair.id, &old.active).await.map_err(waits)?;
             let (request, writers) = (engine_settings::run_request(old, false)?, writers(old, &old.active)?);
             let copied = self.reading(to).checkpoint.map_or(0, |stored| stored.position.whole());
             if late_writes(&pair, &request, writers.as_ref(), copied, &old.active).await.is_some() {
                 return Ok(Ending::NeedsApproval);
             }
         }
-        let Err(error) = reverse(old, &pair, term.checked_sub(1), term, Scan::new(0)).await else {
+        let Err(error) = make_old_site_follow(old, &pair, term.checked_sub(1), term, Scan::new(0)).await
+        else {
             return Ok(Ending::Reversed);
         };
         let unfinished = waits(error.into());
@@ -117,7 +118,9 @@ impl Agent {
         loop {
             drop(tokio::time::timeout(again, self.stand_still()).await);
             // A new list reads all keys, and only a write to the returned site adds to the loss.
-            let (Some(revision), Ok(pair)) = (listed, pair(old, to)) else { return RunOutcome::Again };
+            let (Some(revision), Ok(pair)) = (listed, access_to_both_sites(old, to)) else {
+                return RunOutcome::Again;
+            };
             if !is_at(&pair, revision).await {
                 return RunOutcome::Again;
             }
@@ -135,30 +138,33 @@ impl Agent {
 
     /// `None` once the site follows.
     async fn come_back(&self, old: &AgentConfig, to: &str, term: u64) -> Result<Option<Unapproved>, Problem> {
-        let pair = pair(old, to)?;
+        let pair = access_to_both_sites(old, to)?;
         let request = engine_settings::run_request(old, false)?;
         let listed = self.reading(&old.active).sight.records().map(Records::term);
         self.begin_anew(&old.active, to);
         self.step("Fence");
         let writers = writers(old, &old.active)?;
         if writers.is_some() {
-            loss::retire(&pair.old, &pair.id, term).await?;
-            withdraw(old, &pair.id, &old.active).await?;
+            loss::retire_site(&pair.old, &pair.id, term).await?;
+            keep_writers_out(old, &pair.id, &old.active).await?;
         }
-        raise(old, &pair, to).await?;
-        if let Some(problem) = welcome(old, &pair, to).await {
+        raise_revision(old, &pair, to).await?;
+        if let Some(problem) = admit_writers(old, &pair, to).await {
             return Err(problem);
         }
         let_expire(&pair, to).await;
         self.step("List");
-        let (found, counts) = plan(&pair, &old.active, term, Baseline::Checkpoint).await?;
+        let (found, counts) = plan_for_approval(&pair, &old.active, term, Baseline::Checkpoint).await?;
         if !self.is_approved(old, &found, counts) {
-            return Ok(Some(Unapproved { problem: returned(old, &found, to), revision: found.revision }));
+            return Ok(Some(Unapproved {
+                problem: returned_site_problem(old, &found, to),
+                revision: found.revision,
+            }));
         }
         self.step(SwitchStep::REVERSE);
         let late = late_writes(&pair, &request, writers.as_ref(), found.revision, &old.active).await;
         let begins = Scan { approved: true, ..Scan::new(0) };
-        reverse(old, &pair, listed, term, begins).await?;
+        make_old_site_follow(old, &pair, listed, term, begins).await?;
         let description = describe_lost(&found, to);
         self.finish(Some(late.map_or(description.clone(), |late| format!("{description}. {late}"))));
         Ok(None)
@@ -166,7 +172,7 @@ impl Agent {
 }
 
 /// Makes the old site, which is in the term `from`, the follower in `term`, and notes which of its leases are to be revoked.
-pub(super) async fn reverse(
+pub(super) async fn make_old_site_follow(
     old: &AgentConfig,
     pair: &BothSides,
     from: Option<u64>,
@@ -174,19 +180,19 @@ pub(super) async fn reverse(
     begins: Scan,
 ) -> Result<(), SwitchError> {
     let access = strongest_access(old, &old.active);
-    let listed = sessions::list(&client(&access).await?, &pair.id, &pair.keyspace()?).await;
+    let listed = sessions::list_sessions(&connect_to_site(&access).await?, &pair.id, &pair.keyspace()?).await;
     let sessions = handover::unless_unlistable(listed, &access)?.unwrap_or_default();
     reverse_from(pair, Reversal { from, term, to: old.other(&old.active), begins, sessions }).await
 }
 
 /// What a user must know before a returned site may follow.
-fn returned(config: &AgentConfig, lost: &Lost, to: &str) -> Problem {
+fn returned_site_problem(config: &AgentConfig, lost: &Lost, to: &str) -> Problem {
     let site = &lost.site;
     let message = format!(
         "{site} has returned after {to} was promoted without it. {}. Nothing is copied. Save the data that you need \
          from {site}; then let {to} overwrite it: {}.",
         describe_lost(lost, to),
-        approval(config)
+        describe_approval(config)
     );
     Problem { reason: ProblemReason::SiteReturned, message }
 }
@@ -194,7 +200,7 @@ fn returned(config: &AgentConfig, lost: &Lost, to: &str) -> Problem {
 /// The first keys of a list in brackets, if it has any.
 pub(super) fn first_names(Lost { puts, deletes, .. }: &Lost) -> String {
     let names = puts.iter().map(|put| put.key.as_str()).chain(deletes.iter().map(String::as_str));
-    let names: Vec<&str> = names.take(NAMED).collect();
+    let names: Vec<&str> = names.take(MAX_NAMED_KEYS).collect();
     if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }
 }
 
@@ -222,14 +228,14 @@ pub(super) async fn late_writes(
         let is_copied = event.change.value.is_some() && !(skips && event.change.lease != 0);
         is_copied.then_some(event.change.key)
     };
-    let keys = match changes(request, writers, since).await {
+    let keys = match read_source_changes(request, writers, since).await {
         Some(changes) => Ok(changes.events.into_iter().filter_map(put).collect::<BTreeSet<_>>()),
         None => put_since(pair, &request.settings.config, since).await.map(|key| key.into_iter().collect()),
     };
     match keys {
         Ok(keys) if keys.is_empty() => None,
         Ok(keys) => {
-            let named: Vec<String> = keys.iter().take(NAMED).map(|key| shown(key)).collect();
+            let named: Vec<String> = keys.iter().take(MAX_NAMED_KEYS).map(|key| shown(key)).collect();
             Some(format!(
                 "{} keys were written at {old} after the last copy, although its writers were reported as stopped; \
                  these writes are lost: {}",

@@ -15,7 +15,7 @@ use super::next_action::{SiteKeys, agreed_term};
 use super::report::AgentFacts;
 use super::sites::Reading;
 use super::status::{AgentPhase, AgentStatus};
-use super::withdraw::withdraw;
+use super::withdraw::keep_writers_out;
 use super::{engine_settings, report};
 use crate::config::MirrorId;
 use crate::run::{Ended, Report, SharedReport};
@@ -318,7 +318,7 @@ impl Agent {
             // Only the former file has root's credentials. If this fails, the records say so.
             self.leave_switch().await;
         }
-        for endpoint in engine_settings::unencrypted(config) {
+        for endpoint in engine_settings::unencrypted_endpoints(config) {
             tracing::warn!(
                 "{endpoint} is not encrypted, so the certificates of its site are not used; write https://"
             );
@@ -383,7 +383,7 @@ impl Agent {
                 Duty::Observe => observed(Box::pin(stay())).await,
                 Duty::Withdraw { site, .. } => {
                     let step = async {
-                        match withdraw(config, id, site).await {
+                        match keep_writers_out(config, id, site).await {
                             Ok(()) => stay().await,
                             failed => self.retry(failed).await,
                         }

@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
             let trouble = Trouble::new(RequestError::new(ErrorKind::of(&text), text), at);
             Reading { sight, trouble: Some(trouble), ..Reading::default() }
         };
-        let reading = match keys.map(|keys| parsed(&keys, attempt)) {
+        let reading = match keys.map(|keys| parse_reading(&keys, attempt)) {
             Ok(Ok(reading)) => reading,
             Ok(Err(damage)) => failed(Sight::Unreadable, damage),
             Err(text) if matches!(Denial::of(&text), Some(Denial::Permission | Denial::Credentials)) => {
@@ -130,7 +130,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn parsed(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, String> {
+fn parse_reading(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, String> {
     let [site, fence, switch, unsent, opening, refusal, checkpoint] = keys.values.as_slice() else {
         return Err("etcd has not returned all keys".to_owned());
     };
@@ -171,7 +171,7 @@ fn parsed(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, String> {
 }
 
 /// The records of one site, by a new connection.
-pub(super) async fn records(access: &Access, id: &MirrorId) -> Option<Records> {
+pub(super) async fn read_records(access: &Access, id: &MirrorId) -> Option<Records> {
     Reader::new(access, id).read(None).await.sight.records().cloned()
 }
 

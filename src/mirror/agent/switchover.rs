@@ -7,16 +7,16 @@
 use std::time::{Duration, Instant};
 
 use super::config::{AgentConfig, Fence, Revisions};
-use super::drain::{Copied, DRAIN_LIMIT, changes, last, undrained};
-use super::engine_settings::{self, pair, writers};
+use super::drain::{Copied, DRAIN_LIMIT, last_revision, not_drained_problem, read_source_changes};
+use super::engine_settings::{self, access_to_both_sites, writers};
 use super::handover::{self, Handover};
 use super::next_action::kept_out;
-use super::opening::{let_in, raise, welcome};
-use super::problems::refused;
-use super::progress::settle;
-use super::reversal::{late_writes, reverse};
+use super::opening::{admit_writers, let_in, raise_revision};
+use super::problems::refusal_problem;
+use super::progress::close_finished_switchover;
+use super::reversal::{late_writes, make_old_site_follow};
 use super::run::{Agent, RECORDS_AGAIN, RunOutcome, SWITCH_AGAIN};
-use super::sites::records;
+use super::sites::read_records;
 use super::status::{Problem, ProblemReason, SwitchStep};
 use crate::run::RunRequest;
 use crate::store::checkpoint::Scan;
@@ -26,16 +26,16 @@ use crate::switchover::{permissions, revisions, steps};
 use crate::text::shown;
 use crate::verify::VerifyResult;
 
-/// Pause after a failed switch that has kept writers out for longer than [`SHORT`]: they are let in for most of the time.
+/// Pause after a failed switch that has kept writers out for longer than [`UNNOTICED_PAUSE`]: they are let in for most of the time.
 const SWITCH_LATER: Duration = Duration::from_mins(5);
 /// For so long applications hardly notice that they are kept out.
-const SHORT: Duration = Duration::from_secs(3);
+const UNNOTICED_PAUSE: Duration = Duration::from_secs(3);
 /// How long writers wait for the follower to say whether a user has promoted it.
 pub(super) const ASK_FOLLOWER: Duration = Duration::from_secs(3);
 /// How often it is looked whether the follower's revision is raised.
 const GAP_AGAIN: Duration = Duration::from_millis(100);
 /// How often a promotion is tried.
-const PROMOTIONS: u32 = 3;
+const MAX_PROMOTION_ATTEMPTS: u32 = 3;
 /// Revisions that may be left to add to the new site when the comparison begins.
 const SMALL_GAP: i64 = 2_000;
 /// The same when writers are to be fenced: they would wait for several seconds.
@@ -48,7 +48,7 @@ impl Agent {
         let Err(mut problem) = Box::pin(self.steps(old, to, &mut closed)).await else {
             return RunOutcome::Again;
         };
-        let long = |closed: Instant| closed.elapsed() > SHORT;
+        let long = |closed: Instant| closed.elapsed() > UNNOTICED_PAUSE;
         let mut pause = SWITCH_AGAIN;
         match self.let_in_again(old, to).await {
             Ok(true) if closed.is_some_and(long) => pause = SWITCH_LATER,
@@ -100,7 +100,7 @@ impl Agent {
 
     /// Returns `false` if the other site is active already, so that nothing can be taken back.
     async fn let_in_again(&self, old: &AgentConfig, to: &str) -> Result<bool, Problem> {
-        let pair = pair(old, to)?;
+        let pair = access_to_both_sites(old, to)?;
         if self.state().known.switch.as_ref().is_some_and(|switch| switch.result.is_none()) {
             self.step("Abort");
         }
@@ -132,13 +132,13 @@ impl Agent {
     pub(super) async fn leave_switch(&self) -> bool {
         let open = self.state().open_switch.clone();
         let Some((old, to)) = open else { return true };
-        let problem = match (self.let_in_again(&old, &to).await, pair(&old, &to)) {
+        let problem = match (self.let_in_again(&old, &to).await, access_to_both_sites(&old, &to)) {
             (Ok(true), _) => {
-                settle(&mut self.state().known, &old.active);
+                close_finished_switchover(&mut self.state().known, &old.active);
                 None
             }
-            (Ok(false), Ok(pair)) => match raise(&old, &pair, &to).await {
-                Ok(()) => welcome(&old, &pair, &to).await,
+            (Ok(false), Ok(pair)) => match raise_revision(&old, &pair, &to).await {
+                Ok(()) => admit_writers(&old, &pair, &to).await,
                 Err(problem) => Some(problem),
             },
             (Err(problem), _) | (Ok(false), Err(problem)) => {
@@ -158,7 +158,7 @@ impl Agent {
     /// keep writers out.
     async fn steps(&self, old: &AgentConfig, to: &str, closed: &mut Option<Instant>) -> Result<(), Problem> {
         let request = engine_settings::run_request(old, false)?;
-        let (pair, writers) = (pair(old, to)?, writers(old, &old.active)?);
+        let (pair, writers) = (access_to_both_sites(old, to)?, writers(old, &old.active)?);
         self.begin_anew(&old.active, to);
         self.step("Verify");
         self.may_switch(old, to).await?;
@@ -173,13 +173,15 @@ impl Agent {
         let copying = self.run_request(old)?;
         // The mirror runs on during the fence: one that starts anew would keep writers waiting.
         let (copied, handover) = tokio::select! {
-            ended = self.mirror(copying) => return Err(refused(format!("the mirror ended: {ended:?}"))),
+            ended = self.mirror(copying) => return Err(refusal_problem(format!("the mirror ended: {ended:?}"))),
             never = self.keep_ahead(old, &pair.id, true) => match never {},
             copied = Box::pin(self.keep_out(old, &pair, &request, writers.as_ref(), closed)) => copied?,
         };
         let closed = *closed;
         if copied.is_none() {
-            tokio::time::timeout(DRAIN_LIMIT, self.drain(&request)).await.map_err(|_| undrained())??;
+            tokio::time::timeout(DRAIN_LIMIT, self.drain(&request))
+                .await
+                .map_err(|_| not_drained_problem())??;
         }
         self.step("Compare");
         let again = || self.compared(&request, writers.as_ref(), copied.as_ref());
@@ -215,18 +217,18 @@ impl Agent {
             match promote_above(&pair, &attempt, &compared, to, above).await {
                 Ok(term) => break (term, above),
                 // The last transaction of the mirror may have come after the comparison.
-                Err(error) if tries == PROMOTIONS || copied.is_none() => return Err(error.into()),
+                Err(error) if tries == MAX_PROMOTION_ATTEMPTS || copied.is_none() => return Err(error.into()),
                 Err(_) => compared = self.in_time(closed, Box::pin(again())).await?,
             }
             tries += 1;
         };
         if above.is_some() {
-            raise(old, &pair, to).await?;
+            raise_revision(old, &pair, to).await?;
         }
         self.state().known.recorded = Some(to.to_owned());
         self.step(SwitchStep::REVERSE);
         // The result does not matter here: the records say what is left to do.
-        drop(welcome(old, &pair, to).await);
+        drop(admit_writers(old, &pair, to).await);
         let (lost, (), ()) = tokio::join!(
             late_writes(&pair, &request, writers.as_ref(), compared.revision, &old.active),
             handover::outlive_sessions(handover.as_ref()),
@@ -237,7 +239,7 @@ impl Agent {
             // The records now ask for `end_switch`, which lists them.
             return Ok(());
         }
-        reverse(old, &pair, term.checked_sub(1), term, Scan::new(0)).await?;
+        make_old_site_follow(old, &pair, term.checked_sub(1), term, Scan::new(0)).await?;
         self.finish(lost);
         Ok(())
     }
@@ -255,7 +257,7 @@ impl Agent {
         let is_ahead =
             || old.revisions != Revisions::Rising || self.gap(old).is_some_and(|gap| gap < SMALL_GAP);
         let too_slow =
-            || refused("the follower's revision is not raised as fast as clients write".to_owned());
+            || refusal_problem("the follower's revision is not raised as fast as clients write".to_owned());
         let raised = async {
             while !is_ahead() {
                 tokio::time::sleep(GAP_AGAIN).await;
@@ -263,7 +265,7 @@ impl Agent {
         };
         tokio::time::timeout(DRAIN_LIMIT, raised).await.map_err(|_| too_slow())?;
         let equal = self.equal(request).await?.revision;
-        let mut handover = Box::pin(handover::prepare(old, pair)).await?;
+        let mut handover = Box::pin(handover::prepare_handover(old, pair)).await?;
         let equal = self.approach(request, writers, equal).await?;
         if old.revisions == Revisions::Rising && self.gap(old).is_some_and(|gap| gap > LARGE_GAP) {
             return Err(too_slow());
@@ -272,16 +274,19 @@ impl Agent {
         let removed = match (&old.fence, writers) {
             (Some(Fence::Roles { .. }), Some(writers)) => {
                 *closed = Some(Instant::now());
-                Some(self.in_time(*closed, async { Ok(permissions::remove(writers).await?) }).await?)
+                Some(
+                    self.in_time(*closed, async { Ok(permissions::remove_permissions(writers).await?) })
+                        .await?,
+                )
             }
             // The user has confirmed that the writers are stopped.
             (Some(Fence::Manual | Fence::Stopped { .. }), None) => None,
-            (_, _) => return Err(refused("there is no fence".to_owned())),
+            (_, _) => return Err(refusal_problem("there is no fence".to_owned())),
         };
         self.step("Drain");
         let confirmed = async {
             let Some((writers, removed)) = writers.zip(removed.as_ref()) else { return Ok(()) };
-            permissions::confirm(writers, removed).await
+            permissions::confirm_record(writers, removed).await
         };
         let handed_over = async {
             let Some(handover) = &mut handover else { return Ok(()) };
@@ -290,19 +295,22 @@ impl Agent {
         let drained = async {
             // At the same time, because writers wait for every round trip.
             let (confirmed, handed_over, changes) =
-                tokio::join!(confirmed, Box::pin(handed_over), changes(request, writers, equal));
+                tokio::join!(confirmed, Box::pin(handed_over), read_source_changes(request, writers, equal));
             confirmed?;
             handed_over?;
             let Some(changes) = changes else { return Ok(None) };
-            let last = last(&changes);
+            let last = last_revision(&changes);
             self.copied(last).await?;
             Ok::<_, Problem>(Some(Copied { equal, last, changes }))
         };
-        let drained =
-            async { tokio::time::timeout(DRAIN_LIMIT, Box::pin(drained)).await.map_err(|_| undrained())? };
+        let drained = async {
+            tokio::time::timeout(DRAIN_LIMIT, Box::pin(drained)).await.map_err(|_| not_drained_problem())?
+        };
         match self.in_time(*closed, Box::pin(drained)).await? {
             // To compare all keys takes too long for writers to wait.
-            None if writers.is_some() => Err(refused("it is not known what was written last".to_owned())),
+            None if writers.is_some() => {
+                Err(refusal_problem("it is not known what was written last".to_owned()))
+            }
             copied => Ok((copied, handover)),
         }
     }
@@ -319,7 +327,7 @@ impl Agent {
             return done;
         }
         let trouble = self.shared_report.read().trouble().map(|trouble| format!(" ({})", trouble.text));
-        Err(refused(format!(
+        Err(refusal_problem(format!(
             "the last writes were not copied and compared within {} s{}, and writers wait no longer",
             KEPT_OUT.as_secs(),
             trouble.unwrap_or_default()
@@ -333,14 +341,14 @@ async fn is_fenced(old: &AgentConfig) -> bool {
     else {
         return false;
     };
-    records(&request.source, &request.settings.id).await.is_none_or(|records| records.keys.fenced)
+    read_records(&request.source, &request.settings.id).await.is_none_or(|records| records.keys.fenced)
 }
 
 /// A user's word that writers are stopped is no fence: if one still writes, its next writes would be lost.
 async fn stand_still(pair: &BothSides, request: &RunRequest, since: i64, old: &str) -> Result<(), Problem> {
     match put_since(pair, &request.settings.config, since).await? {
         None => Ok(()),
-        Some(key) => Err(refused(format!(
+        Some(key) => Err(refusal_problem(format!(
             "clients still write to {old}, although its writers were reported as stopped, for example {}",
             shown(&key)
         ))),

@@ -8,7 +8,7 @@ use crate::switchover::loss;
 use crate::switchover::permissions::{self, FenceError, Writers};
 
 /// Keeps writers out of a site that must not be written to, if the file has a fence of roles.
-pub(super) async fn withdraw(config: &AgentConfig, id: &MirrorId, site: &str) -> Result<(), Problem> {
+pub(super) async fn keep_writers_out(config: &AgentConfig, id: &MirrorId, site: &str) -> Result<(), Problem> {
     let failed = |problem: Problem| Problem {
         reason: ProblemReason::FenceRefused,
         message: format!(
@@ -18,7 +18,7 @@ pub(super) async fn withdraw(config: &AgentConfig, id: &MirrorId, site: &str) ->
     };
     let writers: Option<Writers> = writers(config, site).map_err(failed)?;
     // Otherwise this fence would look like that of a switch which can be cancelled.
-    loss::forget(&strongest_access(config, site), id, "unsent")
+    loss::delete_own_key(&strongest_access(config, site), id, "unsent")
         .await
         .map_err(|error| failed(error.into()))?;
     let Some(writers) = writers else { return Ok(()) };

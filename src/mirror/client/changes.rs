@@ -9,7 +9,7 @@ use etcd_client::{Client, Error, ResponseHeader, WatchOptions};
 use quorate_client::error::{EtcdError, classify};
 
 use super::connect::{Access, describe_error, reach};
-use super::target::within;
+use super::target::with_deadline;
 use super::watch::response_of;
 use super::wire::WATCH_BYTES;
 use crate::config::MirrorId;
@@ -19,7 +19,7 @@ use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 /// How long the changes may take to arrive.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// More than this is not kept.
-const MOST_BYTES: usize = 64 << 20;
+const MAX_BYTES: usize = 64 << 20;
 
 /// Changes of mirrored keys, in order.
 #[derive(Clone, Debug)]
@@ -38,23 +38,23 @@ pub async fn changes(
     since: i64,
 ) -> Result<Option<Changes>, String> {
     let client = reach(side).await.map_err(|error| error.to_string())?;
-    match tokio::time::timeout(DEADLINE, read(&client, id, keyspace, since)).await {
+    match tokio::time::timeout(DEADLINE, read_all_changes(&client, id, keyspace, since)).await {
         Err(_) => Ok(None),
         Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
         Ok(changes) => changes.map_err(|error| describe_error(side, &error)),
     }
 }
 
-async fn read(
+async fn read_all_changes(
     client: &Client,
     id: &MirrorId,
     keyspace: &Keyspace,
     since: i64,
 ) -> Result<Option<Changes>, Error> {
     let mark = id.key("mark");
-    let written = within(client.kv_client().put(mark.clone(), "", None)).await?;
+    let written = with_deadline(client.kv_client().put(mark.clone(), "", None)).await?;
     let last = written.header().map_or(0, ResponseHeader::revision);
-    let span = both(keyspace.hull(Side::Source), &mark);
+    let span = extend_span(keyspace.hull(Side::Source), &mark);
     // Begins one revision early, like the watch of the source: see `machine/source.rs`.
     let options =
         WatchOptions::new().with_range(span.range_end()).with_start_revision(since.max(1)).with_fragment();
@@ -78,7 +78,7 @@ async fn read(
                 events.push(event);
             }
         }
-        if bytes > MOST_BYTES {
+        if bytes > MAX_BYTES {
             return Ok(None);
         }
     }
@@ -86,7 +86,7 @@ async fn read(
 }
 
 /// The smallest span that has all of `span` and the key.
-fn both(span: Span, key: &[u8]) -> Span {
+fn extend_span(span: Span, key: &[u8]) -> Span {
     let (start, end) = (span.start.min(key.to_vec()), span.end.map(|end| end.max(next_key(key))));
     Span { start, end }
 }

@@ -8,7 +8,7 @@ use etcd_client::{Client, Error, GetOptions, WatchOptions};
 use quorate_client::error::{EtcdError, classify};
 
 use super::connect::{Access, Connection, reach, request_error};
-use super::target::{read_own, within};
+use super::target::{read_own, with_deadline};
 use crate::config::MirrorId;
 use crate::keyspace::{Keyspace, Side};
 use crate::store::checkpoint::Owner;
@@ -16,7 +16,7 @@ use crate::store::checkpoint::Owner;
 /// How long all requests may take together.
 const DEADLINE: Duration = Duration::from_secs(8);
 /// The first revision that a client can create.
-const FIRST: i64 = 2;
+const FIRST_CLIENT_REVISION: i64 = 2;
 
 /// The compacted revision could not be found out.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub async fn discarded(
             connection.client(source, attempt).await.map_err(|error| InspectError(error.to_string()))?;
         // A single key that the mirror's role may read.
         let key = keyspace.hull(Side::Source).start;
-        ask(&client, key)
+        ask_for_revision(&client, key)
             .await
             .map_err(|error| InspectError(request_error(source, attempt, &error).to_string()))
     };
@@ -42,15 +42,18 @@ pub async fn discarded(
     tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?
 }
 
-async fn ask(client: &Client, key: Vec<u8>) -> Result<i64, Error> {
-    let old = client.kv_client().get(key.clone(), Some(GetOptions::new().with_revision(FIRST))).await;
+async fn ask_for_revision(client: &Client, key: Vec<u8>) -> Result<i64, Error> {
+    let old = client
+        .kv_client()
+        .get(key.clone(), Some(GetOptions::new().with_revision(FIRST_CLIENT_REVISION)))
+        .await;
     match old {
         Ok(_) => return Ok(0),
         Err(error) if classify(&error) == Some(EtcdError::FutureRevision) => return Ok(0),
         Err(error) if classify(&error) == Some(EtcdError::Compacted) => {}
         Err(error) => return Err(error),
     }
-    let options = WatchOptions::new().with_start_revision(FIRST);
+    let options = WatchOptions::new().with_start_revision(FIRST_CLIENT_REVISION);
     let mut watch = client.watch_client().watch(key, Some(options)).await?;
     while let Some(answer) = watch.message().await? {
         if answer.compact_revision() > 0 {
@@ -77,7 +80,7 @@ impl Heads {
 }
 
 /// Where both sides are, for the run with this epoch; `None` if one does not answer.
-pub(crate) async fn heads(
+pub(crate) async fn read_heads(
     source: &Access,
     target: &Access,
     keyspace: &Keyspace,
@@ -86,8 +89,8 @@ pub(crate) async fn heads(
 ) -> Option<Heads> {
     let (source, target) = tokio::try_join!(reach(source), reach(target)).ok()?;
     let (key, options) = (keyspace.hull(Side::Source).start, GetOptions::new().with_keys_only());
-    let read = within(source.kv_client().get(key, Some(options))).await.ok()?;
-    let own = within(read_own(&target, id)).await.ok()?;
+    let read = with_deadline(source.kv_client().get(key, Some(options))).await.ok()?;
+    let own = with_deadline(read_own(&target, id)).await.ok()?;
     let owner = own.owner.as_ref().and_then(|stored| Owner::parse(&stored.value).ok());
     let is_newest = own.owner.iter().chain(&own.checkpoint).any(|stored| stored.modified == own.revision);
     let header = read.header()?;

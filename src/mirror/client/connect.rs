@@ -114,7 +114,7 @@ impl RequestContext {
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, RequestError> {
         let Ok(answer) = tokio::time::timeout(deadline, request).await else {
-            return Err(RequestError::timeout(deadline).at(endpoint(&self.access, self.attempt)));
+            return Err(RequestError::timeout(deadline).at(endpoint_for_attempt(&self.access, self.attempt)));
         };
         answer.map_err(|error| self.request_error(&error))
     }
@@ -132,7 +132,7 @@ pub(crate) async fn pass(wait: Duration) {
 pub async fn reach(access: &Access) -> Result<Client, SideConnectError> {
     let dials: FuturesUnordered<_> =
         access.endpoints.iter().map(|endpoint| reach_at(access, endpoint)).collect();
-    first(dials).await.map(|reached| reached.client)
+    first_reached(dials).await.map(|reached| reached.client)
 }
 
 /// An endpoint that has answered.
@@ -144,13 +144,14 @@ struct Reached {
 
 /// The same for the members behind one endpoint. Other endpoints do not wait for its SRV records.
 async fn reach_at(access: &Access, endpoint: &str) -> Result<Reached, SideConnectError> {
-    let members = members(access, endpoint).await?;
-    let dials: FuturesUnordered<_> = members.iter().map(|member| answering(access, member)).collect();
-    first(dials).await
+    let members = list_members(access, endpoint).await?;
+    let dials: FuturesUnordered<_> =
+        members.iter().map(|member| connect_with_quorum(access, member)).collect();
+    first_reached(dials).await
 }
 
 /// The first client, or all errors. A blank endpoint is used only if no other one answers soon.
-async fn first(
+async fn first_reached(
     mut dials: FuturesUnordered<impl Future<Output = Result<Reached, SideConnectError>>>,
 ) -> Result<Reached, SideConnectError> {
     let mut problems = Vec::new();
@@ -169,7 +170,7 @@ async fn first(
 }
 
 /// A client of an endpoint that has a leader and a quorum.
-async fn answering(access: &Access, member: &Member) -> Result<Reached, SideConnectError> {
+async fn connect_with_quorum(access: &Access, member: &Member) -> Result<Reached, SideConnectError> {
     let client = log_in(access, member).await?;
     let mut kv = client.kv_client();
     let read = kv.get(OWN_KEYS, Some(GetOptions::new().with_prefix().with_count_only()));
@@ -185,7 +186,7 @@ async fn answering(access: &Access, member: &Member) -> Result<Reached, SideConn
 }
 
 /// The status of the member that answers. `None` if etcd tells it to root only: see [`quirks`](super::quirks).
-pub(crate) async fn status(client: &Client) -> Result<Option<StatusResponse>, Error> {
+pub(crate) async fn read_status(client: &Client) -> Result<Option<StatusResponse>, Error> {
     match client.maintenance_client().status().await {
         Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
         answer => answer.map(Some),
@@ -193,32 +194,32 @@ pub(crate) async fn status(client: &Client) -> Result<Option<StatusResponse>, Er
 }
 
 /// The members behind an endpoint.
-async fn members(access: &Access, endpoint: &str) -> Result<Vec<Member>, RequestError> {
+async fn list_members(access: &Access, endpoint: &str) -> Result<Vec<Member>, RequestError> {
     let name = access.server_name.clone();
-    let Some(domain) = discover::domain(endpoint) else {
+    let Some(domain) = discover::srv_domain(endpoint) else {
         return Ok(vec![Member { url: endpoint.to_owned(), name }]);
     };
-    let found = tokio::time::timeout(CONNECT_DEADLINE, discover::members(endpoint, domain)).await;
+    let found = tokio::time::timeout(CONNECT_DEADLINE, discover::resolve_members(endpoint, domain)).await;
     let found = found.unwrap_or_else(|_| Err(format!("DNS was silent for {}s", CONNECT_DEADLINE.as_secs())));
     let urls = found.map_err(|problem| RequestError::new(ErrorKind::Other, problem).at(endpoint))?;
     let name = name.unwrap_or_else(|| domain.to_owned());
     Ok(urls.into_iter().map(|url| Member { url, name: Some(name.clone()) }).collect())
 }
 
-/// Each turn takes the next endpoint, which is the one that [`endpoint`] names. Each round through all endpoints takes the
+/// Each turn takes the next endpoint, which is the one that [`endpoint_for_attempt`] names. Each round through all endpoints takes the
 /// next member behind them.
 async fn connect(access: &Access, attempt: usize) -> Result<Client, RequestError> {
     let none = || RequestError::new(ErrorKind::Other, "no endpoint was given");
     let count = access.endpoints.len().max(1);
     let endpoint = access.endpoints.get(attempt % count).ok_or_else(none)?;
-    let members = members(access, endpoint).await?;
+    let members = list_members(access, endpoint).await?;
     let member = members.get((attempt / count) % members.len().max(1)).ok_or_else(none)?;
     log_in(access, member).await
 }
 
 /// Checks that the files have certificates and a key, without a connection.
 pub async fn check_certificates(access: &Access) -> Result<(), SideConnectError> {
-    Ok(tls(access, None).await.map(drop)?)
+    Ok(tls_options(access, None).await.map(drop)?)
 }
 
 async fn log_in(access: &Access, member: &Member) -> Result<Client, RequestError> {
@@ -229,26 +230,26 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, RequestError
         .with_keep_alive_while_idle(false)
         .with_require_leader(true);
     if endpoint.starts_with("https://") {
-        let tls = tls(access, member.name.as_deref()).await?;
+        let tls = tls_options(access, member.name.as_deref()).await?;
         options = options.with_tls(tls);
     }
-    let Some((user, file)) = &access.user else { return dial(endpoint, options).await };
+    let Some((user, file)) = &access.user else { return dial_endpoint(endpoint, options).await };
     let name = match user {
         UserName::Said(name) => name.clone(),
-        UserName::File(file) => line(file).await?,
+        UserName::File(file) => read_line(file).await?,
     };
-    let known = options.clone().with_user(name, line(file).await?).with_auto_token_refresh(true);
-    match dial(endpoint, known).await {
+    let known = options.clone().with_user(name, read_line(file).await?).with_auto_token_refresh(true);
+    match dial_endpoint(endpoint, known).await {
         // Like etcdctl: auth may be switched off in an emergency.
         Err(error) if error.is(EtcdError::AuthNotEnabled) => {
             tracing::info!("{endpoint}: auth is off, so no user is needed");
-            dial(endpoint, options).await
+            dial_endpoint(endpoint, options).await
         }
         dialled => dialled,
     }
 }
 
-async fn dial(endpoint: &str, options: ConnectOptions) -> Result<Client, RequestError> {
+async fn dial_endpoint(endpoint: &str, options: ConnectOptions) -> Result<Client, RequestError> {
     match tokio::time::timeout(CONNECT_DEADLINE, Client::connect([endpoint], Some(options))).await {
         Err(_) => {
             let message = format!("no connection within {}s", CONNECT_DEADLINE.as_secs());
@@ -259,29 +260,30 @@ async fn dial(endpoint: &str, options: ConnectOptions) -> Result<Client, Request
     }
 }
 
-async fn tls(access: &Access, name: Option<&str>) -> Result<TlsOptions, RequestError> {
+async fn tls_options(access: &Access, name: Option<&str>) -> Result<TlsOptions, RequestError> {
     let mut tls = TlsOptions::new();
     if let Some(name) = name {
         tls = tls.domain_name(name);
     }
     if let Some(file) = &access.authority {
-        tls = tls.ca_certificate(Certificate::from_pem(read(file, credential_files::certificates).await?));
+        tls =
+            tls.ca_certificate(Certificate::from_pem(read_file(file, credential_files::certificates).await?));
     }
     if let Some((certificate, key)) = &access.certificate {
         tls = tls.identity(Identity::from_pem(
-            read(certificate, credential_files::certificates).await?,
-            read(key, credential_files::key).await?,
+            read_file(certificate, credential_files::certificates).await?,
+            read_file(key, credential_files::key).await?,
         ));
     }
     Ok(tls)
 }
 
 /// Content of a file without the newline at its end.
-pub(crate) async fn line(file: &Path) -> Result<String, RequestError> {
-    Ok(read(file, credential_files::text).await?.trim_end().to_owned())
+pub(crate) async fn read_line(file: &Path) -> Result<String, RequestError> {
+    Ok(read_file(file, credential_files::text).await?.trim_end().to_owned())
 }
 
-pub(crate) async fn read(
+pub(crate) async fn read_file(
     file: &Path,
     parse: fn(&[u8]) -> Result<String, InvalidCredentialFile>,
 ) -> Result<String, RequestError> {
@@ -302,13 +304,13 @@ pub(crate) async fn read(
 }
 
 /// The endpoint that this attempt uses.
-fn endpoint(access: &Access, attempt: usize) -> &str {
+fn endpoint_for_attempt(access: &Access, attempt: usize) -> &str {
     access.endpoints.get(attempt % access.endpoints.len().max(1)).map_or("", String::as_str)
 }
 
 /// The error, with the endpoint of this attempt.
 pub(crate) fn request_error(access: &Access, attempt: usize, error: &Error) -> RequestError {
-    RequestError::etcd(error).at(endpoint(access, attempt))
+    RequestError::etcd(error).at(endpoint_for_attempt(access, attempt))
 }
 
 /// The error of a client from [`reach`], in one line.

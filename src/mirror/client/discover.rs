@@ -11,7 +11,7 @@ use domain::resolv::StubResolver;
 /// The marks in the scheme of such an endpoint.
 const MARK: &str = "+srv://";
 /// Most members that an answer may name.
-const MOST: usize = 64;
+const MAX_MEMBERS: usize = 64;
 
 /// Whether an endpoint is encrypted; `None` if no etcd can be dialled at it.
 pub fn is_encrypted(endpoint: &str) -> Option<bool> {
@@ -23,12 +23,12 @@ pub fn is_encrypted(endpoint: &str) -> Option<bool> {
 }
 
 /// The domain of such an endpoint; `None` if the endpoint is the URL of a member.
-pub(crate) fn domain(endpoint: &str) -> Option<&str> {
+pub(crate) fn srv_domain(endpoint: &str) -> Option<&str> {
     Some(endpoint.split_once(MARK)?.1.trim_end_matches('/'))
 }
 
 /// The URLs of its members. Their order stays the same, so that each failed try leads to another one.
-pub(crate) async fn members(endpoint: &str, domain: &str) -> Result<Vec<String>, String> {
+pub(crate) async fn resolve_members(endpoint: &str, domain: &str) -> Result<Vec<String>, String> {
     let scheme = if is_encrypted(endpoint) == Some(true) { "https" } else { "http" };
     look_up(&StubResolver::new(), scheme, domain).await
 }
@@ -40,7 +40,7 @@ async fn look_up(resolver: &StubResolver, scheme: &str, domain: &str) -> Result<
     let found = resolver.lookup_srv(prefix, name, 0).await.map_err(|error| error.to_string())?;
     // Without a record the answer is the domain itself, with the port that was given for this case.
     let records = found.into_iter().flat_map(domain::resolv::lookup::srv::FoundSrvs::into_srvs);
-    let records = records.filter(|record| record.port() != 0).take(MOST);
+    let records = records.filter(|record| record.port() != 0).take(MAX_MEMBERS);
     let mut members: Vec<(u16, String)> = records
         .map(|record| {
             let host = record.target().to_string();
@@ -108,7 +108,10 @@ mod tests {
 
     #[test]
     fn a_domain_is_told_from_a_url() {
-        assert_eq!([domain("https+srv://a.example"), domain("https://a:1")], [Some("a.example"), None]);
+        assert_eq!(
+            [srv_domain("https+srv://a.example"), srv_domain("https://a:1")],
+            [Some("a.example"), None]
+        );
         assert_eq!([is_encrypted("https+srv://a"), is_encrypted("http+srv://a")], [Some(true), Some(false)]);
         assert_eq!([is_encrypted("etcd:2379"), is_encrypted("ftp://a")], [None, None]);
     }

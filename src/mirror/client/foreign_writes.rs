@@ -7,7 +7,7 @@ use etcd_client::{Client, Error, WatchOptions};
 use quorate_etcd::error::EtcdError;
 use tokio::time::MissedTickBehavior;
 
-use super::connect::status;
+use super::connect::read_status;
 use super::quirks::progress_is_exact;
 use super::wire::WATCH_BYTES;
 use crate::config::MirrorId;
@@ -29,7 +29,7 @@ pub(crate) async fn check_gap(
     (from, through): (i64, i64),
 ) -> Result<GapCheck, Error> {
     let unknown = GapCheck { unknown: true, ..GapCheck::default() };
-    if !status(client).await?.is_some_and(|status| progress_is_exact(status.version())) {
+    if !read_status(client).await?.is_some_and(|status| progress_is_exact(status.version())) {
         return Ok(unknown);
     }
     let checkpoint = id.key("checkpoint");
@@ -69,7 +69,7 @@ pub(crate) async fn check_gap(
         created += usize::from(message.created());
         let head = message.header().map_or(0, etcd_client::ResponseHeader::revision);
         if message.watch_id() == STREAM && head >= through {
-            return Ok(found(changes, &ours));
+            return Ok(classify_changes(changes, &ours));
         }
         for kv in message.events().iter().filter_map(etcd_client::Event::kv) {
             let revision = kv.mod_revision();
@@ -84,7 +84,7 @@ pub(crate) async fn check_gap(
     }
 }
 
-fn found(mut changes: Changes, ours: &[i64]) -> GapCheck {
+fn classify_changes(mut changes: Changes, ours: &[i64]) -> GapCheck {
     for revision in ours {
         changes.remove(revision);
     }
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn revisions_with_a_checkpoint_are_the_mirrors_own() {
         let changes = [(4, (2, b"a".to_vec())), (5, (1, b"b".to_vec())), (7, (3, b"c".to_vec()))];
-        let gap = found(changes.into_iter().collect(), &[4, 6]);
+        let gap = classify_changes(changes.into_iter().collect(), &[4, 6]);
         assert_eq!(
             gap,
             GapCheck {
@@ -114,6 +114,6 @@ mod tests {
                 ..GapCheck::default()
             }
         );
-        assert_eq!(found(Changes::new(), &[3]), GapCheck::default());
+        assert_eq!(classify_changes(Changes::new(), &[3]), GapCheck::default());
     }
 }

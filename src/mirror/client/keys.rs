@@ -7,11 +7,11 @@ use etcd_client::{Error, GetOptions, GetResponse, KvClient, ResponseHeader};
 use futures::future::try_join_all;
 use quorate_client::error::{EtcdError, classify};
 
-use super::wire::stored;
+use super::wire::to_own_key;
 use crate::engine::transaction::OwnKey;
 
 /// How often keys are read if their revision is compacted meanwhile.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// Keys at one revision.
 pub(crate) struct Keys {
@@ -23,16 +23,16 @@ pub(crate) struct Keys {
 
 /// Reads keys linearizably, all at the same revision.
 pub(crate) async fn read_keys(kv: &KvClient, keys: &[Vec<u8>]) -> Result<Keys, Error> {
-    read_with(kv, &whole(keys)).await
+    read_with(kv, &single_key_reads(keys)).await
 }
 
-fn whole(keys: &[Vec<u8>]) -> Vec<(Vec<u8>, GetOptions)> {
+fn single_key_reads(keys: &[Vec<u8>]) -> Vec<(Vec<u8>, GetOptions)> {
     keys.iter().map(|key| (key.clone(), GetOptions::new())).collect()
 }
 
 /// The same with options for each key.
 pub(crate) async fn read_with(kv: &KvClient, keys: &[(Vec<u8>, GetOptions)]) -> Result<Keys, Error> {
-    for _ in 1..TRIES {
+    for _ in 1..MAX_ATTEMPTS {
         match read_once(kv, keys).await {
             Err(error) if classify(&error) == Some(EtcdError::Compacted) => {}
             read => return read,
@@ -50,7 +50,7 @@ async fn read_once(kv: &KvClient, keys: &[(Vec<u8>, GetOptions)]) -> Result<Keys
         reads = read_each(kv, keys, revision).await?;
     }
     let cluster = reads.first().and_then(GetResponse::header).map_or(0, ResponseHeader::cluster_id);
-    let values = reads.iter().map(|read| read.kvs().first().map(stored)).collect();
+    let values = reads.iter().map(|read| read.kvs().first().map(to_own_key)).collect();
     Ok(Keys { cluster, revision, values })
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn read_at(
     keys: &[Vec<u8>],
     revision: i64,
 ) -> Result<Vec<GetResponse>, Error> {
-    read_each(kv, &whole(keys), revision).await
+    read_each(kv, &single_key_reads(keys), revision).await
 }
 
 async fn read_each(

@@ -20,7 +20,7 @@ use crate::keyspace::{Keyspace, Side};
 /// How long all leases of a request may take on one side: a lease lives at least 2 s, and usually far longer.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Number of concurrent lease requests.
-const TOGETHER: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// TTL of a target lease that the source no longer has. The deletes of its keys will arrive soon.
 const PASSING_SECONDS: i64 = 60;
 
@@ -73,11 +73,11 @@ impl Lessor {
         let task = tokio::spawn(async move {
             let (answer, failure) = match request {
                 LeaseRequest::Grant(ids) => {
-                    let (granted, failure) = grant(&source, &target, ids).await;
+                    let (granted, failure) = grant_leases(&source, &target, ids).await;
                     (LeaseAnswer::Granted(granted), failure)
                 }
                 LeaseRequest::Keep(ids) => {
-                    let (kept, failure) = keep(&target, ids).await;
+                    let (kept, failure) = keep_leases_alive(&target, ids).await;
                     (LeaseAnswer::Kept(kept), failure)
                 }
                 LeaseRequest::Look(ids) => {
@@ -131,7 +131,7 @@ impl SideClient {
         };
         let (mut answers, mut failure) = (Vec::new(), None);
         let asked = futures::stream::iter(items).map(|item| ask(client.lease_client(), item));
-        let mut asked = asked.buffer_unordered(TOGETHER);
+        let mut asked = asked.buffer_unordered(MAX_CONCURRENT_REQUESTS);
         let all = async {
             while let Some(answer) = asked.next().await {
                 match answer {
@@ -141,7 +141,7 @@ impl SideClient {
             }
         };
         if tokio::time::timeout(DEADLINE, all).await.is_err() {
-            failure = Some(self.failed(&late()));
+            failure = Some(self.failed(&deadline_error()));
         }
         (answers, failure)
     }
@@ -152,21 +152,21 @@ impl SideClient {
         let mut kv = client.kv_client();
         let read = kv.get(key, Some(GetOptions::new().with_keys_only()));
         match tokio::time::timeout(DEADLINE, read).await {
-            Err(_) => Err(self.failed(&late())),
+            Err(_) => Err(self.failed(&deadline_error())),
             Ok(Err(error)) => Err(self.failed(&error)),
             Ok(Ok(answer)) => Ok(answer.header().map_or(0, etcd_client::ResponseHeader::revision)),
         }
     }
 }
 
-fn late() -> Error {
+fn deadline_error() -> Error {
     Error::Internal(format!("leases: no answer within {}s", DEADLINE.as_secs()))
 }
 
 /// Creates leases in the target with the TTLs of the source's. A lease that already exists is renewed.
-async fn grant(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> Round<(i64, i64)> {
+async fn grant_leases(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> Round<(i64, i64)> {
     let lives = |mut leases: LeaseClient, id| async move {
-        let seconds = life(&mut leases, id).await?;
+        let seconds = read_ttl(&mut leases, id).await?;
         Ok((id, if seconds > 0 { seconds } else { PASSING_SECONDS }))
     };
     let (lives, unknown) = source.each(ids, lives).await;
@@ -174,9 +174,10 @@ async fn grant(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> Round
         match leases.grant(seconds, Some(LeaseGrantOptions::new().with_id(id))).await {
             Ok(granted) => Ok((id, granted.ttl())),
             Err(error)
-                if classify(&error) == Some(EtcdError::LeaseExists) && renew(&mut leases, id).await? =>
+                if classify(&error) == Some(EtcdError::LeaseExists)
+                    && renew_lease(&mut leases, id).await? =>
             {
-                Ok((id, life(&mut leases, id).await?))
+                Ok((id, read_ttl(&mut leases, id).await?))
             }
             Err(error) => Err(error),
         }
@@ -186,11 +187,11 @@ async fn grant(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> Round
 }
 
 /// Keeps leases of the target alive.
-async fn keep(target: &SideClient, ids: Vec<(i64, i64)>) -> Round<(i64, i64)> {
+async fn keep_leases_alive(target: &SideClient, ids: Vec<(i64, i64)>) -> Round<(i64, i64)> {
     let keep = |mut leases: LeaseClient, (id, seconds)| async move {
-        let seconds = match (renew(&mut leases, id).await?, seconds) {
+        let seconds = match (renew_lease(&mut leases, id).await?, seconds) {
             (false, _) => 0,
-            (true, 0) => life(&mut leases, id).await?,
+            (true, 0) => read_ttl(&mut leases, id).await?,
             (true, seconds) => seconds,
         };
         Ok((id, seconds))
@@ -210,7 +211,8 @@ async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<
     if let Err(failure) = source.read(key.clone()).await {
         return (Vec::new(), 0, Some(failure));
     }
-    let check_expiry = |mut leases: LeaseClient, id| async move { Ok((id, life(&mut leases, id).await?)) };
+    let check_expiry =
+        |mut leases: LeaseClient, id| async move { Ok((id, read_ttl(&mut leases, id).await?)) };
     let (lives, failure) = source.each(ids, check_expiry).await;
     match source.read(key).await {
         Ok(revision) => {
@@ -222,7 +224,7 @@ async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<
 }
 
 /// Renews a lease; `false` if it does not exist.
-pub(crate) async fn renew(leases: &mut LeaseClient, id: i64) -> Result<bool, Error> {
+pub(crate) async fn renew_lease(leases: &mut LeaseClient, id: i64) -> Result<bool, Error> {
     match leases.keep_alive(id).await {
         Ok(_) => Ok(true),
         Err(error) if classify(&error) == Some(EtcdError::LeaseNotFound) => Ok(false),
@@ -231,6 +233,6 @@ pub(crate) async fn renew(leases: &mut LeaseClient, id: i64) -> Result<bool, Err
 }
 
 /// TTL of a lease; 0 if it does not exist. An expired lease whose keys are not deleted yet still exists.
-async fn life(leases: &mut LeaseClient, id: i64) -> Result<i64, Error> {
+async fn read_ttl(leases: &mut LeaseClient, id: i64) -> Result<i64, Error> {
     Ok(leases.time_to_live(id, None).await?.granted_ttl().max(0))
 }

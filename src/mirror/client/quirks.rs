@@ -67,7 +67,7 @@ pub(crate) fn checks_renewals(version: &str) -> bool {
 }
 
 /// What a user must know about a source of this version.
-pub(crate) fn warnings(version: &str) -> Vec<String> {
+pub(crate) fn version_warnings(version: &str) -> Vec<String> {
     let warning = |source: &str, quirk: &Quirk| {
         format!("{source} {}. So {}. Upgrade it to {WITHOUT_QUIRKS}", quirk.does, quirk.answer)
     };
@@ -99,6 +99,6 @@ mod tests {
         }
         let versions = ["", "3.5.12", "3.5.13", "3.5.16"];
         assert_eq!(versions.map(progress_is_exact), [false, false, true, true]);
-        assert_eq!(versions.map(|version| warnings(version).len()), [1, 2, 1, 0]);
+        assert_eq!(versions.map(|version| version_warnings(version).len()), [1, 2, 1, 0]);
     }
 }

@@ -10,12 +10,12 @@ use quorate_etcd::error::EtcdError;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::connect::{Access, Connection, RequestContext, status};
+use super::connect::{Access, Connection, RequestContext, read_status};
 use super::error::{ErrorKind, RequestError};
 use super::keys::read_keys;
-use super::target::counted;
+use super::target::count_keys;
 use super::watch::{ANSWERS, Listener, Watch};
-use super::wire::{PAGE_BYTES, Reply, page_of, range};
+use super::wire::{PAGE_BYTES, Reply, page_of, range_options};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Event, SeenSite, SourceSample, Watchers};
 use crate::engine::resync::Page;
@@ -30,7 +30,7 @@ const SPARE_AFTER: Duration = Duration::from_secs(1);
 /// Deadline of a page, long enough for a slow network.
 pub(crate) const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// Owners that are read at the same time.
-const OWNERS: usize = 64;
+const MAX_CONCURRENT_OWNER_READS: usize = 64;
 
 pub(crate) struct Source {
     access: Access,
@@ -154,7 +154,7 @@ impl Source {
             let client = context.client().await.ok()?;
             let mut count = 0;
             for span in spans {
-                count += counted(&client, span).await.ok()?;
+                count += count_keys(&client, span).await.ok()?;
             }
             Some(count)
         }
@@ -197,7 +197,7 @@ impl RequestContext {
         let read = self.within(PROBE_DEADLINE, kv.get(key, Some(GetOptions::new().with_keys_only()))).await?;
         let (site, claims) = tokio::join!(self.site(kv.clone(), site), self.claims(kv));
         let (site, claims) = (site?, claims?);
-        let status = self.within(PROBE_DEADLINE, status(&client)).await?;
+        let status = self.within(PROBE_DEADLINE, read_status(&client)).await?;
         let header =
             read.header().ok_or_else(|| RequestError::new(ErrorKind::Other, "an answer without a header"))?;
         // A balancer may have sent a new connection to a member that lags, which would look like a restored source.
@@ -218,7 +218,7 @@ impl RequestContext {
     }
 
     async fn site(&self, mut kv: KvClient, key: Vec<u8>) -> Result<SeenSite, RequestError> {
-        let read = permitted(self.within(PROBE_DEADLINE, kv.get(key, None)).await)?;
+        let read = answer_if_permitted(self.within(PROBE_DEADLINE, kv.get(key, None)).await)?;
         let value = |read: GetResponse| read.kvs().first().map(|kv| kv.value().to_vec());
         Ok(read.map_or(SeenSite::Unreadable, |read| value(read).map_or(SeenSite::Absent, SeenSite::Value)))
     }
@@ -226,18 +226,20 @@ impl RequestContext {
     /// Claims of the mirrors that copy into the source, except promoted ones, which copy nothing any more. `None` if
     /// they cannot be read or come from a newer release.
     async fn claims(&self, mut kv: KvClient) -> Result<Option<Claims>, RequestError> {
-        let read = permitted(self.within(PROBE_DEADLINE, kv.get(claims_key(), None)).await)?;
+        let read = answer_if_permitted(self.within(PROBE_DEADLINE, kv.get(claims_key(), None)).await)?;
         let Some(read) = read else { return Ok(None) };
         let Some(stored) = read.kvs().first() else { return Ok(Some(Claims::new())) };
         let Ok(mut claims) = parse_claims(stored.value()) else { return Ok(None) };
         let ids: Vec<MirrorId> = claims.keys().filter_map(|id| MirrorId::new(id).ok()).collect();
-        for ids in ids.chunks(OWNERS) {
+        for ids in ids.chunks(MAX_CONCURRENT_OWNER_READS) {
             let keys: Vec<Vec<u8>> = ids.iter().map(|id| id.key("owner")).collect();
-            let Some(owners) = permitted(self.within(PROBE_DEADLINE, read_keys(&kv, &keys)).await)? else {
+            let Some(owners) = answer_if_permitted(self.within(PROBE_DEADLINE, read_keys(&kv, &keys)).await)?
+            else {
                 return Ok(None);
             };
             let owners = owners.values;
-            for (id, _) in ids.iter().zip(owners).filter(|(_, owner)| owner.as_ref().is_some_and(promoted)) {
+            for (id, _) in ids.iter().zip(owners).filter(|(_, owner)| owner.as_ref().is_some_and(is_promoted))
+            {
                 claims.remove(id.as_str());
             }
         }
@@ -255,12 +257,14 @@ impl RequestContext {
     async fn page(&self, span: Span, keys: usize) -> Result<Page, RequestError> {
         let client = self.client().await?;
         let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
-        self.within(PAGE_DEADLINE, kv.get(span.start.clone(), Some(range(&span, keys)))).await.map(page_of)
+        self.within(PAGE_DEADLINE, kv.get(span.start.clone(), Some(range_options(&span, keys))))
+            .await
+            .map(page_of)
     }
 }
 
 /// An answer; `None` if the user's role lacks the permission.
-fn permitted<T>(answer: Result<T, RequestError>) -> Result<Option<T>, RequestError> {
+fn answer_if_permitted<T>(answer: Result<T, RequestError>) -> Result<Option<T>, RequestError> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
         Err(problem) if problem.is(EtcdError::PermissionDenied) => Ok(None),
@@ -268,6 +272,6 @@ fn permitted<T>(answer: Result<T, RequestError>) -> Result<Option<T>, RequestErr
     }
 }
 
-fn promoted(owner: &OwnKey) -> bool {
+fn is_promoted(owner: &OwnKey) -> bool {
     Owner::parse(&owner.value).is_ok_and(|owner| owner.role == Role::Promoted)
 }

@@ -8,7 +8,7 @@ use quorate_etcd::ClusterId;
 use tokio::time::{Instant, timeout_at};
 
 use super::connect::{Access, OTHERS, reach};
-use super::target::within;
+use super::target::with_deadline;
 use crate::config::MirrorId;
 use crate::store::checkpoint::Checkpoint;
 
@@ -23,25 +23,29 @@ type Answers<'a> = BTreeMap<&'a String, Answer>;
 
 /// Source and target without their stray endpoints. The target is the cluster with the checkpoint, and the source the one that
 /// the checkpoint names. It fails if the endpoints of a side disagree and none of them is the recorded cluster.
-pub(crate) async fn sift(source: &Access, target: &Access, id: &MirrorId) -> Result<[Access; 2], String> {
+pub(crate) async fn remove_stray_endpoints(
+    source: &Access,
+    target: &Access,
+    id: &MirrorId,
+) -> Result<[Access; 2], String> {
     if source.endpoints.len() < 2 && target.endpoints.len() < 2 {
         return Ok([source.clone(), target.clone()]);
     }
-    let (sources, targets) = tokio::join!(ask(source, id), ask(target, id));
+    let (sources, targets) = tokio::join!(ask_all_endpoints(source, id), ask_all_endpoints(target, id));
     let recorded = targets.values().find(|answer| answer.copies.is_some());
     Ok([
-        keep("source", source, &sources, recorded.and_then(|answer| answer.copies))?,
-        keep("target", target, &targets, recorded.map(|answer| answer.cluster))?,
+        keep_matching_endpoints("source", source, &sources, recorded.and_then(|answer| answer.copies))?,
+        keep_matching_endpoints("target", target, &targets, recorded.map(|answer| answer.cluster))?,
     ])
 }
 
 /// Asks all endpoints. After the first answer the others have only a moment, so that a member that is down delays little.
-async fn ask<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
+async fn ask_all_endpoints<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
     let asked = side.endpoints.iter().map(async |endpoint| {
         let client = reach(&Access { endpoints: vec![endpoint.clone()], ..side.clone() }).await.ok()?;
-        let Ok(read) = within(client.kv_client().get(id.key("checkpoint"), None)).await else {
+        let Ok(read) = with_deadline(client.kv_client().get(id.key("checkpoint"), None)).await else {
             // The user of a source may lack the permission for the mirror's own keys.
-            let members = within(client.cluster_client().member_list()).await.ok()?;
+            let members = with_deadline(client.cluster_client().member_list()).await.ok()?;
             return Some((
                 endpoint,
                 Answer { cluster: ClusterId(members.header()?.cluster_id()), copies: None },
@@ -62,7 +66,12 @@ async fn ask<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
     answers
 }
 
-fn keep(name: &str, side: &Access, answers: &Answers, recorded: Option<ClusterId>) -> Result<Access, String> {
+fn keep_matching_endpoints(
+    name: &str,
+    side: &Access,
+    answers: &Answers,
+    recorded: Option<ClusterId>,
+) -> Result<Access, String> {
     let clusters = || answers.values().map(|answer| answer.cluster);
     if clusters().min() == clusters().max() {
         return Ok(side.clone());

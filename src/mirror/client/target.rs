@@ -16,7 +16,7 @@ use super::connect::{Access, Connection, RequestContext};
 use super::error::{RequestError, timeout_error};
 use super::foreign_writes::check_gap;
 use super::keys::{Keys, read_keys};
-use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range};
+use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range_options};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Command, Event, Own, Refusal};
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
@@ -27,9 +27,9 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(12);
 const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// The slowest line that is expected, in bytes a second: a transaction may take so much longer. A connection that is dead
 /// ends sooner, by its keep-alives.
-const SLOWEST: u64 = 16 << 10;
+const MIN_BYTES_PER_SECOND: u64 = 16 << 10;
 /// Holding leases that are granted at the same time.
-const TOGETHER: usize = 32;
+const MAX_CONCURRENT_GRANTS: usize = 32;
 /// The longest TTL that etcd grants: 285 years.
 pub(crate) const HOLDING_SECONDS: i64 = 9_000_000_000;
 
@@ -76,18 +76,18 @@ impl Target {
         let (access, connection, attempt) = (self.access.clone(), self.connection.clone(), self.attempt);
         let context = RequestContext { access, connection, attempt, wait };
         let (id, keyspace, replies) = (self.id.clone(), self.keyspace.clone(), self.replies.clone());
-        let (lost, deadline) = (lost(&command), deadline(&command));
+        let (lost, deadline) = (no_answer_event(&command), deadline_for(&command));
         let task = tokio::spawn(async move {
             let answer = match context.client().await {
                 Ok(client) => {
-                    let asked = ask(client, &id, &keyspace, command, owner, deadline);
+                    let asked = send_command(client, &id, &keyspace, command, owner, deadline);
                     context.within(PAGE_DEADLINE.max(deadline), asked).await
                 }
                 Err(problem) => Err(problem),
             };
             let event = match answer {
                 Ok(event) => (event, None),
-                Err(problem) => (failure(lost, &problem), Some(problem)),
+                Err(problem) => (failure_event(lost, &problem), Some(problem)),
             };
             // Sending fails only when the mirror has ended.
             drop(replies.send(event).await);
@@ -103,7 +103,7 @@ impl Target {
     }
 }
 
-async fn ask(
+async fn send_command(
     client: Client,
     id: &MirrorId,
     keyspace: &Keyspace,
@@ -113,14 +113,14 @@ async fn ask(
 ) -> Result<Event, Error> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
     match command {
-        Command::ReadOwn => within(read_own(&client, id)).await.map(Event::Own),
+        Command::ReadOwn => with_deadline(read_own(&client, id)).await.map(Event::Own),
         Command::Commit(transaction) => {
-            let answer = within_time(deadline, kv.txn(txn(transaction, id.parking()))).await?;
+            let answer = within_time(deadline, kv.txn(to_etcd_txn(transaction, id.parking()))).await?;
             Ok(Event::Committed(answer_of(&answer)))
         }
         Command::ReadTarget(number, span, keys) => {
             // Two reads, not a transaction: `keys` says why.
-            let page = page_of(kv.get(span.start.clone(), Some(range(&span, keys))).await?);
+            let page = page_of(kv.get(span.start.clone(), Some(range_options(&span, keys))).await?);
             if let Some(owner) = owner {
                 let then = GetOptions::new().with_revision(page.revision);
                 let read = kv.get(id.key("owner"), Some(then)).await?;
@@ -133,7 +133,7 @@ async fn ask(
         Command::CountTarget => {
             let mut count = 0;
             for span in keyspace.spans(Side::Target) {
-                count += counted(&client, span).await?;
+                count += count_keys(&client, span).await?;
             }
             Ok(Event::TargetCount(count))
         }
@@ -155,31 +155,31 @@ async fn ask(
 /// Grants the holding leases that do not exist yet.
 async fn grant_holding_leases(client: &Client, holding: HoldingLeases) -> Result<(), Error> {
     // If they may not be listed, all are granted.
-    let known = within(client.lease_client().leases()).await;
+    let known = with_deadline(client.lease_client().leases()).await;
     let known: BTreeSet<i64> =
         known.map(|known| known.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
     let missing = holding.ids().filter(|id| !known.contains(id)).map(|id| {
         let mut leases = client.lease_client();
         async move {
             let options = LeaseGrantOptions::new().with_id(id);
-            match within(leases.grant(HOLDING_SECONDS, Some(options))).await {
+            match with_deadline(leases.grant(HOLDING_SECONDS, Some(options))).await {
                 Err(error) if classify(&error) == Some(EtcdError::LeaseExists) => Ok(()),
                 granted => granted.map(drop),
             }
         }
     });
-    futures::stream::iter(missing).buffer_unordered(TOGETHER).try_collect().await
+    futures::stream::iter(missing).buffer_unordered(MAX_CONCURRENT_GRANTS).try_collect().await
 }
 
 /// How long a request may take. That of a transaction grows with its size, because a large value or revision
 /// cannot be halved.
-fn deadline(command: &Command) -> Duration {
+fn deadline_for(command: &Command) -> Duration {
     let Command::Commit(transaction) = command else { return DEADLINE };
-    DEADLINE + Duration::from_secs(transaction.size().1 / SLOWEST)
+    DEADLINE + Duration::from_secs(transaction.size().1 / MIN_BYTES_PER_SECOND)
 }
 
 /// Runs a request with the usual deadline. It is boxed, because every caller's future would otherwise contain it several times.
-pub(crate) fn within<T>(
+pub(crate) fn with_deadline<T>(
     request: impl Future<Output = Result<T, Error>>,
 ) -> impl Future<Output = Result<T, Error>> {
     within_time(DEADLINE, Box::pin(request))
@@ -196,9 +196,9 @@ async fn within_time<T>(
 }
 
 /// Counts the keys in a range of one side.
-pub(crate) async fn counted(client: &Client, span: Span) -> Result<u64, Error> {
+pub(crate) async fn count_keys(client: &Client, span: Span) -> Result<u64, Error> {
     let options = GetOptions::new().with_range(span.range_end()).with_count_only();
-    let answer = within(client.kv_client().get(span.start, Some(options))).await?;
+    let answer = with_deadline(client.kv_client().get(span.start, Some(options))).await?;
     Ok(u64::try_from(answer.count()).unwrap_or(0))
 }
 
@@ -212,7 +212,7 @@ pub async fn read_own(client: &Client, id: &MirrorId) -> Result<Own, Error> {
 }
 
 /// The event for a request without an answer.
-fn lost(command: &Command) -> Event {
+fn no_answer_event(command: &Command) -> Event {
     if let Command::ReadTarget(number, ..) = command {
         Event::TargetPageLost(*number)
     } else if let Command::Look { number, .. } = command {
@@ -223,8 +223,8 @@ fn lost(command: &Command) -> Event {
 }
 
 /// The event for a failed request.
-fn failure(lost: Event, problem: &RequestError) -> Event {
-    match (lost, refusal(problem)) {
+fn failure_event(lost: Event, problem: &RequestError) -> Event {
+    match (lost, to_refusal(problem)) {
         // Compacted: the page took so long that its owner could no longer be read.
         (Event::TargetPageLost(number), _)
             if problem.needs_smaller_page() || problem.is(EtcdError::Compacted) =>
@@ -236,7 +236,7 @@ fn failure(lost: Event, problem: &RequestError) -> Event {
     }
 }
 
-fn refusal(problem: &RequestError) -> Option<Refusal> {
+fn to_refusal(problem: &RequestError) -> Option<Refusal> {
     let refusals = [
         (EtcdError::TooManyOperations, Refusal::TooManyOperations),
         (EtcdError::RequestTooLarge, Refusal::TooLarge),
@@ -245,18 +245,18 @@ fn refusal(problem: &RequestError) -> Option<Refusal> {
     refusals.into_iter().find(|(error, _)| problem.is(*error)).map(|(_, refusal)| refusal)
 }
 
-fn txn(transaction: Transaction, holding: HoldingLeases) -> Txn {
+fn to_etcd_txn(transaction: Transaction, holding: HoldingLeases) -> Txn {
     let Transaction { when, then, otherwise } = transaction;
-    let ops = |nodes: Vec<Node>| nodes.into_iter().map(|node| op(node, holding)).collect::<Vec<_>>();
+    let ops = |nodes: Vec<Node>| nodes.into_iter().map(|node| to_etcd_op(node, holding)).collect::<Vec<_>>();
     let mut txn = Txn::new();
     if !when.is_empty() {
-        txn = txn.when(when.into_iter().map(compare).collect::<Vec<_>>());
+        txn = txn.when(when.into_iter().map(to_etcd_compare).collect::<Vec<_>>());
     }
     txn = txn.and_then(ops(then));
     if otherwise.is_empty() { txn } else { txn.or_else(ops(otherwise)) }
 }
 
-fn compare(guard: Guard) -> Compare {
+fn to_etcd_compare(guard: Guard) -> Compare {
     match guard {
         Guard::Value(key, value) => Compare::value(key, CompareOp::Equal, value),
         Guard::Created(key, revision) => Compare::create_revision(key, CompareOp::Equal, revision),
@@ -265,7 +265,7 @@ fn compare(guard: Guard) -> Compare {
     }
 }
 
-fn op(node: Node, holding: HoldingLeases) -> TxnOp {
+fn to_etcd_op(node: Node, holding: HoldingLeases) -> TxnOp {
     match node {
         Node::Put { key, value, lease } => {
             let id = match lease {
@@ -277,7 +277,7 @@ fn op(node: Node, holding: HoldingLeases) -> TxnOp {
         }
         Node::Delete(key) => TxnOp::delete(key, None),
         Node::Get(key) => TxnOp::get(key, None),
-        Node::Nested(nested) => TxnOp::txn(txn(nested, holding)),
+        Node::Nested(nested) => TxnOp::txn(to_etcd_txn(nested, holding)),
     }
 }
 
@@ -288,17 +288,21 @@ mod tests {
     #[test]
     fn a_slow_line_gets_smaller_pages_and_more_time_for_transactions() {
         let late = RequestError::timeout(PAGE_DEADLINE);
-        assert_eq!(failure(Event::TargetPageLost(1), &late), Event::TargetPageTooLarge(1));
-        assert_eq!(failure(Event::TargetSilent, &late), Event::TargetSilent, "it may still take effect");
+        assert_eq!(failure_event(Event::TargetPageLost(1), &late), Event::TargetPageTooLarge(1));
+        assert_eq!(
+            failure_event(Event::TargetSilent, &late),
+            Event::TargetSilent,
+            "it may still take effect"
+        );
         let put = Node::Put { key: b"k".to_vec(), value: vec![0; 1 << 20], lease: Lease::None };
         let commit = Command::Commit(Transaction { then: vec![put], ..Transaction::default() });
-        assert!(deadline(&commit) > Duration::from_secs(52), "1 MiB at 20 kB a second");
+        assert!(deadline_for(&commit) > Duration::from_secs(52), "1 MiB at 20 kB a second");
     }
 
     #[test]
     fn a_proxy_that_refuses_the_size_gets_a_smaller_transaction() {
         let message = "grpc-status header missing, mapped from HTTP status code 413";
         let error = RequestError::etcd(&Error::Internal(message.to_owned()));
-        assert_eq!(failure(Event::TargetSilent, &error), Event::Refused(Refusal::TooLarge));
+        assert_eq!(failure_event(Event::TargetSilent, &error), Event::Refused(Refusal::TooLarge));
     }
 }

@@ -126,7 +126,7 @@ impl RequestContext {
     ) -> Result<(), RequestError> {
         let client = self.client().await?;
         let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
-        let opened = watches.watch(span.start.clone(), Some(options(span, watch.from)));
+        let opened = watches.watch(span.start.clone(), Some(watch_options(span, watch.from)));
         let mut stream = self.within(WATCH_DEADLINE, opened).await?;
         loop {
             let Ok(room) = watch_replies.reserve().await else { return Ok(()) };
@@ -197,7 +197,7 @@ impl RequestContext {
     }
 }
 
-fn options(span: &Span, from: i64) -> WatchOptions {
+fn watch_options(span: &Span, from: i64) -> WatchOptions {
     let options = WatchOptions::new().with_range(span.range_end()).with_start_revision(from);
     options.with_progress_notify().with_fragment()
 }

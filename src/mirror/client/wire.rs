@@ -18,7 +18,7 @@ pub(crate) const WATCH_BYTES: usize = 1 << 30;
 pub(crate) type Reply = (Event, Option<RequestError>);
 
 /// Options for a linearizable read of a key range.
-pub(crate) fn range(span: &Span, keys: usize) -> GetOptions {
+pub(crate) fn range_options(span: &Span, keys: usize) -> GetOptions {
     GetOptions::new().with_range(span.range_end()).with_limit(i64::try_from(keys).unwrap_or(i64::MAX))
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn page_of(mut answer: GetResponse) -> Page {
 pub(crate) fn answer_of(answer: &TxnResponse) -> TxnAnswer {
     let results = answer.op_responses().into_iter().map(|result| match result {
         TxnOpResponse::Put(_) | TxnOpResponse::Delete(_) => Outcome::Written,
-        TxnOpResponse::Get(read) => Outcome::Read(read.kvs().first().map(stored)),
+        TxnOpResponse::Get(read) => Outcome::Read(read.kvs().first().map(to_own_key)),
         TxnOpResponse::Txn(nested) => Outcome::Nested(answer_of(&nested)),
     });
     TxnAnswer {
@@ -46,6 +46,6 @@ pub(crate) fn answer_of(answer: &TxnResponse) -> TxnAnswer {
     }
 }
 
-pub(super) fn stored(kv: &KeyValue) -> OwnKey {
+pub(super) fn to_own_key(kv: &KeyValue) -> OwnKey {
     OwnKey { value: kv.value().to_vec(), modified: kv.mod_revision() }
 }

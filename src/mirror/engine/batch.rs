@@ -93,9 +93,9 @@ pub fn gather(
     let Some(first) = waiting.front() else { return Batch::default() };
     let ops = last_of_each(first.ops(keyspace, leases));
     let whole = capacity(limits.level, false);
-    let mut size = bytes(&ops);
+    let mut size = size_in_bytes(&ops);
     if offset > 0 || ops.len() > whole || size > limits.hard_bytes {
-        return part(first.revision, ops, offset, limits);
+        return partial_batch(first.revision, ops, offset, limits);
     }
     // With more changes waiting than fit, the mirror is behind; then throughput matters more than latency.
     let behind = waiting.len() > limits.stream_operations;
@@ -104,7 +104,7 @@ pub fn gather(
     for revision in waiting.iter().skip(1) {
         let next = revision.ops(keyspace, leases);
         // A key that changes repeatedly is counted each time, so the size is rather over- than underestimated.
-        size += bytes(&next);
+        size += size_in_bytes(&next);
         if size > limits.bytes || !has_room(&mut batch.ops, next.len(), most) {
             break;
         }
@@ -128,7 +128,7 @@ fn has_room(ops: &mut Vec<Op>, more: usize, most: usize) -> bool {
 
 /// A part of a revision that is too large for one transaction. Changes are sorted by key, so that a count tells which
 /// ones are done.
-fn part(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) -> Batch {
+fn partial_batch(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) -> Batch {
     let most = limits.stream_operations.min(capacity(limits.level, false));
     let mut size = 0;
     let mut rest = ops.into_iter().skip(offset).peekable();
@@ -159,7 +159,7 @@ pub fn fitting<'a>(ops: impl Iterator<Item = &'a Op>, limits: &Limits) -> usize 
     count
 }
 
-fn bytes(ops: &[Op]) -> usize {
+fn size_in_bytes(ops: &[Op]) -> usize {
     ops.iter().map(Op::bytes).sum()
 }
 

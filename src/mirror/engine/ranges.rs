@@ -4,14 +4,14 @@
 //! until then nothing of a long history could be handed on, and all of it would have to be kept.
 //!
 //! - **Invariant (I4):** a revision is handed on when every range has passed it, with the changes of all of them.
-//! - A range that is ahead is not read while [`MOST_BYTES`] are kept. So memory does not grow with the history.
+//! - A range that is ahead is not read while [`MAX_BYTES`] are kept. So memory does not grow with the history.
 
 use std::collections::BTreeMap;
 
 use super::assembler::{Response, WatchEvent};
 
 /// Changes that are kept before the ranges that are ahead have to wait.
-const MOST_BYTES: usize = 8 << 20;
+const MAX_BYTES: usize = 8 << 20;
 
 /// All ranges of a watch.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Ranges {
     /// Whether to read the answers of a range now.
     pub fn wants(&self, range: usize) -> bool {
         let last = self.open.iter().map(|range| range.whole).min();
-        self.kept_bytes < MOST_BYTES || self.open.get(range).map(|range| range.whole) == last
+        self.kept_bytes < MAX_BYTES || self.open.get(range).map(|range| range.whole) == last
     }
 
     /// Takes an answer of a range; returns answers as a single watch gives them.

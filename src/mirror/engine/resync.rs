@@ -113,8 +113,8 @@ pub fn compare(
     source: &[PageEntry],
     target: &[PageEntry],
 ) -> Result<Compared, Nameless> {
-    let mut source = mirrored(source, |key| keyspace.of_source(key))?.into_iter();
-    let mut target = mirrored(target, |key| keyspace.of_target(key))?.into_iter();
+    let mut source = mirrored_entries(source, |key| keyspace.of_source(key))?.into_iter();
+    let mut target = mirrored_entries(target, |key| keyspace.of_target(key))?.into_iter();
     let mut compared = Compared::default();
     let (mut here, mut there) = (next_kept(&mut source, leases), target.next());
     loop {
@@ -179,7 +179,7 @@ impl Compared {
 }
 
 /// The mirrored entries with their names on the other side.
-fn mirrored(
+fn mirrored_entries(
     entries: &[PageEntry],
     fate: impl Fn(&[u8]) -> Fate,
 ) -> Result<Vec<(&PageEntry, Vec<u8>)>, Nameless> {
@@ -236,16 +236,16 @@ pub fn remedy(
     let key = differing.target.clone();
     let own = owned.has(&key, differing.modified);
     match &differing.difference {
-        Difference::Missing(entry) if own => Some(put(key, entry, leases)),
+        Difference::Missing(entry) if own => Some(put_op(key, entry, leases)),
         Difference::Missing(entry) => {
             Some(Op::Add { key, value: entry.value.clone(), lease: leases.of(entry.lease) })
         }
-        Difference::Differing(entry) => (own || policy.overwrite).then(|| put(key, entry, leases)),
+        Difference::Differing(entry) => (own || policy.overwrite).then(|| put_op(key, entry, leases)),
         Difference::Extra => (own || policy.prune).then_some(Op::Delete(key)),
     }
 }
 
-fn put(key: Vec<u8>, entry: &PageEntry, leases: LeasePolicy) -> Op {
+fn put_op(key: Vec<u8>, entry: &PageEntry, leases: LeasePolicy) -> Op {
     Op::Put { key, value: entry.value.clone(), lease: leases.of(entry.lease) }
 }
 

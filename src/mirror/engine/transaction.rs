@@ -166,25 +166,25 @@ impl Op {
 }
 
 /// Operations on the top level beside the data: the checkpoint.
-const RESERVED: usize = 1;
+const RESERVED_OPS: usize = 1;
 
 /// The lowest `--max-txn-ops` with room for three conditions. Starting a mirror needs more.
 pub const LEAST_LEVEL: usize = 3;
 
 /// How many changes fit into one transaction with the target's `--max-txn-ops`. Conditional puts need one more level.
 pub fn capacity(level: usize, adding: bool) -> usize {
-    let (groups, size) = shape(level, adding);
-    (groups * size).max(flat(level, adding)).max(1)
+    let (groups, size) = nested_shape(level, adding);
+    (groups * size).max(flat_capacity(level, adding)).max(1)
 }
 
 /// How many changes fit without nesting.
-fn flat(level: usize, adding: bool) -> usize {
-    level.saturating_sub(RESERVED + usize::from(adding))
+fn flat_capacity(level: usize, adding: bool) -> usize {
+    level.saturating_sub(RESERVED_OPS + usize::from(adding))
 }
 
 /// Number of nested transactions, and operations in each.
-fn shape(level: usize, adding: bool) -> (usize, usize) {
-    let both = flat(level, adding);
+fn nested_shape(level: usize, adding: bool) -> (usize, usize) {
+    let both = flat_capacity(level, adding);
     (both / 2, both - both / 2)
 }
 
@@ -192,10 +192,10 @@ fn shape(level: usize, adding: bool) -> (usize, usize) {
 pub fn nest(ops: Vec<Op>, level: usize) -> Vec<Node> {
     let adding = ops.iter().any(|op| matches!(op, Op::Add { .. }));
     let mut nodes = ops.into_iter().map(Op::node);
-    if nodes.len() <= flat(level, adding) {
+    if nodes.len() <= flat_capacity(level, adding) {
         return nodes.collect();
     }
-    let (_, size) = shape(level, adding);
+    let (_, size) = nested_shape(level, adding);
     let mut groups = Vec::new();
     while nodes.len() > 0 {
         let then = nodes.by_ref().take(size.max(1)).collect();
@@ -253,7 +253,7 @@ mod tests {
         for (level, adding) in
             [3_usize, 4, 5, 16, 127, 128, 500].into_iter().flat_map(|level| [(level, false), (level, true)])
         {
-            for count in [1, flat(level, adding).max(1), capacity(level, adding)] {
+            for count in [1, flat_capacity(level, adding).max(1), capacity(level, adding)] {
                 let mut nodes = nest(ops(count, adding), level);
                 nodes.push(Node::Delete(b"checkpoint".to_vec()));
                 assert!(accepted(&nodes, level), "{count} under {level}, adding: {adding}");

@@ -29,11 +29,11 @@ use std::collections::VecDeque;
 use super::assembler::Response;
 
 /// Revisions that a watcher gets in one round, without the last one of the window before; a window is never shorter.
-const ROUND: i64 = 999;
+const REVISIONS_PER_ROUND: i64 = 999;
 /// Several windows are used if at least this many lie ahead.
-const AHEAD: i64 = 4;
+const MIN_WINDOWS_AHEAD: i64 = 4;
 /// How many times longer a window can be if few of its revisions change mirrored keys.
-const LONGEST: i64 = 64;
+const MAX_WINDOW_GROWTH: i64 = 64;
 /// End of the last window.
 const ENDLESS: i64 = i64::MAX;
 
@@ -54,7 +54,7 @@ pub struct Sizes {
 
 impl Default for Sizes {
     fn default() -> Self {
-        Self { shortest: ROUND, first: 16, most: 32, bytes: 8 << 20, most_bytes: 8 << 20 }
+        Self { shortest: REVISIONS_PER_ROUND, first: 16, most: 32, bytes: 8 << 20, most_bytes: 8 << 20 }
     }
 }
 
@@ -106,7 +106,7 @@ impl Window {
         if self.begun == self.whole {
             self.batch = (self.whole, 0);
         }
-        self.batch.1 += bytes(response);
+        self.batch.1 += size_in_bytes(response);
         self.begun = self.begun.max(last);
         self.whole = self.whole.max(if response.fragment { last - 1 } else { last });
         let is_over = !response.fragment;
@@ -217,7 +217,7 @@ impl Windows {
         }
         if let Some((revisions, bytes)) = window.trim(&mut response) {
             // With one revision more, each window would take a second round.
-            self.length = (revisions - 1).clamp(self.sizes.shortest, LONGEST * self.sizes.shortest);
+            self.length = (revisions - 1).clamp(self.sizes.shortest, MAX_WINDOW_GROWTH * self.sizes.shortest);
             self.most = (self.sizes.bytes / bytes.max(1)).clamp(1, self.sizes.most);
         }
         if window.is_whole() {
@@ -230,7 +230,7 @@ impl Windows {
         if place == 0 {
             taken.ready.push(response);
         } else {
-            self.kept_bytes += bytes(&response);
+            self.kept_bytes += size_in_bytes(&response);
             window.kept.push(response);
         }
     }
@@ -240,7 +240,7 @@ impl Windows {
         while self.open.front().is_some_and(Window::is_whole) {
             taken.close.extend(self.open.pop_front().map(|first| first.number));
             let kept = self.open.front_mut().map(|next| std::mem::take(&mut next.kept)).unwrap_or_default();
-            self.kept_bytes -= kept.iter().map(bytes).sum::<usize>();
+            self.kept_bytes -= kept.iter().map(size_in_bytes).sum::<usize>();
             taken.ready.extend(kept);
         }
     }
@@ -258,7 +258,7 @@ impl Windows {
     /// they contain. The very first one is an exception: its events arrive 0.1 s later, together with those of the
     /// others.
     fn is_worth_more(&self) -> bool {
-        let far = |window: &Window| self.head - window.whole >= AHEAD * self.length;
+        let far = |window: &Window| self.head - window.whole >= MIN_WINDOWS_AHEAD * self.length;
         let several = self.open.len() > 1;
         let begins = self.opened == 1 && self.announced;
         (several || self.open.iter().all(far)) && (begins || self.open.iter().all(|window| !window.fresh))
@@ -281,7 +281,7 @@ impl Windows {
     }
 }
 
-fn bytes(response: &Response) -> usize {
+fn size_in_bytes(response: &Response) -> usize {
     response.events.iter().map(|event| event.change.bytes()).sum()
 }
 

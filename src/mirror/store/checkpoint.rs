@@ -170,7 +170,7 @@ pub struct Refusals(BTreeMap<u64, u32>);
 
 impl Refusals {
     /// Terms that are kept. Earlier ones have long ended, so a `givesUp` of them has no effect anyway.
-    const TERMS: usize = 256;
+    const MAX_KEPT_TERMS: usize = 256;
 
     /// 0 if none was refused.
     pub fn of(&self, term: u64) -> u32 {
@@ -179,7 +179,7 @@ impl Refusals {
 
     pub fn add(&mut self, term: u64, attempt: u32) {
         self.0.insert(term, attempt.max(self.of(term)));
-        if self.0.len() > Self::TERMS {
+        if self.0.len() > Self::MAX_KEPT_TERMS {
             self.0.pop_first();
         }
     }
@@ -241,16 +241,16 @@ impl Checkpoint {
     }
 
     fn with_sum(&self, padding: &str) -> Vec<u8> {
-        let json = written(self);
+        let json = to_json(self);
         let body = format!("{}{padding}", json.strip_suffix('}').unwrap_or(&json));
-        format!("{body}{SUM}{}\"}}", digest(&body, SUM_DIGITS)).into_bytes()
+        format!("{body}{SUM}{}\"}}", short_digest(&body, SUM_DIGITS)).into_bytes()
     }
 
     /// Parses a stored value.
     pub fn parse(value: &[u8]) -> Result<Self, Unreadable> {
         let text = std::str::from_utf8(value).map_err(|_| Unreadable::Form("it is not UTF-8".to_owned()))?;
         let (body, sum) = text.rsplit_once(SUM).ok_or(Unreadable::Sum)?;
-        if sum.strip_suffix("\"}") != Some(&digest(body, SUM_DIGITS)) {
+        if sum.strip_suffix("\"}") != Some(&short_digest(body, SUM_DIGITS)) {
             return Err(Unreadable::Sum);
         }
         serde_json::from_str(&format!("{body}}}")).map_err(|error| Unreadable::Form(error.to_string()))
@@ -318,7 +318,7 @@ macro_rules! one_line {
         impl $type {
             /// The stored value.
             pub fn text(&self) -> Vec<u8> {
-                written(self).into_bytes()
+                to_json(self).into_bytes()
             }
 
             /// Parses a stored value.
@@ -335,7 +335,7 @@ one_line!(Refusals);
 
 /// The stored value of the key `claims`.
 pub fn claims_text(claims: &Claims) -> Vec<u8> {
-    written(claims).into_bytes()
+    to_json(claims).into_bytes()
 }
 
 /// Parses the key `claims`.
@@ -348,13 +348,13 @@ fn is_zero(revision: &i64) -> bool {
     *revision == 0
 }
 
-fn written(value: &impl Serialize) -> String {
+fn to_json(value: &impl Serialize) -> String {
     // serde_json fails only for maps whose keys are not strings; there are none.
     serde_json::to_string(value).unwrap_or_default()
 }
 
 /// The first hex digits of SHA-256.
-pub(crate) fn digest(text: &str, digits: usize) -> String {
+pub(crate) fn short_digest(text: &str, digits: usize) -> String {
     let hash = Sha256::digest(text.as_bytes());
     let bytes = hash.iter().take(digits / 2);
     bytes.fold(String::new(), |text, byte| text + &format!("{byte:02x}"))

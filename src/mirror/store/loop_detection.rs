@@ -29,9 +29,9 @@ use super::origin::{Hop, Origin};
 use crate::keyspace::Mapping;
 
 /// Longest chain of mirrors that is followed.
-const MOST_HOPS: usize = 16;
+const MAX_HOPS: usize = 16;
 /// Origins of a mirror. `claims` is a single etcd key, so the farthest origins are dropped above this number.
-const MOST_ORIGINS: usize = 1024;
+const MAX_ORIGINS: usize = 1024;
 
 /// All origins of the keys that a mirror brings to its target, the nearest first. `upstream` are the claims in its
 /// source.
@@ -42,8 +42,9 @@ pub fn origins(own: &Hop, mappings: &[Mapping], upstream: &Claims) -> Vec<Origin
         to: mapping.target.clone(),
     };
     let before = upstream.values().flat_map(|claim| &claim.origins);
-    let before = before.filter(|origin| origin.path.len() < MOST_HOPS);
-    let far = before.flat_map(|origin| mappings.iter().filter_map(|mapping| carried(origin, mapping, own)));
+    let before = before.filter(|origin| origin.path.len() < MAX_HOPS);
+    let far = before
+        .flat_map(|origin| mappings.iter().filter_map(|mapping| origin_after_mirror(origin, mapping, own)));
     let mut all: Vec<Origin> = mappings.iter().map(near).chain(far).collect();
     all.sort_by(|one, other| (one.path.len(), one).cmp(&(other.path.len(), other)));
     all.dedup();
@@ -52,7 +53,7 @@ pub fn origins(own: &Hop, mappings: &[Mapping], upstream: &Claims) -> Vec<Origin
 
 /// The origins that fit into a claim.
 pub fn kept(mut origins: Vec<Origin>) -> Vec<Origin> {
-    origins.truncate(MOST_ORIGINS);
+    origins.truncate(MAX_ORIGINS);
     origins
 }
 
@@ -66,7 +67,7 @@ pub fn find_loop(target: ClusterId, origins: Vec<Origin>) -> Option<Origin> {
 }
 
 /// Where the keys of an origin go with one more mirror; `None` if that mirror does not copy them.
-fn carried(origin: &Origin, mapping: &Mapping, by: &Hop) -> Option<Origin> {
+fn origin_after_mirror(origin: &Origin, mapping: &Mapping, by: &Hop) -> Option<Origin> {
     let (from, to) = match (origin.to.strip_prefix(&mapping.source), mapping.source.strip_prefix(&origin.to))
     {
         (Some(rest), _) => (origin.from.clone(), format!("{}{rest}", mapping.target)),
@@ -205,16 +206,16 @@ mod tests {
     fn the_number_of_origins_is_limited() {
         let hop = Hop { mirror: "m".to_owned(), source: ClusterId(1) };
         let origin = |hops| Origin { path: vec![hop.clone(); hops], from: String::new(), to: String::new() };
-        let claim = Claim { prefixes: Vec::new(), source: ClusterId(1), origins: vec![origin(MOST_HOPS)] };
+        let claim = Claim { prefixes: Vec::new(), source: ClusterId(1), origins: vec![origin(MAX_HOPS)] };
         let upstream = Claims::from([("far".to_owned(), claim)]);
         let mapping = |number: usize| {
             let prefix = format!("/{number:05}/");
             Mapping { source: prefix.clone(), target: prefix }
         };
-        let mappings: Vec<Mapping> = (0..2 * MOST_ORIGINS).map(mapping).collect();
+        let mappings: Vec<Mapping> = (0..2 * MAX_ORIGINS).map(mapping).collect();
         let all = origins(&hop, &mappings, &upstream);
         assert!(all.iter().all(|origin| origin.path.len() == 1), "a way too long went on");
-        assert_eq!(kept(all).len(), MOST_ORIGINS);
+        assert_eq!(kept(all).len(), MAX_ORIGINS);
     }
 
     #[test]

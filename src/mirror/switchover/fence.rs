@@ -87,7 +87,7 @@ fn span_of(range: &Range) -> Span {
 }
 
 /// The intersection of two spans.
-fn both(one: &Span, other: &Span) -> Option<Span> {
+fn intersect_spans(one: &Span, other: &Span) -> Option<Span> {
     let start = (&one.start).max(&other.start).clone();
     let end = match (&one.end, &other.end) {
         (Some(one), Some(other)) => Some(one.min(other).clone()),
@@ -96,7 +96,7 @@ fn both(one: &Span, other: &Span) -> Option<Span> {
     end.as_ref().is_none_or(|end| start < *end).then_some(Span { start, end })
 }
 
-fn within(inner: &Span, outer: &Span) -> bool {
+fn is_within(inner: &Span, outer: &Span) -> bool {
     let ends = match (&inner.end, &outer.end) {
         (_, None) => true,
         (None, Some(_)) => false,
@@ -109,7 +109,10 @@ fn within(inner: &Span, outer: &Span) -> bool {
 fn can_write(grant: &Grant, spans: &[Span]) -> bool {
     let (own, granted) = (Span::of_prefix(OWN_KEYS), span_of(&grant.range));
     grant.kind != PermissionKind::Read
-        && spans.iter().filter_map(|span| both(span, &granted)).any(|shared| !within(&shared, &own))
+        && spans
+            .iter()
+            .filter_map(|span| intersect_spans(span, &granted))
+            .any(|shared| !is_within(&shared, &own))
 }
 
 /// A role of the source, and its range, if no application can write any of those keys at the target.
@@ -121,7 +124,9 @@ pub(crate) fn find_without_writer<'a>(
     source.iter().find(|(_, span)| {
         let copies =
             keyspace.next(Some(&span.start)).and_then(|place| keyspace.opposite(place, span, Side::Source));
-        copies.is_some_and(|copies| target.iter().all(|(_, writable)| both(&copies, writable).is_none()))
+        copies.is_some_and(|copies| {
+            target.iter().all(|(_, writable)| intersect_spans(&copies, writable).is_none())
+        })
     })
 }
 
@@ -205,7 +210,7 @@ impl Book {
         let mut writable = Vec::new();
         for permission in self.to_take(fenced).iter().chain(&record.taken) {
             let (true, Some(range)) = (held.contains(&permission.role), permission.range()) else { continue };
-            let mirrored = fenced.spans.iter().filter_map(|span| both(span, &span_of(&range)));
+            let mirrored = fenced.spans.iter().filter_map(|span| intersect_spans(span, &span_of(&range)));
             writable.extend(mirrored.map(|span| (permission.role.clone(), span)));
         }
         writable

@@ -4,13 +4,13 @@ use etcd_client::{Client, Error, GetOptions, KeyValue};
 use quorate_etcd::users::{Fences, Range};
 
 use super::fence::FenceRecord;
-use crate::client::target::within;
+use crate::client::target::with_deadline;
 use crate::config::{MirrorId, claims_key};
 use crate::keyspace::OWN_KEYS;
 use crate::store::checkpoint::parse_claims;
 
 /// A mirror has about ten keys.
-const MOST_OWN_KEYS: i64 = 1000;
+const MAX_OWN_KEYS: i64 = 1000;
 
 /// The ID of the mirror whose fence this key records.
 fn fence_id(key: &[u8]) -> Option<&[u8]> {
@@ -25,14 +25,14 @@ pub fn fence_ids<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Vec<String> {
 
 /// The IDs of the mirrors that have fenced this etcd.
 pub async fn fenced_by(client: &Client) -> Result<Vec<String>, Error> {
-    let options = GetOptions::new().with_prefix().with_keys_only().with_limit(MOST_OWN_KEYS);
-    let names = within(client.kv_client().get(OWN_KEYS, Some(options))).await?;
+    let options = GetOptions::new().with_prefix().with_keys_only().with_limit(MAX_OWN_KEYS);
+    let names = with_deadline(client.kv_client().get(OWN_KEYS, Some(options))).await?;
     Ok(fence_ids(names.kvs().iter().map(KeyValue::key)))
 }
 
 /// The fences, from all keys below [`OWN_KEYS`] and their values. A record lists only what was revoked. The rest of the mirrored keys are
 /// known from the mirror's claim, and during a switch there may be none yet.
-pub fn fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
+pub fn parse_fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
     let claims = own_keys.iter().find(|(key, _)| *key == claims_key());
     let claims = claims.and_then(|(_, value)| parse_claims(value).ok()).unwrap_or_default();
     let mut fences = Fences::default();
@@ -62,7 +62,7 @@ pub struct Correction {
 }
 
 /// The records without the permissions that `is_withdrawn` names by role and range, so that no fence gives them back.
-pub fn corrections(
+pub fn find_corrections(
     own_keys: &[(Vec<u8>, Vec<u8>)],
     is_withdrawn: impl Fn(&str, &Range) -> bool,
 ) -> Vec<Correction> {
@@ -90,13 +90,16 @@ mod tests {
         let fence =
             own("dc/fence", r#"{"taken": [{"role": "r", "kind": "readwrite", "key": "/b/", "end": "/b0"}]}"#);
         let claims = own("claims", r#"{"dc": {"prefixes": ["/a/"], "source": "1f"}}"#);
-        assert_eq!(fences(&[claims.clone(), own("dc/owner", "{}")]), Fences::default());
+        assert_eq!(parse_fences(&[claims.clone(), own("dc/owner", "{}")]), Fences::default());
         let known = Fences {
             mirrored: vec![Range::prefix("/a/")],
             has_unknown: false,
             recorded: vec![("r".to_owned(), Range::prefix("/b/"))],
         };
-        assert_eq!(fences(&[claims.clone(), fence.clone()]), known);
-        assert!(fences(&[fence]).has_unknown && fences(&[claims, own("dc/fence", "damaged")]).has_unknown);
+        assert_eq!(parse_fences(&[claims.clone(), fence.clone()]), known);
+        assert!(
+            parse_fences(&[fence]).has_unknown
+                && parse_fences(&[claims, own("dc/fence", "damaged")]).has_unknown
+        );
     }
 }

@@ -16,7 +16,10 @@
 
 use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
 
-use super::steps::{LIFTING, SwitchError, client, epoch, is, own, parsed, switch_error, timed, transact};
+use super::steps::{
+    LIFTING, SwitchError, compare_unchanged, connect_to_site, new_epoch, parse_site_record, read_own_keys,
+    send_transaction, switch_error, with_step_deadline,
+};
 use crate::client::connect::Access;
 use crate::config::MirrorId;
 use crate::store::checkpoint::{Opening, Owner, Refusals, Role, SiteRecord, SiteRole};
@@ -53,15 +56,15 @@ pub async fn take_over(
         vec![TxnOp::put(id.key("opening"), opening.text(), None), TxnOp::delete(id.key("unsent"), None)];
     if seen.role == SiteRole::Follower {
         // The revision of this key tells later which keys were written after the promotion.
-        let owner = Owner { epoch: epoch(), role: Role::Promoted };
+        let owner = Owner { epoch: new_epoch(), role: Role::Promoted };
         changes.push(TxnOp::put(id.key("owner"), owner.text(), None));
     }
-    replace(site, id, (seen, &taken_over(seen, opening.term)), changes).await
+    replace_site_record(site, id, (seen, &taken_over(seen, opening.term)), changes).await
 }
 
 /// Makes a site active in `term` after a user has approved a [realignment](crate::agent::duty::Duty::Realign), if its record is
 /// still `seen`. It does not name itself in `handledActive`, so a crash before the other site follows leads to a new plan.
-pub async fn realign(
+pub async fn realign_site(
     site: &Access,
     id: &MirrorId,
     seen: Option<&SiteRecord>,
@@ -70,85 +73,109 @@ pub async fn realign(
     let next = SiteRecord::new(term, SiteRole::Active, String::new(), String::new());
     let mut changes = vec![
         TxnOp::put(id.key("opening"), Opening { term, above: None }.text(), None),
-        TxnOp::put(id.key("owner"), Owner { epoch: epoch(), role: Role::Promoted }.text(), None),
+        TxnOp::put(id.key("owner"), Owner { epoch: new_epoch(), role: Role::Promoted }.text(), None),
         TxnOp::delete(id.key("unsent"), None),
         // It does not say where the sites have parted.
         TxnOp::delete(id.key("checkpoint"), None),
     ];
     if let Some(seen) = seen {
-        return replace(site, id, (seen, &next), changes).await;
+        return replace_site_record(site, id, (seen, &next), changes).await;
     }
     changes.push(TxnOp::put(id.key("site"), next.text(), None));
     let is_absent = Compare::create_revision(id.key("site"), CompareOp::Equal, 0);
-    transact(site, Txn::new().when([is_absent]).and_then(changes)).await?.then_some(()).ok_or_else(changed)
+    send_transaction(site, Txn::new().when([is_absent]).and_then(changes))
+        .await?
+        .then_some(())
+        .ok_or_else(changed_meanwhile_error)
 }
 
-fn changed() -> SwitchError {
+fn changed_meanwhile_error() -> SwitchError {
     SwitchError("the site's record has changed meanwhile".to_owned())
 }
 
 /// Moves a follower to the term in which the active site went on without it. Its checkpoint stays valid.
-pub async fn rejoin(site: &Access, id: &MirrorId, seen: &SiteRecord, term: u64) -> Result<(), SwitchError> {
-    replace(site, id, (seen, &SiteRecord { term, ..seen.clone() }), Vec::new()).await
+pub async fn move_follower_to_term(
+    site: &Access,
+    id: &MirrorId,
+    seen: &SiteRecord,
+    term: u64,
+) -> Result<(), SwitchError> {
+    replace_site_record(site, id, (seen, &SiteRecord { term, ..seen.clone() }), Vec::new()).await
 }
 
 /// Replaces the key `site`. A promotion that arrives later changes nothing.
-async fn replace(
+async fn replace_site_record(
     site: &Access,
     id: &MirrorId,
     (seen, next): (&SiteRecord, &SiteRecord),
     mut changes: Vec<TxnOp>,
 ) -> Result<(), SwitchError> {
-    let stored =
-        timed(async { own(&client(site).await?, site, id).await }).await?.site.ok_or_else(changed)?;
-    if parsed(&stored)? != *seen {
-        return Err(changed());
+    let stored = with_step_deadline(async { read_own_keys(&connect_to_site(site).await?, site, id).await })
+        .await?
+        .site
+        .ok_or_else(changed_meanwhile_error)?;
+    if parse_site_record(&stored)? != *seen {
+        return Err(changed_meanwhile_error());
     }
     changes.extend([TxnOp::put(id.key("site"), next.text(), None), TxnOp::delete(id.key("switch"), None)]);
-    let transaction = Txn::new().when([is(id.key("site"), &stored)]).and_then(changes);
-    transact(site, transaction).await?.then_some(()).ok_or_else(changed)
+    let transaction = Txn::new().when([compare_unchanged(id.key("site"), &stored)]).and_then(changes);
+    send_transaction(site, transaction).await?.then_some(()).ok_or_else(changed_meanwhile_error)
 }
 
 /// Adds an attempt to the refusals of a site.
-pub async fn refuse(site: &Access, id: &MirrorId, term: u64, attempt: u32) -> Result<(), SwitchError> {
+pub async fn record_refusal(
+    site: &Access,
+    id: &MirrorId,
+    term: u64,
+    attempt: u32,
+) -> Result<(), SwitchError> {
     let key = id.key("refused");
-    let read =
-        timed(async { client(site).await?.get(key.clone(), None).await.map_err(switch_error(site)) }).await?;
+    let read = with_step_deadline(async {
+        connect_to_site(site).await?.get(key.clone(), None).await.map_err(switch_error(site))
+    })
+    .await?;
     let stored = read.kvs().first();
     let mut refusals = stored.and_then(|stored| Refusals::parse(stored.value()).ok()).unwrap_or_default();
     refusals.add(term, attempt);
     let unchanged =
         Compare::mod_revision(key.clone(), CompareOp::Equal, stored.map_or(0, KeyValue::mod_revision));
     let transaction = Txn::new().when([unchanged]).and_then([TxnOp::put(key, refusals.text(), None)]);
-    transact(site, transaction)
+    send_transaction(site, transaction)
         .await?
         .then_some(())
         .ok_or_else(|| SwitchError("the key `refused` has changed meanwhile".to_owned()))
 }
 
 /// Deletes one of the mirror's own keys.
-pub(crate) async fn forget(site: &Access, id: &MirrorId, name: &str) -> Result<(), SwitchError> {
-    transact(site, Txn::new().and_then([TxnOp::delete(id.key(name), None)])).await.map(drop)
+pub(crate) async fn delete_own_key(site: &Access, id: &MirrorId, name: &str) -> Result<(), SwitchError> {
+    send_transaction(site, Txn::new().and_then([TxnOp::delete(id.key(name), None)])).await.map(drop)
 }
 
 /// Begins to let writers into a site that has become active. Returns `false` if that is done, or if a switch or its return has begun since.
 pub async fn begin_opening(site: &Access, id: &MirrorId) -> Result<bool, SwitchError> {
-    transact(site, Txn::new().when(is_opening(id)).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]))
-        .await
+    send_transaction(
+        site,
+        Txn::new().when(is_opening(id)).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]),
+    )
+    .await
 }
 
 /// Keeps a site that is active in a term before `term` from opening. Its own agent may not know that it has been replaced, and would
 /// lift the fence of its return.
-pub async fn retire(site: &Access, id: &MirrorId, term: u64) -> Result<(), SwitchError> {
-    let Some(stored) = timed(async { own(&client(site).await?, site, id).await }).await?.site else {
+pub async fn retire_site(site: &Access, id: &MirrorId, term: u64) -> Result<(), SwitchError> {
+    let Some(stored) =
+        with_step_deadline(async { read_own_keys(&connect_to_site(site).await?, site, id).await })
+            .await?
+            .site
+    else {
         return Ok(());
     };
-    let record = parsed(&stored)?;
+    let record = parse_site_record(&stored)?;
     if record.role != SiteRole::Active || record.term >= term {
         return Ok(());
     }
-    let when = [is_opening(id), vec![is(id.key("site"), &stored)]].concat();
-    transact(site, Txn::new().when(when).and_then([TxnOp::put(id.key("switch"), epoch(), None)]))
+    let when = [is_opening(id), vec![compare_unchanged(id.key("site"), &stored)]].concat();
+    send_transaction(site, Txn::new().when(when).and_then([TxnOp::put(id.key("switch"), new_epoch(), None)]))
         .await
         .map(drop)
 }
@@ -165,7 +192,7 @@ pub(crate) async fn end_opening(site: &Access, id: &MirrorId) -> Result<(), Swit
     let is_lifting = Compare::value(id.key("unsent"), CompareOp::Equal, LIFTING);
     let delete = |name| TxnOp::delete(id.key(name), None);
     let ended = Txn::new().when([is_lifting]).and_then(["opening", "unsent"].map(delete));
-    transact(site, ended.or_else([delete("opening")])).await.map(drop)
+    send_transaction(site, ended.or_else([delete("opening")])).await.map(drop)
 }
 
 /// Begins to lift the fence that was written at this revision. Returns `false` if that is another one by now, or if its attempt
@@ -178,5 +205,6 @@ pub async fn begin_lifting(
 ) -> Result<bool, SwitchError> {
     let mut when = vec![Compare::mod_revision(id.key("fence"), CompareOp::Equal, fenced_at)];
     when.extend((!is_cancelled).then(|| Compare::create_revision(id.key("unsent"), CompareOp::Greater, 0)));
-    transact(site, Txn::new().when(when).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)])).await
+    send_transaction(site, Txn::new().when(when).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]))
+        .await
 }

@@ -18,7 +18,7 @@ use crate::store::checkpoint::{Checkpoint, Position, Unreadable};
 use crate::text::shown;
 
 /// Number of keys whose names are stored.
-const NAMED: usize = 1000;
+const MAX_STORED_NAMES: usize = 1000;
 /// Total bytes of these names: the list is stored in one etcd key.
 const NAMED_BYTES: usize = 256 << 10;
 /// Bytes of the hash that are shown, in hex.
@@ -200,7 +200,7 @@ impl<'a> Search<'a> {
     fn names(&mut self, key: &[u8]) -> bool {
         self.named_bytes += shown(key).len();
         let named = self.lost.puts.len() + self.lost.deletes.len();
-        let fits = named < NAMED && self.named_bytes <= NAMED_BYTES;
+        let fits = named < MAX_STORED_NAMES && self.named_bytes <= NAMED_BYTES;
         self.lost.whole &= fits;
         fits
     }
@@ -302,9 +302,13 @@ mod tests {
 
     #[test]
     fn a_long_list_is_cut_and_says_so() {
-        let back: Vec<PageEntry> = (0..NAMED + 5).map(|n| entry(&format!("/k{n:05}"), "1", 20)).collect();
+        let back: Vec<PageEntry> =
+            (0..MAX_STORED_NAMES + 5).map(|n| entry(&format!("/k{n:05}"), "1", 20)).collect();
         let (lost, _) = searched(Position::Stream { revision: 10, offset: 0 }, &back, &[]);
-        assert_eq!((lost.puts.len(), lost.put_count, lost.whole), (NAMED, back.len() as u64, false));
+        assert_eq!(
+            (lost.puts.len(), lost.put_count, lost.whole),
+            (MAX_STORED_NAMES, back.len() as u64, false)
+        );
         assert!(lost.text().len() < 1 << 20);
     }
 }

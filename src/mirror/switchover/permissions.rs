@@ -14,11 +14,11 @@ use quorate_client::auth::is_on;
 use quorate_client::error::{EtcdError, classify};
 use quorate_client::users::{grant_of, permission_of};
 use quorate_etcd::credential_files;
-use quorate_etcd::users::marked;
+use quorate_etcd::users::marked_names;
 
 use super::fence::{Book, FenceRecord, Fenced, Grant, PermissionKind, Range, RevokedPermission};
-use crate::client::connect::{Access, UserName, describe_error, line, reach, read};
-use crate::client::target::within;
+use crate::client::connect::{Access, UserName, describe_error, reach, read_file, read_line};
+use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::engine::transaction::OwnKey;
 use crate::keyspace::Span;
@@ -26,9 +26,9 @@ use crate::keyspace::Span;
 /// How long all requests may take together.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// Users and roles that are asked for at the same time.
-const TOGETHER: usize = 32;
+const MAX_CONCURRENT_REQUESTS: usize = 32;
 /// Users that are checked, with one request each. More than this is taken for a mistake.
-const USERS: usize = 10_000;
+const MAX_USERS: usize = 10_000;
 
 /// A side could not be fenced, or its permissions not restored.
 #[derive(Debug, thiserror::Error)]
@@ -67,9 +67,10 @@ pub async fn permits(side: &Writers) -> Result<(), FenceError> {
 
 /// The same, and returns the mirrored ranges that applications can write while the site is active, each with its role.
 pub(crate) async fn list_writable(side: &Writers) -> Result<Vec<(String, Span)>, FenceError> {
-    timed(async {
-        let client = open(side).await?;
-        let record = stored(&client, &side.root, &side.id).await?.as_ref().map(parsed).transpose()?;
+    with_step_deadline(async {
+        let client = connect_with_auth(side).await?;
+        let record =
+            read_record(&client, &side.root, &side.id).await?.as_ref().map(parse_record).transpose()?;
         with_fence(&client, side, |book, fenced| book.writable(fenced, &record.unwrap_or_default())).await
     })
     .await
@@ -77,25 +78,27 @@ pub(crate) async fn list_writable(side: &Writers) -> Result<Vec<(String, Span)>,
 
 /// Keeps writers out. If they already are, it only checks that the fence holds.
 pub async fn fence(side: &Writers) -> Result<(), FenceError> {
-    confirm(side, &remove(side).await?).await
+    confirm_record(side, &remove_permissions(side).await?).await
 }
 
-/// Permissions that [`remove`] has removed.
+/// Permissions that [`remove_permissions`] has removed.
 pub(crate) struct Removed {
     record: FenceRecord,
     /// The record as it is stored.
     value: Vec<u8>,
 }
 
-/// Removes the writers' permissions. That is a fence only after [`confirm`].
-pub(crate) async fn remove(side: &Writers) -> Result<Removed, FenceError> {
-    timed(async {
-        let client = open(side).await?;
-        let (more, before) =
-            tokio::join!(with_fence(&client, side, Book::to_take), stored(&client, &side.root, &side.id));
+/// Removes the writers' permissions. That is a fence only after [`confirm_record`].
+pub(crate) async fn remove_permissions(side: &Writers) -> Result<Removed, FenceError> {
+    with_step_deadline(async {
+        let client = connect_with_auth(side).await?;
+        let (more, before) = tokio::join!(
+            with_fence(&client, side, Book::to_take),
+            read_record(&client, &side.root, &side.id)
+        );
         let more = more?;
-        let (record, value) = note(&client, side, before?, more).await?;
-        set_all(&client, &record, RevokedPermission::rest).await.map_err(failed(&side.root))?;
+        let (record, value) = write_record(&client, side, before?, more).await?;
+        set_all(&client, &record, RevokedPermission::rest).await.map_err(to_fence_error(&side.root))?;
         Ok(Removed { record, value })
     })
     .await
@@ -103,9 +106,10 @@ pub(crate) async fn remove(side: &Writers) -> Result<Removed, FenceError> {
 
 /// Checks that the fence is still as [`fence`] left it.
 pub async fn holds(side: &Writers) -> Result<(), FenceError> {
-    timed(async {
-        let client = open(side).await?;
-        let (record, is_closed) = tokio::join!(stored(&client, &side.root, &side.id), closed(&client, side));
+    with_step_deadline(async {
+        let client = connect_with_auth(side).await?;
+        let (record, is_closed) =
+            tokio::join!(read_record(&client, &side.root, &side.id), check_fence_is_closed(&client, side));
         if record?.is_none() {
             return Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)));
         }
@@ -117,17 +121,17 @@ pub async fn holds(side: &Writers) -> Result<(), FenceError> {
 /// Restores all permissions that were removed on a side, and returns whether there were any. The record is deleted
 /// last.
 pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError> {
-    timed(async {
-        let client = connected(root).await?;
-        let Some(stored) = stored(&client, root, id).await? else { return Ok(false) };
-        let record = parsed(&stored)?;
-        set_all(&client, &record, |taken| Some(taken.kind)).await.map_err(failed(root))?;
+    with_step_deadline(async {
+        let client = connect_as_root(root).await?;
+        let Some(stored) = read_record(&client, root, id).await? else { return Ok(false) };
+        let record = parse_record(&stored)?;
+        set_all(&client, &record, |taken| Some(taken.kind)).await.map_err(to_fence_error(root))?;
         // Connect again for a new token: etcd refuses a JWT that is older than the last change of permissions.
-        let client = connected(root).await?;
+        let client = connect_as_root(root).await?;
         let key = id.key("fence");
         let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, stored.modified);
         let delete = Txn::new().when([unchanged]).and_then([TxnOp::delete(key, None)]);
-        let answer = within(client.kv_client().txn(delete)).await.map_err(failed(root))?;
+        let answer = with_deadline(client.kv_client().txn(delete)).await.map_err(to_fence_error(root))?;
         if answer.succeeded() {
             return Ok(true);
         }
@@ -137,22 +141,23 @@ pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError>
 }
 
 /// Checks, after the last change, that the record is still there and no writer is left.
-pub(crate) async fn confirm(side: &Writers, removed: &Removed) -> Result<(), FenceError> {
+pub(crate) async fn confirm_record(side: &Writers, removed: &Removed) -> Result<(), FenceError> {
     let Removed { record, value } = removed;
-    timed(async {
-        let client = connected(&side.root).await?;
+    with_step_deadline(async {
+        let client = connect_as_root(&side.root).await?;
         // The record is written again, so that an agent which has restored permissions before their removal cannot delete it.
         let key = side.id.key("fence");
         let unchanged = Compare::value(key.clone(), CompareOp::Equal, value.clone());
         let again = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value.clone(), None)]);
-        if within(client.kv_client().txn(again)).await.map_err(failed(&side.root))?.succeeded() {
-            return closed(&client, side).await;
+        if with_deadline(client.kv_client().txn(again)).await.map_err(to_fence_error(&side.root))?.succeeded()
+        {
+            return check_fence_is_closed(&client, side).await;
         }
         // A new record also names everything that was removed here, or its author has fenced the side itself.
-        if stored(&client, &side.root, &side.id).await?.is_some() {
+        if read_record(&client, &side.root, &side.id).await?.is_some() {
             return Err(FenceError::Failed("another agent fences the same side".to_owned()));
         }
-        set_all(&client, record, |taken| Some(taken.kind)).await.map_err(failed(&side.root))?;
+        set_all(&client, record, |taken| Some(taken.kind)).await.map_err(to_fence_error(&side.root))?;
         Err(FenceError::Failed(format!("the fence of {} was lifted meanwhile", side.site)))
     })
     .await
@@ -164,7 +169,7 @@ async fn with_fence<T>(
     side: &Writers,
     evaluate: impl FnOnce(&Book, &Fenced) -> T,
 ) -> Result<T, FenceError> {
-    let (book, own) = (book(client, side).await?, own_user(&side.own).await);
+    let (book, own) = (read_users_and_roles(client, side).await?, own_user(&side.own).await);
     let roles = book.covered(&side.roles, side.client_role.as_ref(), own.as_deref());
     let fenced = Fenced { roles: &roles, own: own.as_deref(), spans: &side.spans };
     match book.refusal(&fenced) {
@@ -173,10 +178,10 @@ async fn with_fence<T>(
     }
 }
 
-async fn closed(client: &Client, side: &Writers) -> Result<(), FenceError> {
+async fn check_fence_is_closed(client: &Client, side: &Writers) -> Result<(), FenceError> {
     let own = own_user(&side.own).await;
     let fenced = Fenced { roles: &side.roles, own: own.as_deref(), spans: &side.spans };
-    match book(client, side).await?.writer(&fenced, &[]) {
+    match read_users_and_roles(client, side).await?.writer(&fenced, &[]) {
         None => Ok(()),
         Some((user, role)) => Err(FenceError::Refused(format!(
             "the user {user} can still write mirrored keys at {} by the role {role}",
@@ -186,13 +191,13 @@ async fn closed(client: &Client, side: &Writers) -> Result<(), FenceError> {
 }
 
 /// Writes the record of all permissions to remove, before the first one is removed.
-async fn note(
+async fn write_record(
     client: &Client,
     side: &Writers,
     before: Option<OwnKey>,
     more: Vec<RevokedPermission>,
 ) -> Result<(FenceRecord, Vec<u8>), FenceError> {
-    let record = before.as_ref().map(parsed).transpose()?.unwrap_or_default().with(more);
+    let record = before.as_ref().map(parse_record).transpose()?.unwrap_or_default().with(more);
     let value = record.text();
     if before.as_ref().is_some_and(|before| before.value == value) {
         return Ok((record, value));
@@ -201,57 +206,62 @@ async fn note(
     let modified = before.map_or(0, |before| before.modified);
     let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, modified);
     let put = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value.clone(), None)]);
-    let answer = within(client.kv_client().txn(put)).await.map_err(failed(&side.root))?;
+    let answer = with_deadline(client.kv_client().txn(put)).await.map_err(to_fence_error(&side.root))?;
     if answer.succeeded() {
         return Ok((record, value));
     }
     Err(FenceError::Failed("another agent fences the same side".to_owned()))
 }
 
-async fn stored(client: &Client, root: &Access, id: &MirrorId) -> Result<Option<OwnKey>, FenceError> {
-    let answer = within(client.kv_client().get(id.key("fence"), None)).await.map_err(failed(root))?;
+async fn read_record(client: &Client, root: &Access, id: &MirrorId) -> Result<Option<OwnKey>, FenceError> {
+    let answer =
+        with_deadline(client.kv_client().get(id.key("fence"), None)).await.map_err(to_fence_error(root))?;
     let of = |kv: &etcd_client::KeyValue| OwnKey { value: kv.value().to_vec(), modified: kv.mod_revision() };
     Ok(answer.kvs().first().map(of))
 }
 
-fn parsed(stored: &OwnKey) -> Result<FenceRecord, FenceError> {
+fn parse_record(stored: &OwnKey) -> Result<FenceRecord, FenceError> {
     FenceRecord::parse(&stored.value)
         .map_err(|error| FenceError::Refused(format!("the record of removed permissions: {error}")))
 }
 
 /// Reads users with their roles, and the roles that the fence names.
-async fn book(client: &Client, side: &Writers) -> Result<Book, FenceError> {
+async fn read_users_and_roles(client: &Client, side: &Writers) -> Result<Book, FenceError> {
     let (mut auth, mut beside) = (client.auth_client(), client.auth_client());
-    let failed = failed(&side.root);
-    let (users, all) =
-        tokio::try_join!(within(auth.user_list()), within(beside.role_list())).map_err(&failed)?;
-    let mut book = Book { marked: marked(all.roles()).map(str::to_owned).collect(), ..Book::default() };
-    if users.users().len() > USERS {
-        let text = format!("{} has {} users; at most {USERS} are supported", side.site, users.users().len());
+    let failed = to_fence_error(&side.root);
+    let (users, all) = tokio::try_join!(with_deadline(auth.user_list()), with_deadline(beside.role_list()))
+        .map_err(&failed)?;
+    let mut book = Book { marked: marked_names(all.roles()).map(str::to_owned).collect(), ..Book::default() };
+    if users.users().len() > MAX_USERS {
+        let text =
+            format!("{} has {} users; at most {MAX_USERS} are supported", side.site, users.users().len());
         return Err(FenceError::Refused(text));
     }
     let asked = futures::stream::iter(users.users()).map(|user| {
         let mut auth = client.auth_client();
         async move {
-            within(auth.user_get(user.as_str())).await.map(|roles| (user.clone(), roles.roles().to_vec()))
+            with_deadline(auth.user_get(user.as_str()))
+                .await
+                .map(|roles| (user.clone(), roles.roles().to_vec()))
         }
     });
-    book.users = asked.buffer_unordered(TOGETHER).try_collect().await.map_err(&failed)?;
+    book.users = asked.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await.map_err(&failed)?;
     let mut roles: Vec<String> = book.users.values().flatten().chain(&side.roles).cloned().collect();
     roles.sort();
     roles.dedup();
     let asked = futures::stream::iter(roles).map(|role| {
         let mut auth = client.auth_client();
-        async move { grants(&mut auth, &role).await.map(|grants| Some((role, grants?))) }
+        async move { read_grants(&mut auth, &role).await.map(|grants| Some((role, grants?))) }
     });
-    let known: Vec<_> = asked.buffer_unordered(TOGETHER).try_collect().await.map_err(&failed)?;
+    let known: Vec<_> =
+        asked.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await.map_err(&failed)?;
     book.roles = known.into_iter().flatten().collect();
     Ok(book)
 }
 
 /// Permissions of a role; `None` if the role does not exist.
-async fn grants(auth: &mut AuthClient, role: &str) -> Result<Option<Vec<Grant>>, Error> {
-    match within(auth.role_get(role)).await {
+async fn read_grants(auth: &mut AuthClient, role: &str) -> Result<Option<Vec<Grant>>, Error> {
+    match with_deadline(auth.role_get(role)).await {
         Err(error) if classify(&error) == Some(EtcdError::RoleNotFound) => Ok(None),
         Err(error) => Err(error),
         Ok(answer) => Ok(Some(answer.permissions().iter().map(grant_of).collect())),
@@ -272,64 +282,80 @@ async fn set_all(
         let mut auth = client.auth_client();
         async move {
             for taken in permissions {
-                set(&mut auth, taken, to(taken)).await?;
+                set_permission(&mut auth, taken, to(taken)).await?;
             }
             Ok(())
         }
     });
-    futures::stream::iter(changes.collect::<Vec<_>>()).buffer_unordered(TOGETHER).try_collect().await
+    futures::stream::iter(changes.collect::<Vec<_>>())
+        .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+        .try_collect()
+        .await
 }
 
 /// Sets a permission; `None` removes it. Nothing is done if the role no longer exists.
-async fn set(
+async fn set_permission(
     auth: &mut AuthClient,
     taken: &RevokedPermission,
     to: Option<PermissionKind>,
 ) -> Result<(), Error> {
     let role = taken.role.as_str();
     let Some(range) = taken.range() else { return Ok(()) };
-    let Some(found) = at(auth, role, &range).await? else { return Ok(()) };
+    let Some(found) = read_permissions_at(auth, role, &range).await? else { return Ok(()) };
     if found.iter().copied().eq(to) {
         return Ok(());
     }
-    let Some(kind) = to else { return revoke(auth, role, &range).await };
-    give(auth, role, &range, kind).await?;
+    let Some(kind) = to else { return revoke_permission(auth, role, &range).await };
+    grant_permission(auth, role, &range, kind).await?;
     // etcd finds the permission to replace by the first key of its range only. If a role has two that begin with the
     // same key, etcd adds a third one, and the old one stays in force.
-    if at(auth, role, &range).await?.is_some_and(|found| !found.iter().copied().eq(to)) {
-        revoke(auth, role, &range).await?;
-        give(auth, role, &range, kind).await?;
+    if read_permissions_at(auth, role, &range).await?.is_some_and(|found| !found.iter().copied().eq(to)) {
+        revoke_permission(auth, role, &range).await?;
+        grant_permission(auth, role, &range, kind).await?;
     }
     Ok(())
 }
 
 /// The role's permissions for exactly this range.
-async fn at(auth: &mut AuthClient, role: &str, range: &Range) -> Result<Option<Vec<PermissionKind>>, Error> {
-    let found = grants(auth, role).await?;
+async fn read_permissions_at(
+    auth: &mut AuthClient,
+    role: &str,
+    range: &Range,
+) -> Result<Option<Vec<PermissionKind>>, Error> {
+    let found = read_grants(auth, role).await?;
     let same = |grants: Vec<Grant>| {
         grants.into_iter().filter(|grant| grant.range == *range).map(|grant| grant.kind).collect()
     };
     Ok(found.map(same))
 }
 
-async fn give(auth: &mut AuthClient, role: &str, range: &Range, kind: PermissionKind) -> Result<(), Error> {
+async fn grant_permission(
+    auth: &mut AuthClient,
+    role: &str,
+    range: &Range,
+    kind: PermissionKind,
+) -> Result<(), Error> {
     let grant = Grant { kind, range: range.clone() };
-    within(auth.role_grant_permission(role, permission_of(&grant))).await.map(drop)
+    with_deadline(auth.role_grant_permission(role, permission_of(&grant))).await.map(drop)
 }
 
-async fn revoke(auth: &mut AuthClient, role: &str, range: &Range) -> Result<(), Error> {
+async fn revoke_permission(auth: &mut AuthClient, role: &str, range: &Range) -> Result<(), Error> {
     let options = RoleRevokePermissionOptions::new().with_range_end(range.end.clone());
-    within(auth.role_revoke_permission(role, range.key.clone(), Some(options))).await.map(drop)
+    with_deadline(auth.role_revoke_permission(role, range.key.clone(), Some(options))).await.map(drop)
 }
 
 /// Connects as root, and fails if auth is off.
-async fn open(side: &Writers) -> Result<Client, FenceError> {
+async fn connect_with_auth(side: &Writers) -> Result<Client, FenceError> {
     let off = || FenceError::Refused(format!("auth is off at {}, so any client can write there", side.site));
-    let client = connected(&side.root).await?;
-    if within(is_on(&client)).await.map_err(failed(&side.root))? { Ok(client) } else { Err(off()) }
+    let client = connect_as_root(&side.root).await?;
+    if with_deadline(is_on(&client)).await.map_err(to_fence_error(&side.root))? {
+        Ok(client)
+    } else {
+        Err(off())
+    }
 }
 
-async fn connected(root: &Access) -> Result<Client, FenceError> {
+async fn connect_as_root(root: &Access) -> Result<Client, FenceError> {
     reach(root).await.map_err(|error| FenceError::Failed(error.to_string()))
 }
 
@@ -337,9 +363,9 @@ async fn connected(root: &Access) -> Result<Client, FenceError> {
 async fn own_user(access: &Access) -> Option<String> {
     match (&access.user, &access.certificate) {
         (Some((UserName::Said(name), _)), _) => Some(name.clone()),
-        (Some((UserName::File(file), _)), _) => line(file).await.ok(),
+        (Some((UserName::File(file), _)), _) => read_line(file).await.ok(),
         (None, Some((certificate, _))) => {
-            common_name(&read(certificate, credential_files::certificates).await.ok()?)
+            common_name(&read_file(certificate, credential_files::certificates).await.ok()?)
         }
         (None, None) => None,
     }
@@ -353,7 +379,7 @@ fn common_name(pem: &str) -> Option<String> {
 }
 
 /// The step is boxed, because the futures of its callers would otherwise outgrow the stack.
-fn timed<T>(
+fn with_step_deadline<T>(
     step: impl Future<Output = Result<T, FenceError>>,
 ) -> impl Future<Output = Result<T, FenceError>> {
     let late = || FenceError::Failed(format!("no answer within {} s", DEADLINE.as_secs()));
@@ -362,7 +388,7 @@ fn timed<T>(
 }
 
 /// etcd answers `permission denied` to users without the role root.
-fn failed(root: &Access) -> impl Fn(Error) -> FenceError {
+fn to_fence_error(root: &Access) -> impl Fn(Error) -> FenceError {
     |error| {
         let text = describe_error(root, &error);
         if classify(&error) == Some(EtcdError::PermissionDenied) {

@@ -10,8 +10,8 @@ use quorate_report::mirror::leases::HoldingLeases;
 use super::leases::order;
 use super::permissions::give_back;
 use crate::client::connect::{Access, describe_error, reach};
-use crate::client::target::{DEADLINE, read_own, within};
-use crate::client::wire::{page_of, range};
+use crate::client::target::{DEADLINE, read_own, with_deadline};
+use crate::client::wire::{page_of, range_options};
 use crate::config::{LeasePolicy, MirrorId};
 use crate::engine::machine::Own;
 use crate::engine::resync::PageEntry;
@@ -22,9 +22,9 @@ use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
 /// heartbeats would stay for ever.
 pub(crate) const GRACE_SECONDS: i64 = 60;
 /// Keys that get the new lease in one transaction: below etcd's default limit.
-const BATCH: usize = 60;
+const KEYS_PER_TRANSACTION: usize = 60;
 /// Requests at the same time.
-const TOGETHER: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// Keys without their values in one answer.
 const PAGE_KEYS: usize = 4096;
 
@@ -53,22 +53,22 @@ pub struct PromoteError(pub String);
 pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, PromoteError> {
     let client = reach(target).await.map_err(|error| PromoteError(error.to_string()))?;
     let failed = |error: Error| PromoteError(describe_error(target, &error));
-    let own = within(read_own(&client, id)).await.map_err(failed)?;
+    let own = with_deadline(read_own(&client, id)).await.map_err(failed)?;
     if own.checkpoint.is_none() {
         return Err(PromoteError(format!(
             "the target has no checkpoint of the mirror {:?}: is it the target?",
             id.as_str()
         )));
     }
-    let (term, revision, checkpoint) = match done(&own) {
+    let (term, revision, checkpoint) = match earlier_promotion(&own) {
         Some(done) => done,
-        None => take(&client, id, &own).await.map_err(failed)?,
+        None => take_ownership(&client, id, &own).await.map_err(failed)?,
     };
     let keyspace = checkpoint.as_ref().and_then(|checkpoint| checkpoint.config.keyspace().ok());
     if let (Some(checkpoint), Some(keyspace)) = (&checkpoint, &keyspace)
         && checkpoint.config.leases == LeasePolicy::Recreate
     {
-        order::restore(&client, id, keyspace, Side::Target).await.map_err(|error| {
+        order::restore_order(&client, id, keyspace, Side::Target).await.map_err(|error| {
             PromoteError(format!(
                 "the target is promoted, but the waiters of its locks are not in order yet: {}; repeat the command",
                 describe_error(target, &error)
@@ -78,12 +78,13 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
     // Applications wait for this.
     let let_in = give_back(target, id).await.map_err(|error| error.to_string());
     let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
-    let leased = expire(&client, id, &spans).await.map_err(|error| describe_error(target, &error));
+    let leased =
+        expire_parked_keys(&client, id, &spans).await.map_err(|error| describe_error(target, &error));
     Ok(Promoted { term, revision, checkpoint, leased, let_in })
 }
 
 /// The result of an earlier promotion.
-fn done(own: &Own) -> Option<(u64, i64, Option<Checkpoint>)> {
+fn earlier_promotion(own: &Own) -> Option<(u64, i64, Option<Checkpoint>)> {
     let owner = own.owner.as_ref()?;
     let promoted = Owner::parse(&owner.value).is_ok_and(|owner| owner.role == Role::Promoted);
     let site = SiteRecord::parse(&own.site.as_ref()?.value).ok()?;
@@ -91,7 +92,11 @@ fn done(own: &Own) -> Option<(u64, i64, Option<Checkpoint>)> {
     (promoted && site.role == SiteRole::Active).then_some((site.term, owner.modified, checkpoint))
 }
 
-async fn take(client: &Client, id: &MirrorId, own: &Own) -> Result<(u64, i64, Option<Checkpoint>), Error> {
+async fn take_ownership(
+    client: &Client,
+    id: &MirrorId,
+    own: &Own,
+) -> Result<(u64, i64, Option<Checkpoint>), Error> {
     let site = own.site.as_ref().and_then(|stored| SiteRecord::parse(&stored.value).ok());
     let term = site.as_ref().map_or(0, |site| site.term) + 1;
     let owner = Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Promoted };
@@ -103,7 +108,7 @@ async fn take(client: &Client, id: &MirrorId, own: &Own) -> Result<(u64, i64, Op
         TxnOp::put(id.key("site"), site.text(), None),
         TxnOp::get(id.key("checkpoint"), None),
     ]);
-    let answer = within(client.kv_client().txn(transaction)).await?;
+    let answer = with_deadline(client.kv_client().txn(transaction)).await?;
     let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
     let read = answer.op_responses().into_iter().find_map(|result| match result {
         etcd_client::TxnOpResponse::Get(read) => read.kvs().first().map(|kv| kv.value().to_vec()),
@@ -117,13 +122,18 @@ async fn take(client: &Client, id: &MirrorId, own: &Own) -> Result<(u64, i64, Op
 /// Gives every parked key a lease that expires. `spans` are the target's mirrored ranges.
 ///
 /// As the holding leases do, these share the keys among them.
-pub(crate) async fn expire(client: &Client, id: &MirrorId, spans: &[Span]) -> Result<usize, Error> {
+pub(crate) async fn expire_parked_keys(
+    client: &Client,
+    id: &MirrorId,
+    spans: &[Span],
+) -> Result<usize, Error> {
     let holding = id.parking();
-    let listed = futures::stream::iter(holding.all()).map(|lease| held(client, lease));
-    let listed: Result<Vec<_>, ListError> = listed.buffer_unordered(TOGETHER).try_collect().await;
+    let listed = futures::stream::iter(holding.all()).map(|lease| read_held_keys(client, lease));
+    let listed: Result<Vec<_>, ListError> =
+        listed.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await;
     let keys: Vec<HeldKey> = match listed {
         // One lease of v0.1.0 has all leased keys, which may be more than fit into an answer.
-        Err(ListError::TooManyKeys) => paged(client, holding, spans).await?,
+        Err(ListError::TooManyKeys) => scan_for_parked_keys(client, holding, spans).await?,
         Err(ListError::Other(error)) => return Err(error),
         Ok(listed) => listed.into_iter().flatten().collect(),
     };
@@ -132,7 +142,7 @@ pub(crate) async fn expire(client: &Client, id: &MirrorId, spans: &[Span]) -> Re
         shares.entry(holding.of(&held.key)).or_default().push(held);
     }
     let shares = futures::stream::iter(shares.into_values()).map(|share| expire_share(client, share));
-    shares.buffer_unordered(TOGETHER).try_fold(0, async |sum, count| Ok(sum + count)).await
+    shares.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_fold(0, async |sum, count| Ok(sum + count)).await
 }
 
 /// A key and its holding lease.
@@ -147,7 +157,7 @@ enum ListError {
     Other(Error),
 }
 
-async fn held(client: &Client, lease: i64) -> Result<Vec<HeldKey>, ListError> {
+async fn read_held_keys(client: &Client, lease: i64) -> Result<Vec<HeldKey>, ListError> {
     let options = LeaseTimeToLiveOptions::new().with_keys();
     let mut leases = client.lease_client();
     match tokio::time::timeout(DEADLINE, leases.time_to_live(lease, Some(options))).await {
@@ -160,13 +170,18 @@ async fn held(client: &Client, lease: i64) -> Result<Vec<HeldKey>, ListError> {
 }
 
 /// Finds the parked keys among all keys of these ranges.
-async fn paged(client: &Client, holding: HoldingLeases, spans: &[Span]) -> Result<Vec<HeldKey>, Error> {
+async fn scan_for_parked_keys(
+    client: &Client,
+    holding: HoldingLeases,
+    spans: &[Span],
+) -> Result<Vec<HeldKey>, Error> {
     let mut found = Vec::new();
     for span in spans {
         let mut rest = Some(span.clone());
         while let Some(span) = rest.take() {
-            let options = range(&span, PAGE_KEYS).with_keys_only();
-            let page = page_of(within(client.kv_client().get(span.start.clone(), Some(options))).await?);
+            let options = range_options(&span, PAGE_KEYS).with_keys_only();
+            let page =
+                page_of(with_deadline(client.kv_client().get(span.start.clone(), Some(options))).await?);
             if let Some(last) = page.entries.last().filter(|_| page.more) {
                 rest = Some(span.from(Some(&next_key(&last.key))));
             }
@@ -178,8 +193,8 @@ async fn paged(client: &Client, holding: HoldingLeases, spans: &[Span]) -> Resul
 }
 
 async fn expire_share(client: &Client, share: Vec<HeldKey>) -> Result<usize, Error> {
-    let lease = within(client.lease_client().grant(GRACE_SECONDS, None)).await?.id();
-    let (mut rest, mut size) = (share.as_slice(), BATCH);
+    let lease = with_deadline(client.lease_client().grant(GRACE_SECONDS, None)).await?.id();
+    let (mut rest, mut size) = (share.as_slice(), KEYS_PER_TRANSACTION);
     while !rest.is_empty() {
         let (batch, later) = rest.split_at(size.min(rest.len()));
         // Skips keys that were deleted or written again meanwhile.
@@ -189,7 +204,7 @@ async fn expire_share(client: &Client, share: Vec<HeldKey>) -> Result<usize, Err
             TxnOp::txn(Txn::new().when([still]).and_then([TxnOp::put(key.clone(), "", Some(options))]))
         });
         let transaction = Txn::new().and_then(kept.collect::<Vec<_>>());
-        match within(client.kv_client().txn(transaction)).await {
+        match with_deadline(client.kv_client().txn(transaction)).await {
             Err(error) if size > 1 && classify(&error) == Some(EtcdError::TooManyOperations) => size /= 2,
             answer => {
                 answer?;

@@ -7,10 +7,12 @@ use etcd_client::{Client, GetOptions};
 use quorate_etcd::ClusterId;
 
 use super::lost_writes::{Lost, Search};
-use super::steps::{BothSides, SwitchError, client, epoch, own, parsed, switch_error};
+use super::steps::{
+    BothSides, SwitchError, connect_to_site, new_epoch, parse_site_record, read_own_keys, switch_error,
+};
 use crate::client::connect::Access;
-use crate::client::target::within;
-use crate::client::wire::range;
+use crate::client::target::with_deadline;
+use crate::client::wire::range_options;
 use crate::config::{Config, InitialSyncPolicy};
 use crate::engine::machine::Own;
 use crate::engine::resync::Counts;
@@ -37,20 +39,20 @@ pub async fn survey(pair: &BothSides, site: &str, term: u64) -> Result<(Lost, Co
 ///
 /// The hash also depends on a random word that is stored there. A restore of that side removes the word, and so voids the approval,
 /// which would otherwise delete keys that the plan has not counted.
-pub(crate) async fn plan(
+pub(crate) async fn plan_for_approval(
     pair: &BothSides,
     site: &str,
     term: u64,
     baseline: Baseline,
 ) -> Result<(Lost, Counts), SwitchError> {
-    let (mut kv, key) = (client(&pair.new).await?.kv_client(), pair.id.key("plan"));
-    let read = within(kv.get(key.clone(), None)).await.map_err(switch_error(&pair.new))?;
+    let (mut kv, key) = (connect_to_site(&pair.new).await?.kv_client(), pair.id.key("plan"));
+    let read = with_deadline(kv.get(key.clone(), None)).await.map_err(switch_error(&pair.new))?;
     let stored = read.kvs().first().and_then(|stored| stored.value_str().ok());
     let word = match stored {
         Some(word) if word.starts_with(&format!("{term} ")) => word.to_owned(),
         Some(_) | None => {
-            let word = format!("{term} {}", epoch());
-            within(kv.put(key, word.clone(), None)).await.map_err(switch_error(&pair.new))?;
+            let word = format!("{term} {}", new_epoch());
+            with_deadline(kv.put(key, word.clone(), None)).await.map_err(switch_error(&pair.new))?;
             word
         }
     };
@@ -66,15 +68,18 @@ async fn survey_from(
     baseline: Baseline,
     word: &str,
 ) -> Result<(Lost, Counts), SwitchError> {
-    let (source, target) = (client(&pair.old).await?, client(&pair.new).await?);
-    let (old, new) = tokio::try_join!(own(&source, &pair.old, &pair.id), own(&target, &pair.new, &pair.id))?;
+    let (source, target) = (connect_to_site(&pair.old).await?, connect_to_site(&pair.new).await?);
+    let (old, new) = tokio::try_join!(
+        read_own_keys(&source, &pair.old, &pair.id),
+        read_own_keys(&target, &pair.new, &pair.id)
+    )?;
     // The reverse mirror will copy the keys of the current configuration, whichever the checkpoint has.
     let config = pair.back.reversed();
     let keyspace = config.keyspace().map_err(|problem| SwitchError(problem.to_string()))?;
-    let parted = if baseline == Baseline::Checkpoint { parting(&old, &new) } else { None };
+    let parted = if baseline == Baseline::Checkpoint { divergence_point(&old, &new) } else { None };
     let (checkpoint, promoted) = parted.unwrap_or_else(|| (nothing_copied(&config), 0));
-    let revision = head(pair, &source, &pair.old).await?;
-    let target_revision = head(pair, &target, &pair.new).await?;
+    let revision = read_revision(pair, &source, &pair.old).await?;
+    let target_revision = read_revision(pair, &target, &pair.new).await?;
     let scope = serde_json::json!([word, old.cluster, new.cluster, checkpoint.config, config]).to_string();
     let begun = Lost { term, site: site.to_owned(), revision, ..Lost::default() };
     let mut search = Search::new(&keyspace, &checkpoint, promoted, begun).for_plan(config.leases, &scope);
@@ -95,8 +100,8 @@ async fn survey_from(
 
 /// Where the sites parted: a checkpoint of what the new side has of the old one, and the new side's revision at that time. The
 /// site that was promoted last has recorded that. `None` if neither has followed the other, or if the old side was restored since.
-fn parting(old: &Own, new: &Own) -> Option<(Checkpoint, i64)> {
-    let record = |own: &Own| parsed(own.site.as_ref()?).ok();
+fn divergence_point(old: &Own, new: &Own) -> Option<(Checkpoint, i64)> {
+    let record = |own: &Own| parse_site_record(own.site.as_ref()?).ok();
     let recorded = |own: &Own| {
         Some((Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()?, own.owner.as_ref()?.modified))
     };
@@ -131,21 +136,21 @@ fn nothing_copied(config: &Config) -> Checkpoint {
 
 /// Stores the list at the promoted site.
 pub async fn keep(pair: &BothSides, lost: &Lost) -> Result<(), SwitchError> {
-    let client = client(&pair.new).await?;
-    let put = within(client.kv_client().put(pair.id.key("lost"), lost.text(), None)).await;
+    let client = connect_to_site(&pair.new).await?;
+    let put = with_deadline(client.kv_client().put(pair.id.key("lost"), lost.text(), None)).await;
     put.map(drop).map_err(switch_error(&pair.new))
 }
 
 /// Whether the returned site answers, and is still at this revision.
 pub(crate) async fn is_at(pair: &BothSides, revision: i64) -> bool {
-    let Ok(client) = client(&pair.old).await else { return false };
-    head(pair, &client, &pair.old).await.is_ok_and(|head| head == revision)
+    let Ok(client) = connect_to_site(&pair.old).await else { return false };
+    read_revision(pair, &client, &pair.old).await.is_ok_and(|head| head == revision)
 }
 
 /// Current revision of a side.
-async fn head(pair: &BothSides, client: &Client, access: &Access) -> Result<i64, SwitchError> {
+async fn read_revision(pair: &BothSides, client: &Client, access: &Access) -> Result<i64, SwitchError> {
     let count = GetOptions::new().with_count_only();
-    let read = within(client.kv_client().get(pair.id.key("site"), Some(count)))
+    let read = with_deadline(client.kv_client().get(pair.id.key("site"), Some(count)))
         .await
         .map_err(switch_error(access))?;
     Ok(read.header().map_or(0, etcd_client::ResponseHeader::revision))
@@ -154,13 +159,15 @@ async fn head(pair: &BothSides, client: &Client, access: &Access) -> Result<i64,
 /// Whether the new side has a key that the mirror would copy, or one that it ignores.
 pub(crate) async fn has_keys(pair: &BothSides) -> Result<bool, SwitchError> {
     let keyspace = pair.keyspace()?;
-    let mut kv = client(&pair.new).await?.kv_client();
+    let mut kv = connect_to_site(&pair.new).await?.kv_client();
     let own = Span::of_prefix(OWN_KEYS);
     for span in keyspace.spans(Side::Source) {
         // The mirrors' own keys may be its first ones.
         let after_own = own.end.as_deref().filter(|end| span.contains(end)).map(|end| span.from(Some(end)));
         for part in [span].into_iter().chain(after_own) {
-            let first = within(kv.get(part.start.clone(), Some(range(&part, 1).with_keys_only()))).await;
+            let first =
+                with_deadline(kv.get(part.start.clone(), Some(range_options(&part, 1).with_keys_only())))
+                    .await;
             if first.map_err(switch_error(&pair.new))?.kvs().iter().any(|kv| !own.contains(kv.key())) {
                 return Ok(true);
             }

@@ -14,10 +14,10 @@ use futures::future::try_join_all;
 use quorate_client::error::{EtcdError, classify};
 pub use quorate_report::mirror::LARGEST_GAP;
 
-use super::steps::{SwitchError, client, switch_error, transact};
+use super::steps::{SwitchError, connect_to_site, send_transaction, switch_error};
 use crate::client::connect::Access;
 use crate::client::keys::read_keys;
-use crate::client::target::within;
+use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::store::checkpoint::{Checkpoint, Opening, SiteRecord, SiteRole};
 
@@ -25,15 +25,15 @@ use crate::store::checkpoint::{Checkpoint, Opening, SiteRecord, SiteRole};
 /// not copied, and the revisions that the old site adds while its last readers leave.
 pub const MARGIN: i64 = 5_000;
 /// Revisions in a message are rounded down to a multiple of this, so that the message does not change with every write.
-const ROUNDED: i64 = 50_000;
+const MESSAGE_ROUNDING: i64 = 50_000;
 /// Puts at the same time, which etcd writes to its disk together.
-const TOGETHER: i64 = 128;
+const MAX_CONCURRENT_PUTS: i64 = 128;
 
 /// Raises the revision of a site from `head` to at least `goal`, and returns the new revision.
-pub async fn pad(client: &Client, id: &MirrorId, mut head: i64, goal: i64) -> Result<i64, Error> {
+pub async fn raise_revision(client: &Client, id: &MirrorId, mut head: i64, goal: i64) -> Result<i64, Error> {
     while head < goal {
-        let puts = (0..(goal - head).min(TOGETHER)).map(async |_| {
-            let answer = within(client.kv_client().put(id.key("pad"), "", None)).await?;
+        let puts = (0..(goal - head).min(MAX_CONCURRENT_PUTS)).map(async |_| {
+            let answer = with_deadline(client.kv_client().put(id.key("pad"), "", None)).await?;
             Ok::<_, Error>(answer.header().map_or(0, ResponseHeader::revision))
         });
         head = try_join_all(puts).await?.into_iter().fold(head + 1, i64::max);
@@ -48,8 +48,8 @@ pub(crate) async fn raise_and_compact(
     head: i64,
     goal: i64,
 ) -> Result<(), Error> {
-    let head = pad(client, id, head, goal).await?;
-    match within(client.kv_client().compact(head, None)).await {
+    let head = raise_revision(client, id, head, goal).await?;
+    match with_deadline(client.kv_client().compact(head, None)).await {
         Err(error) if classify(&error) != Some(EtcdError::Compacted) => Err(error),
         Ok(_) | Err(_) => Ok(()),
     }
@@ -58,7 +58,7 @@ pub(crate) async fn raise_and_compact(
 /// Why a site cannot be raised from `head` to `goal` by puts, with the remedy.
 pub fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
     (goal.saturating_sub(head) > LARGEST_GAP).then(|| {
-        let [goal, bump] = [goal, goal.saturating_sub(head)].map(|number| number - number % ROUNDED);
+        let [goal, bump] = [goal, goal.saturating_sub(head)].map(|number| number - number % MESSAGE_ROUNDING);
         format!(
             "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. For a \
              clusterRef of the EtcdMirror NAME, run kubectl quorate mirror raise-revision NAME. Restore any other site from a \
@@ -83,9 +83,9 @@ pub enum Need {
 }
 
 /// Reads that from the site's own records, so that the other site may be lost.
-pub async fn need(client: &Client, id: &MirrorId) -> Result<Need, Error> {
+pub async fn read_needed_revision(client: &Client, id: &MirrorId) -> Result<Need, Error> {
     let names = ["site", "opening", "checkpoint"].map(|name| id.key(name));
-    let keys = within(read_keys(&client.kv_client(), &names)).await?;
+    let keys = with_deadline(read_keys(&client.kv_client(), &names)).await?;
     let value = |place: usize| Some(&keys.values.get(place)?.as_ref()?.value);
     let Some(site) = value(0).and_then(|value| SiteRecord::parse(value).ok()) else {
         return Ok(Need::Unknown);
@@ -110,7 +110,7 @@ fn need_of(head: i64, site: &SiteRecord, opening: Option<Opening>, copied: Optio
 
 /// Fails if this user may not compact the site. etcd checks the permission first, and then refuses the revision.
 pub async fn may_compact(site: &Access) -> Result<(), SwitchError> {
-    match within(client(site).await?.kv_client().compact(i64::MAX, None)).await {
+    match with_deadline(connect_to_site(site).await?.kv_client().compact(i64::MAX, None)).await {
         Err(error) if classify(&error) != Some(EtcdError::FutureRevision) => Err(switch_error(site)(error)),
         Ok(_) | Err(_) => Ok(()),
     }
@@ -118,8 +118,8 @@ pub async fn may_compact(site: &Access) -> Result<(), SwitchError> {
 
 /// Does what the key `opening` of a promoted site asks for, and notes that it is done. Without `rises` it only notes that.
 pub async fn raise(site: &Access, name: &str, id: &MirrorId, rises: bool) -> Result<(), SwitchError> {
-    let (client, failed) = (client(site).await?, switch_error(site));
-    let read = within(client.kv_client().get(id.key("opening"), None)).await.map_err(&failed)?;
+    let (client, failed) = (connect_to_site(site).await?, switch_error(site));
+    let read = with_deadline(client.kv_client().get(id.key("opening"), None)).await.map_err(&failed)?;
     let opening = read.kvs().first().and_then(|stored| Opening::parse(stored.value()).ok());
     let Some(opening @ Opening { above: Some(above), .. }) = opening else { return Ok(()) };
     if rises {
@@ -131,7 +131,7 @@ pub async fn raise(site: &Access, name: &str, id: &MirrorId, rises: bool) -> Res
     }
     let unchanged = Compare::value(id.key("opening"), CompareOp::Equal, opening.text());
     let done = TxnOp::put(id.key("opening"), Opening { above: None, ..opening }.text(), None);
-    transact(site, Txn::new().when([unchanged]).and_then([done])).await.map(drop)
+    send_transaction(site, Txn::new().when([unchanged]).and_then([done])).await.map(drop)
 }
 
 #[cfg(test)]

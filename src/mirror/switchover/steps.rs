@@ -50,8 +50,8 @@ use quorate_etcd::ClusterId;
 
 use super::leases::sessions;
 use super::promote;
-use crate::client::connect::{Access, describe_error, reach, status};
-use crate::client::target::{read_own, within};
+use crate::client::connect::{Access, describe_error, reach, read_status};
+use crate::client::target::{read_own, with_deadline};
 use crate::client::wire::WATCH_BYTES;
 use crate::config::{Config, InitialSyncPolicy, LeasePolicy, MirrorId};
 use crate::engine::machine::Own;
@@ -65,11 +65,11 @@ use crate::verify::VerifyResult;
 /// How long all requests of one step may take together.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// How long the old side is watched for writes when a user says that its writers are stopped.
-const STILL: Duration = Duration::from_secs(2);
+const WRITE_WATCH_DURATION: Duration = Duration::from_secs(2);
 /// How long a switch may keep writers out before it sends the promotion. With 300 ms to both sides it takes half of that.
 pub const KEPT_OUT: Duration = Duration::from_secs(20);
 /// How often cancelling is retried if its outcome is unknown; a promotion can come in between only once.
-const ATTEMPTS: u32 = 5;
+const MAX_CANCEL_ATTEMPTS: u32 = 5;
 
 /// Value of the key `unsent` while an observer lifts the fence.
 pub(super) const LIFTING: &str = "lifting";
@@ -112,16 +112,15 @@ impl Attempt {
 
 /// Begins an attempt. Earlier attempts can no longer promote.
 pub async fn attempt(pair: &BothSides) -> Result<Attempt, SwitchError> {
-    timed(async {
-        let client = client(&pair.new).await?;
-        let site = follower(&own(&client, &pair.new, &pair.id).await?)?;
-        let (key, token) = (pair.id.key("switch"), epoch());
-        let transaction = Txn::new().when([is(pair.id.key("site"), &site)]).and_then([TxnOp::put(
-            key,
-            token.clone(),
-            None,
-        )]);
-        let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
+    with_step_deadline(async {
+        let client = connect_to_site(&pair.new).await?;
+        let site = follower_record(&read_own_keys(&client, &pair.new, &pair.id).await?)?;
+        let (key, token) = (pair.id.key("switch"), new_epoch());
+        let transaction = Txn::new()
+            .when([compare_unchanged(pair.id.key("site"), &site)])
+            .and_then([TxnOp::put(key, token.clone(), None)]);
+        let answer =
+            with_deadline(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
         if answer.succeeded() {
             return Ok(Attempt(token));
         }
@@ -132,18 +131,19 @@ pub async fn attempt(pair: &BothSides) -> Result<Attempt, SwitchError> {
 
 /// Prevents all attempts so far from promoting. Returns `false` if one already has; then nothing can be cancelled.
 pub async fn take_back(pair: &BothSides) -> Result<bool, SwitchError> {
-    timed(async {
-        for _ in 0..ATTEMPTS {
-            let client = client(&pair.new).await?;
-            let own = own(&client, &pair.new, &pair.id).await?;
+    with_step_deadline(async {
+        for _ in 0..MAX_CANCEL_ATTEMPTS {
+            let client = connect_to_site(&pair.new).await?;
+            let own = read_own_keys(&client, &pair.new, &pair.id).await?;
             if own.site.as_ref().is_some_and(is_active) {
                 return Ok(false);
             }
             let transaction = Txn::new()
-                .when([is(pair.id.key("site"), &follower(&own)?)])
+                .when([compare_unchanged(pair.id.key("site"), &follower_record(&own)?)])
                 .and_then([TxnOp::delete(pair.id.key("switch"), None)]);
             // If the answer is lost or negative, the records tell the outcome.
-            if within(client.kv_client().txn(transaction)).await.is_ok_and(|answer| answer.succeeded()) {
+            if with_deadline(client.kv_client().txn(transaction)).await.is_ok_and(|answer| answer.succeeded())
+            {
                 return Ok(true);
             }
         }
@@ -159,11 +159,11 @@ pub async fn note_unsent(old: &Access, pair: &BothSides, attempt: &Attempt) -> R
     // The fence that follows must not be taken for the one from before the old side's own promotion.
     let noted = [TxnOp::put(key("unsent"), attempt.0.clone(), None), TxnOp::delete(key("opening"), None)];
     let is_lifted = Compare::value(key("unsent"), CompareOp::Equal, LIFTING);
-    if transact(old, Txn::new().when([is_lifted]).or_else(noted)).await? {
+    if send_transaction(old, Txn::new().when([is_lifted]).or_else(noted)).await? {
         return Err(SwitchError("the agent at the active site is lifting an earlier fence".to_owned()));
     }
     let is_newest = is_kept(&pair.new, pair.id.key("switch"), attempt).await?;
-    if is_newest && is_unsent(old, &pair.id, attempt).await? { Ok(()) } else { Err(cancelled()) }
+    if is_newest && is_unsent(old, &pair.id, attempt).await? { Ok(()) } else { Err(cancelled_error()) }
 }
 
 /// Takes the note away, because the promotion is sent next.
@@ -172,7 +172,7 @@ pub async fn sends(old: &Access, id: &MirrorId, attempt: &Attempt) -> Result<(),
     if changed_if(old, own, TxnOp::delete(id.key("unsent"), None)).await? {
         return Ok(());
     }
-    Err(cancelled())
+    Err(cancelled_error())
 }
 
 /// Whether this attempt has sent no promotion, and no other one has begun since.
@@ -186,20 +186,20 @@ async fn is_kept(side: &Access, key: Vec<u8>, attempt: &Attempt) -> Result<bool,
     changed_if(side, own, TxnOp::put(key, attempt.0.clone(), None)).await
 }
 
-fn cancelled() -> SwitchError {
+fn cancelled_error() -> SwitchError {
     SwitchError("the switch was cancelled meanwhile".to_owned())
 }
 
 /// Changes a key of one side on this condition, and returns whether it was met.
 async fn changed_if(side: &Access, condition: Compare, change: TxnOp) -> Result<bool, SwitchError> {
-    transact(side, Txn::new().when([condition]).and_then([change])).await
+    send_transaction(side, Txn::new().when([condition]).and_then([change])).await
 }
 
 /// Sends a transaction to one side, and returns whether its conditions were met.
-pub(super) async fn transact(side: &Access, transaction: Txn) -> Result<bool, SwitchError> {
-    timed(async {
-        let client = client(side).await?;
-        let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(side))?;
+pub(super) async fn send_transaction(side: &Access, transaction: Txn) -> Result<bool, SwitchError> {
+    with_step_deadline(async {
+        let client = connect_to_site(side).await?;
+        let answer = with_deadline(client.kv_client().txn(transaction)).await.map_err(switch_error(side))?;
         Ok(answer.succeeded())
     })
     .await
@@ -210,10 +210,10 @@ fn is_active(site: &OwnKey) -> bool {
 }
 
 /// The key `site` of the following side.
-fn follower(own: &Own) -> Result<OwnKey, SwitchError> {
+fn follower_record(own: &Own) -> Result<OwnKey, SwitchError> {
     let lost = || SwitchError("the follower has lost its key `site`".to_owned());
     let site = own.site.clone().ok_or_else(lost)?;
-    match parsed(&site)?.role {
+    match parse_site_record(&site)?.role {
         SiteRole::Follower => Ok(site),
         SiteRole::Active => Err(SwitchError("the follower is already active".to_owned())),
     }
@@ -238,23 +238,23 @@ pub async fn promote_above(
     to: &str,
     above: Option<i64>,
 ) -> Result<u64, SwitchError> {
-    timed(async {
-        let client = client(&pair.new).await?;
-        let own = own(&client, &pair.new, &pair.id).await?;
+    with_step_deadline(async {
+        let client = connect_to_site(&pair.new).await?;
+        let own = read_own_keys(&client, &pair.new, &pair.id).await?;
         let (Some(owner), Some(checkpoint)) = (&own.owner, &own.checkpoint) else {
             return Err(SwitchError("the follower has lost the mirror's keys".to_owned()));
         };
-        let site = follower(&own)?;
-        let before = parsed(&site)?;
+        let site = follower_record(&own)?;
+        let before = parse_site_record(&site)?;
         is_as_compared(checkpoint, compared)?;
         let next = SiteRecord::new(before.term + 1, SiteRole::Active, before.peer.clone(), to.to_owned());
-        let promoted = Owner { epoch: epoch(), role: Role::Promoted };
+        let promoted = Owner { epoch: new_epoch(), role: Role::Promoted };
         let key = |name: &str| pair.id.key(name);
         let transaction = Txn::new()
             .when([
-                is(key("owner"), owner),
-                is(key("checkpoint"), checkpoint),
-                is(key("site"), &site),
+                compare_unchanged(key("owner"), owner),
+                compare_unchanged(key("checkpoint"), checkpoint),
+                compare_unchanged(key("site"), &site),
                 Compare::value(key("switch"), CompareOp::Equal, attempt.0.clone()),
             ])
             .and_then([
@@ -263,7 +263,8 @@ pub async fn promote_above(
                 TxnOp::put(key("opening"), Opening { term: next.term, above }.text(), None),
                 TxnOp::delete(key("switch"), None),
             ]);
-        let answer = within(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
+        let answer =
+            with_deadline(client.kv_client().txn(transaction)).await.map_err(switch_error(&pair.new))?;
         if !answer.succeeded() {
             return Err(SwitchError(
                 "the follower was written to after the comparison, or the switch was cancelled meanwhile"
@@ -278,8 +279,8 @@ pub async fn promote_above(
 /// Lets keys of the active side expire that had a lease at the other one. `config` has the active side as its source.
 pub async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(), SwitchError> {
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
-    let client = client(active).await?;
-    let expired = promote::expire(&client, id, &keyspace.spans(Side::Source)).await;
+    let client = connect_to_site(active).await?;
+    let expired = promote::expire_parked_keys(&client, id, &keyspace.spans(Side::Source)).await;
     expired.map(drop).map_err(switch_error(active))
 }
 
@@ -307,14 +308,16 @@ pub struct Reversal<'a> {
 /// The same, with all details. With an approval the old side may also be a follower of an earlier term.
 pub async fn reverse_from(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
     let Reversal { from, term, to, begins, sessions } = reversal;
-    timed(async {
-        let (old, new) = tokio::try_join!(client(&pair.old), client(&pair.new))?;
-        let (own, promoted) =
-            tokio::try_join!(own(&old, &pair.old, &pair.id), own(&new, &pair.new, &pair.id))?;
+    with_step_deadline(async {
+        let (old, new) = tokio::try_join!(connect_to_site(&pair.old), connect_to_site(&pair.new))?;
+        let (own, promoted) = tokio::try_join!(
+            read_own_keys(&old, &pair.old, &pair.id),
+            read_own_keys(&new, &pair.new, &pair.id)
+        )?;
         let Some(site) = &own.site else {
             return Err(SwitchError("the former active side has lost its key `site`".to_owned()));
         };
-        let before = parsed(site)?;
+        let before = parse_site_record(site)?;
         if before.role == SiteRole::Follower && before.term == term {
             return Ok(());
         }
@@ -327,14 +330,15 @@ pub async fn reverse_from(pair: &BothSides, reversal: Reversal<'_>) -> Result<()
                 before.term
             )));
         }
-        let (source, revision) = identity(&new, pair).await?;
+        let (source, revision) = read_identity(&new, pair).await?;
         let next = SiteRecord {
             peer_revision: Some(revision),
             ..SiteRecord::new(term, SiteRole::Follower, source.cluster.to_string(), to.to_owned())
         };
-        let owned = overwritable(pair, &promoted, begins.approved);
-        let written = follows(pair, &own, (site, &next), source, Scan { owned, ..begins }, &sessions);
-        let answer = within(old.kv_client().txn(written)).await.map_err(switch_error(&pair.old))?;
+        let owned = overwritable_areas(pair, &promoted, begins.approved);
+        let written =
+            become_follower_txn(pair, &own, (site, &next), source, Scan { owned, ..begins }, &sessions);
+        let answer = with_deadline(old.kv_client().txn(written)).await.map_err(switch_error(&pair.old))?;
         if answer.succeeded() {
             return Ok(());
         }
@@ -352,7 +356,7 @@ pub async fn put_since(
 ) -> Result<Option<Vec<u8>>, SwitchError> {
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
     let spans = keyspace.spans(Side::Source);
-    let mut stream = timed(watch(pair, &spans, since + 1)).await?;
+    let mut stream = with_step_deadline(watch_mirrored_ranges(pair, &spans, since + 1)).await?;
     let (mut created, skips) = (0, config.leases == LeasePolicy::Skip);
     let put = async {
         while let Some(answer) = stream.message().await.map_err(switch_error(&pair.old))? {
@@ -369,17 +373,24 @@ pub async fn put_since(
         }
         Err(SwitchError("the old side ended a watch".to_owned()))
     };
-    let found = tokio::time::timeout(STILL, put).await;
+    let found = tokio::time::timeout(WRITE_WATCH_DURATION, put).await;
     match found {
         Ok(found) => found,
         Err(_) if created == spans.len() => Ok(None),
-        Err(_) => Err(SwitchError(format!("the old side opened no watch within {} s", STILL.as_secs()))),
+        Err(_) => Err(SwitchError(format!(
+            "the old side opened no watch within {} s",
+            WRITE_WATCH_DURATION.as_secs()
+        ))),
     }
 }
 
 /// Watches each mirrored range of the old side.
-async fn watch(pair: &BothSides, spans: &[Span], from: i64) -> Result<WatchStream, SwitchError> {
-    let client = client(&pair.old).await?;
+async fn watch_mirrored_ranges(
+    pair: &BothSides,
+    spans: &[Span],
+    from: i64,
+) -> Result<WatchStream, SwitchError> {
+    let client = connect_to_site(&pair.old).await?;
     let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
     let options = |span: &Span| WatchOptions::new().with_range(span.range_end()).with_start_revision(from);
     let Some((first, others)) = spans.split_first() else {
@@ -395,7 +406,7 @@ async fn watch(pair: &BothSides, spans: &[Span], from: i64) -> Result<WatchStrea
 
 /// The keys of the old side that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
 /// those that were compared before the promotion. The file may have been edited since, and then select others.
-fn overwritable(pair: &BothSides, promoted: &Own, is_approved: bool) -> Vec<Area> {
+fn overwritable_areas(pair: &BothSides, promoted: &Own, is_approved: bool) -> Vec<Area> {
     let compared = promoted.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
     let config =
         if is_approved { Some(pair.back.clone()) } else { compared.map(|last| last.config.reversed()) };
@@ -403,7 +414,7 @@ fn overwritable(pair: &BothSides, promoted: &Own, is_approved: bool) -> Vec<Area
 }
 
 /// Writes the old side's own keys that make it a follower.
-fn follows(
+fn become_follower_txn(
     pair: &BothSides,
     own: &Own,
     (site, next): (&OwnKey, &SiteRecord),
@@ -422,7 +433,7 @@ fn follows(
         // The switch's own writes there do not count as another client's.
         looked: 0,
     };
-    let owner = Owner { epoch: epoch(), role: Role::Agent };
+    let owner = Owner { epoch: new_epoch(), role: Role::Agent };
     let key = |name: &str| pair.id.key(name);
     let unchanged = |name: &str, stored: &Option<OwnKey>| {
         let modified = stored.as_ref().map_or(0, |stored| stored.modified);
@@ -430,7 +441,7 @@ fn follows(
     };
     Txn::new()
         .when([
-            is(key("site"), site),
+            compare_unchanged(key("site"), site),
             unchanged("owner", &own.owner),
             unchanged("checkpoint", &own.checkpoint),
         ])
@@ -440,7 +451,7 @@ fn follows(
             TxnOp::put(key("checkpoint"), checkpoint.text(), None),
             // At a follower it would request a switch back.
             TxnOp::delete(key("switch"), None),
-            sessions::store(&pair.id, sessions),
+            sessions::store_op(&pair.id, sessions),
         ])
 }
 
@@ -456,10 +467,11 @@ fn is_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> Result<(), Sw
 }
 
 /// Identity and revision of the new source. A linearizable read comes first, so that the member's status is just as current.
-async fn identity(client: &Client, pair: &BothSides) -> Result<(SourceIdentity, i64), SwitchError> {
-    let read =
-        within(client.kv_client().get(pair.id.key("site"), None)).await.map_err(switch_error(&pair.new))?;
-    let status = within(status(client)).await.map_err(switch_error(&pair.new))?;
+async fn read_identity(client: &Client, pair: &BothSides) -> Result<(SourceIdentity, i64), SwitchError> {
+    let read = with_deadline(client.kv_client().get(pair.id.key("site"), None))
+        .await
+        .map_err(switch_error(&pair.new))?;
+    let status = with_deadline(read_status(client)).await.map_err(switch_error(&pair.new))?;
     let header = read.header().ok_or_else(|| SwitchError("an answer without a header".to_owned()))?;
     let identity = SourceIdentity {
         cluster: ClusterId(header.cluster_id()),
@@ -469,16 +481,20 @@ async fn identity(client: &Client, pair: &BothSides) -> Result<(SourceIdentity, 
     Ok((identity, header.revision()))
 }
 
-pub(crate) async fn client(access: &Access) -> Result<Client, SwitchError> {
+pub(crate) async fn connect_to_site(access: &Access) -> Result<Client, SwitchError> {
     reach(access).await.map_err(|error| SwitchError(error.to_string()))
 }
 
-pub(crate) async fn own(client: &Client, access: &Access, id: &MirrorId) -> Result<Own, SwitchError> {
-    within(read_own(client, id)).await.map_err(switch_error(access))
+pub(crate) async fn read_own_keys(
+    client: &Client,
+    access: &Access,
+    id: &MirrorId,
+) -> Result<Own, SwitchError> {
+    with_deadline(read_own(client, id)).await.map_err(switch_error(access))
 }
 
 /// The step is boxed, because the futures of its callers would otherwise outgrow the stack.
-pub(super) fn timed<T>(
+pub(super) fn with_step_deadline<T>(
     step: impl Future<Output = Result<T, SwitchError>>,
 ) -> impl Future<Output = Result<T, SwitchError>> {
     let late = || SwitchError(format!("no answer within {} s", DEADLINE.as_secs()));
@@ -490,16 +506,16 @@ pub(crate) fn switch_error(access: &Access) -> impl Fn(Error) -> SwitchError {
     |error| SwitchError(describe_error(access, &error))
 }
 
-pub(super) fn parsed(site: &OwnKey) -> Result<SiteRecord, SwitchError> {
+pub(super) fn parse_site_record(site: &OwnKey) -> Result<SiteRecord, SwitchError> {
     SiteRecord::parse(&site.value)
         .map_err(|error| SwitchError(format!("the key `site` of one side: {error}")))
 }
 
-pub(super) fn is(key: Vec<u8>, stored: &OwnKey) -> Compare {
+pub(super) fn compare_unchanged(key: Vec<u8>, stored: &OwnKey) -> Compare {
     Compare::value(key, CompareOp::Equal, stored.value.clone())
 }
 
 /// A unique name for one run of one process.
-pub(super) fn epoch() -> String {
+pub(super) fn new_epoch() -> String {
     format!("{:032x}", rand::random::<u128>())
 }

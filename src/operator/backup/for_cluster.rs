@@ -8,7 +8,7 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt as _};
 use quorate_api::EtcdBackupSchedule;
 use quorate_api::cluster::ClusterState;
-use quorate_plan::backup::hibernation::{self, LONGEST_WAIT};
+use quorate_plan::backup::hibernation::{self, MAX_WAIT};
 use quorate_plan::backup::observed::is_of;
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::member_pod::MemberPod;
@@ -52,11 +52,11 @@ pub(crate) async fn awaits_backup(
     let known = context.memory.copy::<HibernationRequest>(&desired.uid);
     let since = known.filter(|known| known.generation == generation).map_or(now, |known| known.since);
     context.memory.keep(&desired.uid, HibernationRequest { generation, since });
-    if now.duration_since(since) >= LONGEST_WAIT {
+    if now.duration_since(since) >= MAX_WAIT {
         return Ok(false);
     }
     let jobs: Api<Job> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let request = hibernation::request(&desired.uid, generation);
+    let request = hibernation::backup_request(&desired.uid, generation);
     for schedule in list_running(context, desired).await? {
         let name = hibernation::job_name(&schedule.name_any());
         let job = read(&format!("Job {name}"), jobs.get_opt(&name)).await?;

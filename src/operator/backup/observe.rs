@@ -28,7 +28,7 @@ use serde_json::Value;
 use super::references;
 use crate::context::Context;
 use crate::failure::ObserveError;
-use crate::read::{cached, child, list, read};
+use crate::read::{list, read, read_child, read_or_use_cache};
 
 /// A whole observation. The library exports [`Observed`], so that type cannot get further fields.
 pub(super) struct Observation {
@@ -59,7 +59,7 @@ pub(super) async fn observe_with_store(
     let mut jobs = Vec::new();
     if task.rhythm.is_some() {
         // After the CronJob and the Pods, so that the list has the Jobs of which those tell.
-        let all: Vec<Job> = labelled(context, task, "Job").await?;
+        let all: Vec<Job> = list_labelled(context, task, "Job").await?;
         jobs.extend(all.iter().filter_map(|job| ScheduleJob::of(job, task, observed.job.as_ref(), &pods)));
         pods.retain(|pod| {
             let id = pod.annotations().get(names::STORE_ID).and_then(|id| StoreId::parse(id));
@@ -86,10 +86,10 @@ fn is_run(context: &Context, pod: &Pod) -> bool {
 /// An observation without runs, and all Pods, the oldest first.
 async fn read_children(context: &Context, task: &Task) -> Result<(Observed, Vec<Pod>), ObserveError> {
     let (cluster, (job, first), changes, mut pods, drill) = tokio::try_join!(
-        cluster(context, task),
-        jobs(context, task),
-        deployment(context, task),
-        labelled::<Pod>(context, task, "Pod"),
+        read_cluster(context, task),
+        read_jobs(context, task),
+        read_deployment(context, task),
+        list_labelled::<Pod>(context, task, "Pod"),
         restore_test_pod(context, task)
     )?;
     let now = context.now();
@@ -106,34 +106,36 @@ async fn read_children(context: &Context, task: &Task) -> Result<(Observed, Vec<
     Ok((Observed { cluster, job, first, changes, runs: Vec::new(), stuck, follower_starts, drill }, pods))
 }
 
-async fn cluster(context: &Context, task: &Task) -> Result<Option<EtcdCluster>, ObserveError> {
+async fn read_cluster(context: &Context, task: &Task) -> Result<Option<EtcdCluster>, ObserveError> {
     let resource = ApiResource::erase::<EtcdCluster>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &task.namespace, &resource);
     let what = format!("EtcdCluster {}", task.cluster);
     let found =
-        cached(context, "EtcdCluster", &task.cluster, read(&what, api.get_opt(&task.cluster))).await?;
+        read_or_use_cache(context, "EtcdCluster", &task.cluster, read(&what, api.get_opt(&task.cluster)))
+            .await?;
     Ok(found.and_then(|found| found.try_parse().ok()))
 }
 
-async fn jobs(context: &Context, task: &Task) -> Result<(Option<Value>, Option<Value>), ObserveError> {
+async fn read_jobs(context: &Context, task: &Task) -> Result<(Option<Value>, Option<Value>), ObserveError> {
     let namespace = &task.namespace;
     if task.rhythm.is_none() {
-        let job = child::<Job>(context, namespace, ObjectKind::Job, task.name.clone()).await?;
+        let job = read_child::<Job>(context, namespace, ObjectKind::Job, task.name.clone()).await?;
         return Ok((job.map(|(.., job)| job), None));
     }
     let (job, first) = tokio::try_join!(
-        child::<CronJob>(context, namespace, ObjectKind::CronJob, task.name.clone()),
-        child::<Job>(context, namespace, ObjectKind::Job, first(task)),
+        read_child::<CronJob>(context, namespace, ObjectKind::CronJob, task.name.clone()),
+        read_child::<Job>(context, namespace, ObjectKind::Job, first(task)),
     )?;
     Ok((job.map(|(.., job)| job), first.map(|(.., first)| first)))
 }
 
 /// The Deployment that keeps the changes between backups.
-async fn deployment(context: &Context, task: &Task) -> Result<Option<Value>, ObserveError> {
+async fn read_deployment(context: &Context, task: &Task) -> Result<Option<Value>, ObserveError> {
     if task.rhythm.is_none() {
         return Ok(None);
     }
-    let found = child::<Deployment>(context, &task.namespace, ObjectKind::Deployment, changes(task)).await?;
+    let found =
+        read_child::<Deployment>(context, &task.namespace, ObjectKind::Deployment, changes(task)).await?;
     Ok(found.map(|(.., found)| found))
 }
 
@@ -142,12 +144,13 @@ async fn restore_test_pod(context: &Context, task: &Task) -> Result<Option<Resto
     if task.rhythm.is_none() {
         return Ok(None);
     }
-    let found = child::<Pod>(context, &task.namespace, ObjectKind::Pod, restore_test::name(task)).await?;
+    let found =
+        read_child::<Pod>(context, &task.namespace, ObjectKind::Pod, restore_test::name(task)).await?;
     Ok(found.and_then(|(.., found)| RestoreTestPod::of(found, context.now())))
 }
 
 /// The Jobs or Pods of a backup or a schedule.
-async fn labelled<K>(context: &Context, task: &Task, kind: &str) -> Result<Vec<K>, ObserveError>
+async fn list_labelled<K>(context: &Context, task: &Task, kind: &str) -> Result<Vec<K>, ObserveError>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
         + Clone
@@ -157,5 +160,5 @@ where
 {
     let api: Api<K> = Api::namespaced(context.client.clone(), &task.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::BACKUP_UID, task.uid));
-    cached(context, kind, "", list(&format!("{kind}s"), &api, &selector)).await
+    read_or_use_cache(context, kind, "", list(&format!("{kind}s"), &api, &selector)).await
 }

@@ -29,17 +29,17 @@ use serde_json::{Value, json};
 
 use super::metrics::Measured;
 use super::observe::{Observation, observe_with_store};
-use super::watch::watch;
+use super::watch::watch_tasks;
 use crate::change::Watches;
 use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
-use crate::read::child;
+use crate::read::read_child;
 use crate::reconcile::{Action, Kind, Pass, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, api, end_trial, put, refusal, write};
+use crate::write::{Notes, apiserver_message, dynamic_api, end_trial, server_side_apply, write};
 
 /// Time until the next check. Events of its cluster, Jobs and Pods cause one at once.
-const PAUSE: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The same while an object of the store is missing. Its creation causes no event.
 const MISSING_OBJECT_PAUSE: Duration = Duration::from_secs(5);
 
@@ -82,15 +82,15 @@ macro_rules! kind {
             }
 
             fn measure_invalid(&self, context: &Context, status: &BackupStatus) {
-                measure(context, self, status);
+                update_metrics(context, self, status);
             }
 
             async fn pass(&self, context: &Context, _: Option<&str>) -> Result<Pass, ReconcileError> {
-                pass(context, self).await
+                reconcile_once(context, self).await
             }
 
             fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
-                watch(scope, &context.client)
+                watch_tasks(scope, &context.client)
             }
         }
     };
@@ -100,7 +100,7 @@ kind!(EtcdBackup, names::BACKUP, json!({"clusterRef": {"name": ""}, "store": {}}
 
 kind!(EtcdBackupSchedule, names::BACKUP_SCHEDULE, json!({"clusterRef": {"name": ""}, "store": {}}));
 
-async fn pass<K>(context: &Context, object: &K) -> Result<Pass, ReconcileError>
+async fn reconcile_once<K>(context: &Context, object: &K) -> Result<Pass, ReconcileError>
 where
     K: Kind<Status = BackupStatus, Sample = <K as Measured>::Sample> + HasTask + Measured,
 {
@@ -124,13 +124,16 @@ where
     let mut done = Vec::new();
     if let Some(RestoreTestStep::End { uid }) = &step {
         done.push(match end_trial(context, &task.namespace, &restore_test::name(&task), uid).await {
-            Err(error) if !error.is_overtaken() => Err(refused(error)),
+            Err(error) if !error.is_overtaken() => Err(to_refusal(error)),
             Ok(()) | Err(_) => Ok(true),
         });
     }
     match &observed.cluster {
         // Flux applies a schedule before its cluster, and gives up at once on anything that is Stalled.
-        None if object.creation_timestamp().is_some_and(|created| context.now() < created.0 + PAUSE) => {
+        None if object
+            .creation_timestamp()
+            .is_some_and(|created| context.now() < created.0 + CHECK_INTERVAL) =>
+        {
             let message = format!("The backup waits until the EtcdCluster {} is created.", task.cluster);
             finding = Some((Reason::BackupRunning, message));
         }
@@ -159,15 +162,17 @@ where
                 now: context.now(),
             };
             for (kind, manifest, found) in inputs.wanted() {
-                done.push(apply(context, &task, kind, manifest, found).await);
+                done.push(apply_manifest(context, &task, kind, manifest, found).await);
             }
             for job in inputs.outdated_jobs() {
                 done.push(delete_job(context, &task, job).await);
             }
             if let Some(job) = inputs.extra_job()
-                && child::<Job>(context, &task.namespace, ObjectKind::Job, name_of(&job)).await?.is_none()
+                && read_child::<Job>(context, &task.namespace, ObjectKind::Job, name_of(&job))
+                    .await?
+                    .is_none()
             {
-                done.push(apply(context, &task, ObjectKind::Job, job, None).await);
+                done.push(apply_manifest(context, &task, ObjectKind::Job, job, None).await);
             }
             if let Some(RestoreTestStep::Begin(pods)) = step {
                 done.push(begin_restore_test(context, &task, observed.drill.as_ref(), pods).await);
@@ -184,12 +189,12 @@ where
     }
     let mut after = status::status(&before, &task, &observed, finding.as_ref(), context.now());
     after.conditions.extend(store_too_small(&before, &task, fitting_backups, context.now()));
-    measure(context, object, &after);
+    update_metrics(context, object, &after);
     write_status(context, object, after).await?;
     let action = match finding {
         Some(_) if !store.missing.is_empty() => Action::Wait(MISSING_OBJECT_PAUSE),
-        Some(_) => Action::Wait(PAUSE),
-        None => Action::Quiet(PAUSE),
+        Some(_) => Action::Wait(CHECK_INTERVAL),
+        None => Action::Quiet(CHECK_INTERVAL),
     };
     Ok(if changed { Pass::Again } else { Pass::Done(action) })
 }
@@ -198,9 +203,9 @@ where
 async fn delete_job(context: &Context, task: &Task, job: &ScheduleJob) -> Result<bool, Refused> {
     let preconditions = Some(Preconditions { uid: Some(job.uid.clone()), resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::background() };
-    let api = api(context, &task.namespace, ObjectKind::Job);
+    let api = dynamic_api(context, &task.namespace, ObjectKind::Job);
     match write(context, "delete", format!("Job {}", job.name), api.delete(&job.name, &parameters)).await {
-        Err(error) if !error.is_overtaken() => Err(refused(error)),
+        Err(error) if !error.is_overtaken() => Err(to_refusal(error)),
         Ok(_) | Err(_) => Ok(true),
     }
 }
@@ -212,9 +217,9 @@ pub(super) async fn begin_restore_test(
     [little, larger]: [Value; 2],
 ) -> Result<bool, Refused> {
     let found = found.map(|drill| &drill.found);
-    match apply(context, task, ObjectKind::Pod, little, found).await {
+    match apply_manifest(context, task, ObjectKind::Pod, little, found).await {
         Err(Refused::Reported((Reason::ReconcileError, _))) => {
-            apply(context, task, ObjectKind::Pod, larger, found).await
+            apply_manifest(context, task, ObjectKind::Pod, larger, found).await
         }
         done => done,
     }
@@ -228,7 +233,7 @@ pub(super) enum Refused {
     Other(ApplyError),
 }
 
-async fn apply(
+async fn apply_manifest(
     context: &Context,
     task: &Task,
     kind: ObjectKind,
@@ -246,23 +251,25 @@ async fn apply(
         return Ok(false);
     }
     let version = found.and_then(|found| found.pointer("/metadata/resourceVersion")?.as_str());
-    let api = api(context, &task.namespace, kind);
-    put(context, &api, &task.uid, kind, &judged(manifest.clone(), found), version).await.map_err(refused)
+    let api = dynamic_api(context, &task.namespace, kind);
+    server_side_apply(context, &api, &task.uid, kind, &judged(manifest.clone(), found), version)
+        .await
+        .map_err(to_refusal)
 }
 
-pub(super) fn refused(error: ApplyError) -> Refused {
+pub(super) fn to_refusal(error: ApplyError) -> Refused {
     if error.namespace_ends() {
         return Refused::Ends;
     }
     if !error.is_refusal() || error.is_conflict() {
         return Refused::Other(error);
     }
-    let cause = refusal(&error);
+    let cause = apiserver_message(&error);
     let message = format!("Kubernetes refuses a write: {}. {}", cause.trim_end_matches('.'), error.cure());
     Refused::Reported((Reason::ReconcileError, message.trim_end().to_owned()))
 }
 
-fn measure<K: Kind + Measured>(context: &Context, object: &K, status: &BackupStatus) {
+fn update_metrics<K: Kind + Measured>(context: &Context, object: &K, status: &BackupStatus) {
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     context.metrics.tell(&namespace, &name, &object.whole_sample(status));
 }

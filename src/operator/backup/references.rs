@@ -29,13 +29,13 @@ pub(super) async fn of_task(context: &Context, task: &Task) -> Result<References
     {
         return Ok(known.references);
     }
-    let (at, references) = (context.now(), read(context, &task.namespace, &task.store).await?);
+    let (at, references) = (context.now(), read_references(context, &task.namespace, &task.store).await?);
     context.memory.keep(&task.uid, Known { at, generation: task.generation, references: references.clone() });
     Ok(references)
 }
 
 /// An object that the operator may not read counts as present.
-pub(super) async fn read(
+pub(super) async fn read_references(
     context: &Context,
     namespace: &str,
     store: &BackupStore,

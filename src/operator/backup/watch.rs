@@ -12,7 +12,7 @@ use crate::scope::Scope;
 use crate::watch::{children, objects};
 
 /// Watches the objects of a kind, and what belongs to them.
-pub(super) fn watch<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
+pub(super) fn watch_tasks<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let backups = children::<_, Pod>(objects(scope, client), scope, client);
     let backups = children::<_, Job>(backups, scope, client);
     let backups = children::<_, Deployment>(backups, scope, client);

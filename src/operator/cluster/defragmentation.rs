@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::context::Context;
 
 /// Time that an observation waits for the answer. A small database is done within it.
-const PATIENCE: Duration = Duration::from_millis(500);
+const OBSERVATION_WAIT: Duration = Duration::from_millis(500);
 
 /// The last request for one cluster. It is kept in memory only: a new operator waits until the member answers again.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(crate) struct Defragmentation {
     answer: JoinSet<Result<(), Silence>>,
 }
 
-pub(crate) fn request(context: &Context, Inputs { desired, observed }: Inputs<'_>, member: &str) {
+pub(crate) fn start_request(context: &Context, Inputs { desired, observed }: Inputs<'_>, member: &str) {
     let (Some(record), Some(address)) = (&observed.record.defragmentation, observed.addresses.get(member))
     else {
         return;
@@ -36,14 +36,14 @@ pub(crate) fn request(context: &Context, Inputs { desired, observed }: Inputs<'_
 }
 
 /// The state of the request for the recorded defragmentation, if this operator has sent one.
-pub(crate) async fn state(
+pub(crate) async fn request_state(
     context: &Context,
     desired: &Desired,
     record: Option<&DefragmentationStatus>,
 ) -> Option<Request> {
     let Defragmentation { sent, mut answer } = context.memory.take(&desired.uid);
     let (record, before) = sent.filter(|(sent, _)| Some(sent) == record)?;
-    let state = match tokio::time::timeout(PATIENCE, answer.join_next()).await {
+    let state = match tokio::time::timeout(OBSERVATION_WAIT, answer.join_next()).await {
         Ok(Some(Ok(Ok(())))) => Request::Done,
         Ok(Some(Ok(Err(why)))) => Request::Failed(why),
         Ok(Some(Err(error))) => Request::Failed(error.to_string()),
@@ -54,7 +54,7 @@ pub(crate) async fn state(
 }
 
 /// The member that is being defragmented now.
-pub(crate) fn working(observed: &Observed) -> Option<String> {
+pub(crate) fn member_being_defragmented(observed: &Observed) -> Option<String> {
     let record = observed.record.defragmentation.as_ref()?;
     (observed.defragmentation == Some(Request::Running)).then(|| record.member.clone())
 }

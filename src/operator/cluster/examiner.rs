@@ -11,7 +11,9 @@ use quorate_client::survey::metrics;
 use quorate_client::vitals::sample;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::hash::Copies;
-use quorate_etcd::vitals::{Examination, Limits, MemberLimits, NOTICEABLE, PodLimits, SAMPLES, slow};
+use quorate_etcd::vitals::{
+    Examination, Limits, MemberLimits, NOTICEABLE, PodLimits, SAMPLES, find_slow_member,
+};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -22,7 +24,7 @@ const WHILE_SLOW: Duration = Duration::from_secs(3);
 /// Reads that are slow for a cause that all members share lead to two samples in this time, unless they get twice as slow.
 const IN_VAIN: Duration = Duration::from_secs(20);
 /// Interval at which the memory is read while clients write, and while they do not.
-const WEIGHING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
+const MEMORY_READ_INTERVALS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
 /// So many copies of the leader's database within this time are reported. One after a start or a fault is normal.
 const REPEATED_COPIES: (usize, Duration) = (3, Duration::from_hours(1));
 
@@ -77,7 +79,7 @@ impl Examiner<'_> {
                     if after.slow.is_some() {
                         break;
                     }
-                    if samples.last().and_then(|last| slow(last, &limits)).is_none() {
+                    if samples.last().and_then(|last| find_slow_member(last, &limits)).is_none() {
                         // The first may have straddled the beginning of a fault.
                         is_retry = !is_retry;
                         in_vain = read.filter(|_| !is_retry).map(|read| (Instant::now(), read));
@@ -85,7 +87,9 @@ impl Examiner<'_> {
                     }
                 }
             }
-            if weighed.elapsed() >= if read.is_some() { WEIGHING.0 } else { WEIGHING.1 } {
+            if weighed.elapsed()
+                >= if read.is_some() { MEMORY_READ_INTERVALS.0 } else { MEMORY_READ_INTERVALS.1 }
+            {
                 Box::pin(self.weigh(&mut after, &mut copies)).await;
                 weighed = Instant::now();
             }

@@ -24,6 +24,10 @@ pub(super) fn is_needed(object: &EtcdCluster) -> bool {
     }
 }
 
-pub(super) async fn set(context: &Context, object: &EtcdCluster, on: bool) -> Result<(), ApplyError> {
+pub(super) async fn set_or_remove(
+    context: &Context,
+    object: &EtcdCluster,
+    on: bool,
+) -> Result<(), ApplyError> {
     set_finalizer(context, &mut object.clone(), names::HANDOVER, on).await
 }

@@ -9,7 +9,7 @@ use quorate_api::repair::RepairCause;
 use quorate_etcd::quorum;
 use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::in_force;
-use quorate_plan::facts::access::bypass;
+use quorate_plan::facts::access::describe_auth_bypass;
 use quorate_plan::facts::loaded_files::chain_ends;
 use quorate_plan::names;
 use quorate_plan::observed::{Inputs, Observed};
@@ -180,7 +180,7 @@ impl Sample for InternalClusterSample {
 /// `None` if the cluster asks for no auth, or if its state is unknown.
 fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
     let spec = &inputs.desired.spec;
-    if bypass(inputs).is_some() || spec.has_open_peer_port() {
+    if describe_auth_bypass(inputs).is_some() || spec.has_open_peer_port() {
         return Some(false);
     }
     status.auth.as_deref().and_then(Auth::of).filter(|_| spec.auth.enabled).map(|auth| auth != Auth::Off)

@@ -21,13 +21,13 @@ use super::examiner::{Examiner, Findings};
 use super::timeouts::{ShortTimeout, Timeouts};
 use crate::lock::lock;
 
-const INTERVAL: Duration = Duration::from_secs(2);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// For this time after a write the heartbeats include a read, and come twice as often, since clients wait during a fault.
-const BUSY: Duration = Duration::from_mins(1);
+const BUSY_PERIOD_AFTER_WRITE: Duration = Duration::from_mins(1);
 /// How long an observation still waits for a member with a short timeout.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 /// For this time after a member is found so slow that its clients fail, observations may use [`ShortTimeout::All`].
-const URGENT: Duration = Duration::from_secs(5);
+const SHORT_TIMEOUT_PERIOD: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Monitor {
@@ -82,18 +82,18 @@ impl Monitor {
         }
         let heartbeat = |address: &Address| Heartbeat::new(address.clone(), identity.clone());
         let mut heartbeats: Vec<_> = addresses.values().map(heartbeat).collect();
-        let mut ticks = tokio::time::interval_at(Instant::now() + INTERVAL, INTERVAL);
+        let mut ticks = tokio::time::interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut revision, mut written) = (None, None::<Instant>);
         loop {
             ticks.tick().await;
-            let is_busy = written.is_some_and(|at| at.elapsed() < BUSY);
+            let is_busy = written.is_some_and(|at| at.elapsed() < BUSY_PERIOD_AFTER_WRITE);
             if is_busy {
-                ticks.reset_after(INTERVAL / 2);
+                ticks.reset_after(HEARTBEAT_INTERVAL / 2);
             }
             let answers = {
                 let mut answers =
-                    pin!(join_all(heartbeats.iter_mut().map(|heartbeat| pulse(heartbeat, is_busy))));
+                    pin!(join_all(heartbeats.iter_mut().map(|heartbeat| send_heartbeat(heartbeat, is_busy))));
                 if let Ok(answers) = tokio::time::timeout(GRAVE, &mut answers).await {
                     answers
                 } else {
@@ -163,7 +163,7 @@ impl Monitor {
 }
 
 /// A member's status, and the time of its read if one is wanted. A voter that does not end the read counts as silent.
-async fn pulse(heartbeat: &mut Heartbeat, reads: bool) -> (Pulse, Duration) {
+async fn send_heartbeat(heartbeat: &mut Heartbeat, reads: bool) -> (Pulse, Duration) {
     let begun = Instant::now();
     match heartbeat.ask().await {
         pulse @ Pulse::Answered { learner: false, .. } if reads => {
@@ -174,7 +174,7 @@ async fn pulse(heartbeat: &mut Heartbeat, reads: bool) -> (Pulse, Duration) {
 }
 
 /// Asks all members for an observation, and has them monitored from then on.
-pub(super) async fn survey(
+pub(super) async fn survey_members(
     etcd: &dyn Etcd,
     monitor: Option<&Monitor>,
     addresses: &BTreeMap<String, Address>,
@@ -193,7 +193,7 @@ pub(super) async fn survey(
         let is_late = async {
             let (mut silent, mut found) = (monitor.silent.subscribe(), monitor.found.subscribe());
             let is_urgent = async {
-                drop(found.wait_for(|at| at.is_some_and(|at| at.elapsed() < URGENT)).await);
+                drop(found.wait_for(|at| at.is_some_and(|at| at.elapsed() < SHORT_TIMEOUT_PERIOD)).await);
                 tokio::time::sleep(SHORT_TIMEOUT).await;
             };
             let is_silent = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };

@@ -20,7 +20,11 @@ use crate::context::Context;
 use crate::write::Notes;
 
 /// Returns the plan, and the events that belong to its step.
-pub(super) async fn plan(context: &Context, desired: &Desired, observed: &mut Observed) -> (Plan, Notes) {
+pub(super) async fn plan_with_checks(
+    context: &Context,
+    desired: &Desired,
+    observed: &mut Observed,
+) -> (Plan, Notes) {
     if frees_temporary_slot(Inputs { desired, observed }) {
         context.memory.free_temporary_slot(&desired.uid);
     }
@@ -41,7 +45,7 @@ pub(super) async fn plan(context: &Context, desired: &Desired, observed: &mut Ob
         if !checked.insert(member.clone()) {
             break;
         }
-        let unreadable = next_pod::check(context, desired, observed, &member).await;
+        let unreadable = next_pod::check_next_pod(context, desired, observed, &member).await;
         if !observed.internal().next_pods.obstacles.contains_key(&member) {
             if matches!(plan.step, Some(Step::Restart(_))) && !unreadable.is_empty() {
                 notes.push(incomplete_check(&member, &unreadable));

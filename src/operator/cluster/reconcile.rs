@@ -32,7 +32,7 @@ use super::observe::observe_with_request;
 use super::report::{report, report_record, update_metrics};
 use super::restore_order::{has_orphan, put_order};
 use super::timeouts::ShortTimeout;
-use super::watch::watch;
+use super::watch::watch_clusters;
 use super::{events, finalizer, next_pod, planning, slots};
 use crate::cache::Reads;
 use crate::change::Watches;
@@ -40,7 +40,7 @@ use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
 use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, end_trial, publish};
+use crate::write::{Notes, end_trial, publish_events};
 
 /// Why a reconcile ends without the time of the next one.
 enum EarlyExit {
@@ -79,7 +79,7 @@ async fn update_finalizer(context: &Context, object: &EtcdCluster) -> Result<(),
     if finalizer::is_set(object) == is_needed {
         return Ok(());
     }
-    finalizer::set(context, object, is_needed).await?;
+    finalizer::set_or_remove(context, object, is_needed).await?;
     Err(EarlyExit::Repeat)
 }
 
@@ -127,7 +127,7 @@ async fn observe_cluster(
         return Err(discard_observation(context, &desired));
     }
     let desired = fitting(desired, &observed);
-    Box::pin(next_pod::observe(context, &desired, &mut observed)).await;
+    Box::pin(next_pod::add_to_observation(context, &desired, &mut observed)).await;
     Ok((desired, observed))
 }
 
@@ -150,13 +150,13 @@ async fn make_plan(
             slots::Outcome::Refused(holders) => observed.slot_holders = holders,
         }
     }
-    let (plan, events) = Box::pin(planning::plan(context, desired, observed)).await;
+    let (plan, events) = Box::pin(planning::plan_with_checks(context, desired, observed)).await;
     if needs_full_timeouts(context, &plan, observed) {
         return Err(discard_observation(context, desired));
     }
     end_failed_restore(context, object, Inputs { desired, observed }, &plan).await?;
     if plan.record.is_none() && context.view.reads == Reads::Anew {
-        publish(context, object, events).await;
+        publish_events(context, object, events).await;
     }
     Ok(plan)
 }
@@ -228,7 +228,7 @@ async fn store_record(
     if is_bootstrapping && let Ok(desired) = Desired::of(&object, &context.installation) {
         let mut observed = Observed { record, ..observed };
         let desired = fitting(desired, &observed);
-        let (plan, _) = Box::pin(planning::plan(context, &desired, &mut observed)).await;
+        let (plan, _) = Box::pin(planning::plan_with_checks(context, &desired, &mut observed)).await;
         if plan.record.is_none() {
             let inputs = Inputs { desired: &desired, observed: &observed };
             apply_and_report(context, &object, inputs, Plan { step: None, ..plan }).await?;
@@ -248,7 +248,7 @@ async fn apply_and_report(
     // The namespace is being deleted, so nothing can be created in it. Its deletion causes an event.
     if applied.as_ref().is_err_and(ApplyError::namespace_ends) {
         if finalizer::is_set(object) {
-            finalizer::set(context, object, false).await?;
+            finalizer::set_or_remove(context, object, false).await?;
         }
         return Ok(Action::AwaitChange);
     }
@@ -352,7 +352,7 @@ impl Kind for EtcdCluster {
     }
 
     fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
-        watch(scope, context)
+        watch_clusters(scope, context)
     }
 
     async fn gone(context: &Context, namespace: &str, name: &str) -> Result<(), ReconcileError> {

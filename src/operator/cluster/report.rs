@@ -20,7 +20,7 @@ use super::metrics::{ClusterSample, InternalClusterSample};
 use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::reconcile::Action;
-use crate::write::publish;
+use crate::write::publish_events;
 
 /// Interval of the observations of a healthy cluster.
 const HEALTHY_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ pub(super) async fn report(
 
     let mut events = applied.map(|applied| applied.notes.clone()).unwrap_or_default();
     events.extend(events::new_guard_stops(context, desired, observed));
-    publish(context, object, events).await;
+    publish_events(context, object, events).await;
 
     let has_changed = applied.is_some_and(|applied| applied.changed);
     // The next reconcile follows at once, so the revision is worth no write in this one. But a restore stops the members, and must
@@ -83,7 +83,7 @@ pub(super) async fn report_record(
     let current = status::before_record(&before, inputs.observed, context.now());
     let mut status = status::recorded(&current, inputs.desired, record);
     status::note_source(&mut status, inputs.observed);
-    publish(context, object, events::of_new_record(&before, plan, record)).await;
+    publish_events(context, object, events::of_new_record(&before, plan, record)).await;
     Ok(status)
 }
 

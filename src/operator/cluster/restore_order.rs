@@ -13,12 +13,12 @@ use serde_json::json;
 use crate::context::Context;
 use crate::failure::{ApplyError, ObserveError};
 use crate::read::read;
-use crate::write::{api, write};
+use crate::write::{dynamic_api, write};
 
 /// Whether the cluster has an order whose EtcdRestore has ended or is gone, also together with its CRD or the right to read it.
 pub async fn has_orphan(context: &Context, cluster: &EtcdCluster) -> Result<bool, ObserveError> {
     let Some(RestoreOrder { name, uid, .. }) = RestoreOrder::on(cluster) else { return Ok(false) };
-    let restores = api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdRestore);
+    let restores = dynamic_api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdRestore);
     let found = match read(&format!("EtcdRestore {name}"), restores.get(&name)).await {
         Err(error) if error.is_missing() || error.is_forbidden() => return Ok(true),
         // A name that no object can have must not stop the work on the cluster.
@@ -42,7 +42,7 @@ pub async fn put_order(
         "annotations": {names::RESTORE_ORDER: order},
     }}));
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
-    let clusters = api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdCluster);
+    let clusters = dynamic_api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdCluster);
     write(context, "annotate", format!("EtcdCluster {name}"), clusters.patch(&name, &parameters, &patch))
         .await
         .map(drop)

@@ -17,10 +17,10 @@ use crate::read::read;
 use crate::reconcile::write_status;
 
 /// A list is valid for so long. That is longer than a write whose answer was lost can take.
-const VALID: SignedDuration = SignedDuration::from_secs(30);
+const LIST_VALIDITY: SignedDuration = SignedDuration::from_secs(30);
 /// EtcdClusters per request, and the most requests for one namespace or all.
-const IN_A_PAGE: u32 = 200;
-const MOST_PAGES: u16 = 500;
+const CLUSTERS_PER_PAGE: u32 = 200;
+const MAX_PAGES: u16 = 500;
 
 pub(super) enum Outcome {
     Written,
@@ -35,14 +35,14 @@ pub(super) async fn carry_out(
 ) -> Result<Outcome, ReconcileError> {
     let own = format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any());
     let mut known = context.memory.slots.lock().await;
-    let recent = known.as_ref().filter(|(at, _)| context.now().duration_since(*at) < VALID);
+    let recent = known.as_ref().filter(|(at, _)| context.now().duration_since(*at) < LIST_VALIDITY);
     let mut holders = recent.map(|(_, holders)| holders.clone()).unwrap_or_default();
     let mut at: Timestamp = recent.map_or_else(|| context.now(), |(at, _)| *at);
     holders.remove(&own);
     let slot: RollOutSlot = match change {
         SlotChange::Request(slot, limit) => {
             if holders.len() < limit {
-                holders.extend(listed(context).await?);
+                holders.extend(list_slot_holders(context).await?);
                 holders.remove(&own);
             }
             if holders.len() >= limit {
@@ -66,12 +66,12 @@ pub(super) async fn carry_out(
 }
 
 /// Namespaces and names of the clusters that have a slot.
-async fn listed(context: &Context) -> Result<BTreeSet<String>, ObserveError> {
+async fn list_slot_holders(context: &Context) -> Result<BTreeSet<String>, ObserveError> {
     let mut holders = BTreeSet::new();
     for scope in context.scopes.iter() {
         let api = scope.untyped(&context.client, &ApiResource::erase::<EtcdCluster>(&()));
-        let mut parameters = ListParams::default().limit(IN_A_PAGE);
-        for _ in 0..MOST_PAGES {
+        let mut parameters = ListParams::default().limit(CLUSTERS_PER_PAGE);
+        for _ in 0..MAX_PAGES {
             let page = read("EtcdClusters", api.list(&parameters)).await?;
             let held =
                 page.items.iter().filter(|one| one.data.pointer("/status/rollOutSlot/since").is_some());

@@ -15,17 +15,17 @@ use quorate_plan::observed::member_pod::MemberPod;
 use crate::change::{Change, Key, Watches};
 use crate::context::Context;
 use crate::scope::Scope;
-use crate::watch::{Sight, children, objects, owner};
+use crate::watch::{Sight, change_for_owner, children, objects};
 
 /// Watches EtcdClusters, and what belongs to them.
-pub(super) fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluster> {
+pub(super) fn watch_clusters(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluster> {
     let (client, context) = (&context.client, context.clone());
     // Whole Pods, because the last event of one has the guard's last report.
     let members = watcher::Config::default().labels(names::CLUSTER);
     let watches =
         objects(scope, client).and(("Pod", scope.api::<Pod>(client)), members, move |pod, sight| {
             context.memory.note_end(pod);
-            owner::<EtcdCluster>("Pod", pod)
+            change_for_owner::<EtcdCluster>("Pod", pod)
                 .filter(|_| sight != Sight::Listed || !MemberPod::of(pod, context.now()).ready)
         });
     let watches = children::<_, PersistentVolumeClaim>(watches, scope, client);
@@ -34,11 +34,13 @@ pub(super) fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluste
     let watches = children::<_, PodDisruptionBudget>(watches, scope, client);
     let replacements = scope.untyped(client, &ApiResource::erase::<EtcdMemberReplacement>(&()));
     let replacements = (ObjectKind::EtcdMemberReplacement.name(), replacements);
-    watches.and(replacements, watcher::Config::default(), replaced).and_shared::<Node>(&Scope::All, client)
+    watches
+        .and(replacements, watcher::Config::default(), change_for_replacement)
+        .and_shared::<Node>(&Scope::All, client)
 }
 
 /// The change for the cluster that a replacement names. The spec is not parsed, so an invalid replacement does not hide others.
-fn replaced(replacement: &DynamicObject, sight: Sight) -> Option<Change> {
+fn change_for_replacement(replacement: &DynamicObject, sight: Sight) -> Option<Change> {
     if sight == Sight::Listed && replacement.data.pointer("/status/finishedAt").is_some() {
         return None;
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::context::Context;
 use crate::failure::ApplyError;
-use crate::write::{api, put, write};
+use crate::write::{dynamic_api, server_side_apply, write};
 
 /// Carries out the plan in its order. Returns whether anything has changed. A refused write does not stop the others;
 /// its error is returned at the end.
@@ -46,15 +46,22 @@ async fn carry_out(
             // of the object, and the write is refused.
             let seen = observed.children.get(&(*kind, name_of(manifest)));
             let version = seen.and_then(|seen| seen.pointer("/metadata/resourceVersion")?.as_str());
-            put(context, &api(context, &desired.namespace, *kind), &desired.uid, *kind, manifest, version)
-                .await
+            server_side_apply(
+                context,
+                &dynamic_api(context, &desired.namespace, *kind),
+                &desired.uid,
+                *kind,
+                manifest,
+                version,
+            )
+            .await
         }
         MirrorWrite::Touch { pod, uid, file } => {
             let patch = json!({"metadata": {"uid": uid, "annotations": {names::CONFIG: file}}});
             let parameters =
                 PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
             let patch = Patch::Merge(&patch);
-            let request = api(context, &desired.namespace, ObjectKind::Pod);
+            let request = dynamic_api(context, &desired.namespace, ObjectKind::Pod);
             let request = request.patch(pod, &parameters, &patch);
             write(context, "change", format!("Pod {pod}"), request).await.map(|_| true)
         }

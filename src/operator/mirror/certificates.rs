@@ -15,7 +15,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{ClusterSeen, Fields, Observed};
 use quorate_plan::names;
-use quorate_plan::tls::client_ca::{certificate_fields, unit};
+use quorate_plan::tls::client_ca::{certificate_fields, organizational_unit};
 use quorate_plan::tls::credentials::{ClientCa, SecretState, authority};
 use quorate_plan::tls::revocation::{Holder, Ledger};
 
@@ -26,7 +26,7 @@ use crate::memory::Question;
 use crate::read::read;
 
 /// Interval at which a certificate is checked against the CA and the ledger.
-const CHECK: SignedDuration = SignedDuration::from_mins(1);
+const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 
 /// By site: the cluster's client Secret at the last check, and the mirror's own fields.
 #[derive(Default)]
@@ -34,10 +34,10 @@ struct Checked(BTreeMap<String, (Fields, Fields)>);
 
 /// Replaces the fields of each such cluster's client Secret in the observation. If that fails, the mirror keeps what it has, or waits,
 /// and the observation says why.
-pub(super) async fn provide(context: &Context, desired: &Desired, observed: &mut Observed) {
+pub(super) async fn provide_certificates(context: &Context, desired: &Desired, observed: &mut Observed) {
     let mut before = context.memory.take::<Checked>(&desired.uid);
     let (mut after, is_due) =
-        (Checked::default(), context.memory.is_due(&desired.uid, Question::Certificates, CHECK));
+        (Checked::default(), context.memory.is_due(&desired.uid, Question::Certificates, CHECK_INTERVAL));
     for (site, seen) in &mut observed.clusters {
         let ClusterSeen::Formed(cluster) = seen else { continue };
         let Some((_, fields)) = cluster
@@ -56,7 +56,15 @@ pub(super) async fn provide(context: &Context, desired: &Desired, observed: &mut
         let present = known.map(|(_, own)| own).or(copy);
         let checked = match present.clone().filter(|_| is_current) {
             Some(own) => Ok(own),
-            None => own(context, desired, (&cluster.namespace, &cluster.name), present.as_ref()).await,
+            None => {
+                current_or_new_certificate(
+                    context,
+                    desired,
+                    (&cluster.namespace, &cluster.name),
+                    present.as_ref(),
+                )
+                .await
+            }
         };
         match &checked {
             Ok(own) => drop(after.0.insert(site.clone(), (shared, own.clone()))),
@@ -68,7 +76,7 @@ pub(super) async fn provide(context: &Context, desired: &Desired, observed: &mut
 }
 
 /// The `present` fields if they are valid, or else new ones. The certificate is recorded before it is returned.
-async fn own(
+async fn current_or_new_certificate(
     context: &Context,
     mirror: &Desired,
     (namespace, name): (&str, &str),
@@ -94,16 +102,18 @@ async fn own(
     let label = format!("mirror {}/{}", mirror.namespace, mirror.name);
     let record = async |fields: BTreeMap<String, String>| {
         let certificate = fields.get("tls.crt").cloned().unwrap_or_default();
-        let ledger =
-            ledger::change(context, &cluster, |ledger: &mut Ledger| ledger.record(&holder, &certificate))
-                .await?
-                .ok_or_else(|| ledger::missing(&cluster))?;
+        let ledger = ledger::update_ledger(context, &cluster, |ledger: &mut Ledger| {
+            ledger.record(&holder, &certificate);
+        })
+        .await?
+        .ok_or_else(|| ledger::describe_missing_ledger(&cluster))?;
         let fields = Fields(fields.into_iter().map(|(name, value)| (name, value.into_bytes())).collect());
         Ok::<_, String>((!ledger.is_revoked(&certificate)).then_some(fields))
     };
     let present = certificate_fields(|name| present?.text(name));
     if ca.is_current(&present, cluster.lives.renew_before, now)
-        && present.get("tls.crt").and_then(|certificate| unit(certificate)).as_ref() == Some(&label)
+        && present.get("tls.crt").and_then(|certificate| organizational_unit(certificate)).as_ref()
+            == Some(&label)
         && let Some(fields) = record(present).await?
     {
         return Ok(fields);

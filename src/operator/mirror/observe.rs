@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::probe::probe;
 use crate::context::Context;
 use crate::failure::ObserveError;
-use crate::read::{Child, child, read};
+use crate::read::{Child, read, read_child};
 
 /// Reads everything once. `scope` is the namespace that this operator watches; `None` for all.
 pub async fn observe(
@@ -31,36 +31,36 @@ pub async fn observe(
     scope: Option<&str>,
 ) -> Result<Observed, ObserveError> {
     let (clusters, secrets, children, pods, others) = tokio::try_join!(
-        clusters(context, desired),
-        secrets(context, desired),
-        children(context, desired),
-        pods(context, desired),
-        others(context, desired, scope),
+        read_clusters(context, desired),
+        read_secrets(context, desired),
+        read_children(context, desired),
+        read_pods(context, desired),
+        list_other_mirrors(context, desired, scope),
     )?;
-    let answer = ask(&pods).await;
+    let answer = ask_agent(&pods).await;
     Ok(Observed { clusters, secrets, children, pods, answer, others, now: context.now() })
 }
 
 /// Asks the running Pod. If there were a second Pod, it would be ending.
-async fn ask(pods: &BTreeMap<String, AgentPod>) -> Option<Result<AgentStatus, String>> {
+async fn ask_agent(pods: &BTreeMap<String, AgentPod>) -> Option<Result<AgentStatus, String>> {
     let pod = pods.values().find(|pod| pod.running)?;
     Some(probe(pod.ip.as_ref()?).await)
 }
 
-async fn clusters(
+async fn read_clusters(
     context: &Context,
     desired: &Desired,
 ) -> Result<BTreeMap<String, ClusterSeen>, ObserveError> {
     let mut seen = BTreeMap::new();
     for site in &desired.sites {
         if site.cluster_ref.is_some() {
-            seen.insert(site.name.clone(), cluster(context, desired, site).await?);
+            seen.insert(site.name.clone(), read_cluster(context, desired, site).await?);
         }
     }
     Ok(seen)
 }
 
-async fn cluster(
+async fn read_cluster(
     context: &Context,
     desired: &Desired,
     site: &MirrorSite,
@@ -85,19 +85,22 @@ async fn cluster(
     }
     let Some(mut cluster) = Cluster::of(&object) else { return Ok(ClusterSeen::Forming) };
     if let Some((name, fields)) = &mut cluster.client {
-        *fields = secret(context, &namespace, name).await?;
+        *fields = read_secret(context, &namespace, name).await?;
     }
     Ok(ClusterSeen::Formed(cluster))
 }
 
-async fn secret(context: &Context, namespace: &str, name: &str) -> Result<Option<Fields>, ObserveError> {
+async fn read_secret(context: &Context, namespace: &str, name: &str) -> Result<Option<Fields>, ObserveError> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let found = read(&format!("Secret {namespace}/{name}"), api.get_opt(name)).await?;
     Ok(found.map(Fields::of))
 }
 
 /// Reads the Secrets that the spec names or implies.
-async fn secrets(context: &Context, desired: &Desired) -> Result<BTreeMap<String, Fields>, ObserveError> {
+async fn read_secrets(
+    context: &Context,
+    desired: &Desired,
+) -> Result<BTreeMap<String, Fields>, ObserveError> {
     let roots: Vec<_> = desired.sites.iter().filter_map(|site| root::access(desired, site)).collect();
     let external = desired.sites.iter().filter_map(|site| site.external.as_ref());
     let of_sites = external.flat_map(|site| [site.tls_secret_ref.as_ref(), site.auth_secret_ref.as_ref()]);
@@ -107,7 +110,7 @@ async fn secrets(context: &Context, desired: &Desired) -> Result<BTreeMap<String
         of_sites.chain(of_roots).flatten().map(|SecretRef { name }| name).collect();
     let mut found = BTreeMap::new();
     for name in names {
-        let fields = secret(context, &desired.namespace, name).await?;
+        let fields = read_secret(context, &desired.namespace, name).await?;
         found.extend(fields.map(|fields| (name.clone(), fields)));
     }
     Ok(found)
@@ -115,18 +118,18 @@ async fn secrets(context: &Context, desired: &Desired) -> Result<BTreeMap<String
 
 type Children = BTreeMap<(ObjectKind, String), Value>;
 
-async fn children(context: &Context, desired: &Desired) -> Result<Children, ObserveError> {
+async fn read_children(context: &Context, desired: &Desired) -> Result<Children, ObserveError> {
     let (agent, active) = (names::agent(&desired.name), names::active(&desired.name));
     let namespace = &desired.namespace;
     let found = tokio::try_join!(
-        child::<Deployment>(context, namespace, ObjectKind::Deployment, agent.clone()),
-        child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, agent),
-        child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, active),
+        read_child::<Deployment>(context, namespace, ObjectKind::Deployment, agent.clone()),
+        read_child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, agent),
+        read_child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, active),
     )?;
     let mut found: Vec<Child> = [found.0, found.1, found.2].into_iter().flatten().collect();
     for site in desired.sites.iter().filter(|site| is_elsewhere(desired, site)) {
         let copy = names::site_secret(&desired.name, &site.name);
-        found.extend(child::<Secret>(context, namespace, ObjectKind::Secret, copy).await?);
+        found.extend(read_child::<Secret>(context, namespace, ObjectKind::Secret, copy).await?);
     }
     Ok(found.into_iter().map(|(key, _, object)| (key, object)).collect())
 }
@@ -137,7 +140,7 @@ fn is_elsewhere(desired: &Desired, site: &MirrorSite) -> bool {
     namespace.is_some_and(|namespace| *namespace != desired.namespace)
 }
 
-async fn pods(context: &Context, desired: &Desired) -> Result<BTreeMap<String, AgentPod>, ObserveError> {
+async fn read_pods(context: &Context, desired: &Desired) -> Result<BTreeMap<String, AgentPod>, ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::MIRROR_UID, desired.uid));
     let list = read("Pods", api.list(&selector)).await?;
@@ -146,7 +149,7 @@ async fn pods(context: &Context, desired: &Desired) -> Result<BTreeMap<String, A
 }
 
 /// Reads all other EtcdMirrors that copy, in the watched namespaces.
-async fn others(
+async fn list_other_mirrors(
     context: &Context,
     desired: &Desired,
     scope: Option<&str>,

@@ -21,18 +21,18 @@ use super::apply::apply;
 use super::certificates;
 use super::metrics::MirrorSample;
 use super::observe::observe;
-use super::watch::watch;
+use super::watch::watch_mirrors;
 use crate::change::Watches;
 use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
 use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, refusal};
+use crate::write::{Notes, apiserver_message};
 
 /// Interval at which the agent is asked while nothing happens.
-const QUIET: Duration = Duration::from_secs(5);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval while the agent starts, or while the sites are switched or one is given up.
-const BUSY: Duration = Duration::from_secs(1);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Kind for EtcdMirror {
     type Sample = MirrorSample;
@@ -87,19 +87,23 @@ impl Kind for EtcdMirror {
     }
 
     fn measure_invalid(&self, context: &Context, status: &EtcdMirrorStatus) {
-        measure(context, self, status, None);
+        update_metrics(context, self, status, None);
     }
 
     async fn pass(&self, context: &Context, scope: Option<&str>) -> Result<Pass, ReconcileError> {
-        pass(context, self, scope).await
+        reconcile_once(context, self, scope).await
     }
 
     fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
-        watch(scope, &context.client)
+        watch_mirrors(scope, &context.client)
     }
 }
 
-async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Result<Pass, ReconcileError> {
+async fn reconcile_once(
+    context: &Context,
+    object: &EtcdMirror,
+    scope: Option<&str>,
+) -> Result<Pass, ReconcileError> {
     let before = object.status.clone().unwrap_or_default();
     let desired = match Desired::of(object, &context.installation) {
         Ok(desired) => desired,
@@ -111,7 +115,7 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
         return Ok(Pass::Done(Action::AwaitChange));
     }
     let mut observed = observe(context, &desired, scope).await?;
-    Box::pin(certificates::provide(context, &desired, &mut observed)).await;
+    Box::pin(certificates::provide_certificates(context, &desired, &mut observed)).await;
     let mut plan = plan(&desired, &observed, &before);
     let applied = apply(context, &desired, &observed, &plan).await;
     // Nothing can be created in this namespace any more. A watch reports its end.
@@ -121,26 +125,26 @@ async fn pass(context: &Context, object: &EtcdMirror, scope: Option<&str>) -> Re
     if let Err(error @ ApplyError::Refused { .. }) = &applied
         && !error.is_conflict()
     {
-        plan.findings.insert(0, MirrorFinding::refused(&refusal(error), &error.cure()));
+        plan.findings.insert(0, MirrorFinding::refused(&apiserver_message(error), &error.cure()));
     }
     let after = status::status(&before, &desired, &observed, &plan, context.now());
-    measure(context, object, &after, Some((&desired, &observed)));
-    let pause = pause(&desired, &after);
+    update_metrics(context, object, &after, Some((&desired, &observed)));
+    let pause = poll_interval(&desired, &after);
     write_status(context, object, after).await?;
     Ok(if applied? { Pass::Again } else { Pass::Done(Action::Wait(pause)) })
 }
 
-fn pause(desired: &Desired, status: &EtcdMirrorStatus) -> Duration {
+fn poll_interval(desired: &Desired, status: &EtcdMirrorStatus) -> Duration {
     let moves = ["Starting", "Switching"].map(Some);
     let gives_up = desired.spec.gives_up.as_ref().is_some_and(|gives_up| Some(gives_up.term) == status.term);
     if moves.contains(&status.phase.as_deref()) || (gives_up && !is_true(&status.conditions, STALLED)) {
-        BUSY
+        BUSY_POLL_INTERVAL
     } else {
-        QUIET
+        IDLE_POLL_INTERVAL
     }
 }
 
-fn measure(
+fn update_metrics(
     context: &Context,
     object: &EtcdMirror,
     status: &EtcdMirrorStatus,

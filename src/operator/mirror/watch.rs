@@ -11,7 +11,7 @@ use crate::watch::{children, objects};
 
 /// Watches EtcdMirrors, and what belongs to them. Agents and EtcdClusters are polled every few seconds anyway. The watches
 /// are for changes that need an answer at once: an edit, and an agent that starts or ends.
-pub(super) fn watch(scope: &Scope, client: &Client) -> Watches<EtcdMirror> {
+pub(super) fn watch_mirrors(scope: &Scope, client: &Client) -> Watches<EtcdMirror> {
     let mirrors = children::<_, Pod>(objects(scope, client), scope, client);
     let mirrors = children::<_, Deployment>(mirrors, scope, client);
     children::<_, ConfigMap>(mirrors, scope, client).on_demand()

@@ -10,8 +10,10 @@ use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::survey::Silence;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, PermissionKind, Range};
 use quorate_mirror::keyspace::OWN_KEYS;
-use quorate_mirror::switchover::fenced_keys::{Correction, corrections, fences};
-use quorate_plan::users::changes::{Wanted, owned, read_only, removal, replacement, update};
+use quorate_mirror::switchover::fenced_keys::{Correction, find_corrections, parse_fences};
+use quorate_plan::users::changes::{
+    Wanted, changes_to_remove, changes_to_update, owned_users, read_only, replacement,
+};
 use quorate_plan::users::status::InEtcd;
 
 use crate::auth_store::{AuthStoreClient, AuthStoreConnector, RootAccess};
@@ -60,7 +62,7 @@ impl Members {
     }
 
     async fn read_fences(&self, admin: &dyn AuthStoreClient) -> Result<Fences, Silence> {
-        Ok(fences(&admin.keys(self.cluster_id, OWN_KEYS).await?))
+        Ok(parse_fences(&admin.keys(self.cluster_id, OWN_KEYS).await?))
     }
 }
 
@@ -120,7 +122,7 @@ impl Known {
             Session { context, fenced: members.read_fences(&*admin).await?, admin, store, is_enforced };
 
         let unwanted =
-            owned(&session.store).filter(|name| !wanted.contains_key(*name) && !kept.contains(*name));
+            owned_users(&session.store).filter(|name| !wanted.contains_key(*name) && !kept.contains(*name));
         let names: Vec<String> = wanted.keys().cloned().chain(unwanted.map(str::to_owned)).collect();
         let each: Vec<_> = names
             .iter()
@@ -171,12 +173,12 @@ async fn correct_fences(
 ) -> Result<(), Silence> {
     let is_withdrawn = |role: &str, range: &Range| {
         let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);
-        owned(store).any(|name| name == role)
+        owned_users(store).any(|name| name == role)
             && !kept.contains(role)
             && !grants.any(|grant| grant.range == *range && grant.kind != PermissionKind::Read)
     };
     for Correction { key, stored, corrected } in
-        corrections(&admin.keys(cluster, OWN_KEYS).await?, is_withdrawn)
+        find_corrections(&admin.keys(cluster, OWN_KEYS).await?, is_withdrawn)
     {
         context.may_write().map_err(|error| error.to_string())?;
         admin.replace(&key, &stored, &corrected).await?;
@@ -188,9 +190,11 @@ impl Session<'_> {
     async fn user(&self, name: &str, wanted: Option<&Wanted>, known: Option<&Credential>) -> Applied {
         let (mut done, mut credential) = (Vec::new(), None);
         let result = async {
-            let Some(wanted) = wanted else { return self.apply(removal(&self.store, name), &mut done).await };
+            let Some(wanted) = wanted else {
+                return self.apply(changes_to_remove(&self.store, name), &mut done).await;
+            };
             self.apply(
-                update(&self.store, name, wanted, &self.fenced).map_err(|_| InEtcd::Taken)?,
+                changes_to_update(&self.store, name, wanted, &self.fenced).map_err(|_| InEtcd::Taken)?,
                 &mut done,
             )
             .await?;

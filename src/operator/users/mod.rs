@@ -22,7 +22,7 @@ pub use self::objects::UserSample;
 use self::sync::{Outcome, State};
 use crate::change::Key;
 use crate::context::Context;
-use crate::control::{Controller, Shared, drive, installed};
+use crate::control::{Controller, Shared, reconcile_changes, wait_for_crd};
 use crate::failure::ReconcileError;
 use crate::lock::lock;
 use crate::metrics::Sample as _;
@@ -31,11 +31,11 @@ use crate::scope::{Scope, Seen};
 use crate::tracked::Cause;
 
 /// Changes are collected until none has come for the first time, and at most for the second.
-const COLLECTING: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+const DEBOUNCE_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// Interval at which one member is asked whether users or fences have changed. That costs the same for any number of users.
-const CHECK: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Shortest and longest pause before something that has failed is tried again.
-const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
 
 struct Users {
     scopes: Vec<Scope>,
@@ -44,14 +44,14 @@ struct Users {
 }
 
 /// Runs the controller. There is one for all scopes, because a cluster's users may be in any.
-pub(crate) async fn control(scopes: &[Scope], shared: &Arc<Shared>) {
+pub(crate) async fn run_controller(scopes: &[Scope], shared: &Arc<Shared>) {
     shared.context.metrics.introduce::<UserSample>();
     for scope in scopes {
-        installed::<EtcdUser>(scope, &shared.context).await;
+        wait_for_crd::<EtcdUser>(scope, &shared.context).await;
     }
     shared.context.memory.has_users.store(true, Ordering::Relaxed);
     let users = Users { scopes: scopes.to_vec(), states: Mutex::default() };
-    drive(users, watch::watch(scopes, &shared.watching).changes(), shared).await;
+    reconcile_changes(users, watch::watch_users(scopes, &shared.watching).changes(), shared).await;
 }
 
 /// The syncs of one cluster's users without the controller's watches and timers, so that the simulator can choose their times.
@@ -71,7 +71,7 @@ impl UserSync {
     }
 
     pub async fn run(&mut self, context: &Context) -> Result<(), ReconcileError> {
-        sync::sync(context, &context.scopes, &self.cluster, &mut self.state).await.map(drop)
+        sync::sync_users(context, &context.scopes, &self.cluster, &mut self.state).await.map(drop)
     }
 }
 
@@ -107,7 +107,7 @@ impl State {
             return false;
         }
         // Sizes are asked for more often.
-        if self.checked.is_some_and(|checked| checked.elapsed() < CHECK / 2) {
+        if self.checked.is_some_and(|checked| checked.elapsed() < CHECK_INTERVAL / 2) {
             return true;
         }
         self.checked = Some(Instant::now());
@@ -117,7 +117,7 @@ impl State {
             return false;
         }
         let (access, consents) = &self.consents;
-        objects::consents(context, access).await.is_ok_and(|now| now == *consents)
+        objects::read_consents(context, access).await.is_ok_and(|now| now == *consents)
             && self.known.still_holds().await
     }
 }
@@ -132,33 +132,33 @@ impl Users {
     ) -> Result<Action, ReconcileError> {
         if cause != Cause::Check {
             (state.due, state.failing) = (None, None);
-            if state.collecting.get_or_insert_with(Instant::now).elapsed() < COLLECTING.1 {
-                return Ok(Action::Wait(COLLECTING.0));
+            if state.collecting.get_or_insert_with(Instant::now).elapsed() < DEBOUNCE_RANGE.1 {
+                return Ok(Action::Wait(DEBOUNCE_RANGE.0));
             }
         }
         let left = state.due.and_then(|due| due.checked_duration_since(Instant::now()));
         if let Some(left) = left
             && state.still_holds(context).await
         {
-            return Ok(Action::Quiet(state.sizes.pause(left.clamp(COLLECTING.0, CHECK))));
+            return Ok(Action::Quiet(state.sizes.pause(left.clamp(DEBOUNCE_RANGE.0, CHECK_INTERVAL))));
         }
         (state.collecting, state.due) = (None, None);
-        let pause = match sync::sync(context, &self.scopes, key, state).await? {
+        let pause = match sync::sync_users(context, &self.scopes, key, state).await? {
             Outcome::NoUsers => return Ok(Action::Gone),
             Outcome::Settled(pause) => {
                 state.failing = None;
-                pause.max(RETRY.0)
+                pause.max(BACKOFF_RANGE.0)
             }
             Outcome::Failed(longest) => (state.failing.get_or_insert_with(Instant::now).elapsed() / 4)
                 .min(longest)
-                .clamp(RETRY.0, RETRY.1),
+                .clamp(BACKOFF_RANGE.0, BACKOFF_RANGE.1),
         };
         state.due = Some(Instant::now() + pause);
         state.checked = Some(Instant::now());
         if state.sizes.advance(state.known.members.as_ref()).await {
             state.due = None;
-            return Ok(Action::Quiet(COLLECTING.0));
+            return Ok(Action::Quiet(DEBOUNCE_RANGE.0));
         }
-        Ok(Action::Quiet(state.sizes.pause(pause.min(CHECK))))
+        Ok(Action::Quiet(state.sizes.pause(pause.min(CHECK_INTERVAL))))
     }
 }

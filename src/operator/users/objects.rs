@@ -34,7 +34,7 @@ use crate::failure::{ApplyError, ObserveError};
 use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
 use crate::read::{list, read};
 use crate::scope::Scope;
-use crate::write::{post, publish, put_status, write};
+use crate::write::{create_with_inherited, publish_events, put_status, write};
 
 /// The metrics of an EtcdUser.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +66,7 @@ impl Sample for UserSample {
 }
 
 /// The EtcdUsers of a cluster, and the names in etcd of those that this version cannot read.
-pub(super) async fn users(
+pub(super) async fn list_users(
     context: &Context,
     scopes: &[Scope],
     cluster: &Key,
@@ -92,7 +92,7 @@ pub(super) async fn users(
     Ok((users, unreadable))
 }
 
-pub(super) async fn cluster(
+pub(super) async fn read_cluster(
     context: &Context,
     scopes: &[Scope],
     key: &Key,
@@ -114,7 +114,7 @@ pub(super) async fn cluster(
     Ok(parsed.map_err(Obstacle::Invalid))
 }
 
-pub(super) async fn secret(
+pub(super) async fn read_secret(
     context: &Context,
     namespace: &str,
     name: &str,
@@ -127,11 +127,11 @@ pub(super) async fn secret(
 }
 
 /// Root's certificate, and the CA of the users' certificates, or why that cannot be used. `None` if there is no such CA.
-pub(super) async fn certificates(
+pub(super) async fn read_certificates(
     context: &Context,
     desired: &Desired,
 ) -> Result<(Option<ClientIdentity>, Option<Result<ClientCa, String>>), ObserveError> {
-    let named = async |name: &str| secret(context, &desired.namespace, name).await;
+    let named = async |name: &str| read_secret(context, &desired.namespace, name).await;
     let Some(own) = desired.secrets() else {
         let root = credentials::operator_identity(
             named(&names::operator_certificate(&desired.name)).await?.as_ref(),
@@ -167,12 +167,12 @@ pub(super) async fn certificates(
 
 /// Whether the Secret of the operator's certificate still has these CAs.
 pub(super) async fn still_trusts(context: &Context, (key, cas): &(Key, Vec<u8>)) -> bool {
-    let found = secret(context, &key.namespace, &key.name).await.ok().flatten();
+    let found = read_secret(context, &key.namespace, &key.name).await.ok().flatten();
     credentials::operator_identity(found.as_ref()).is_some_and(|identity| identity.authority == *cas)
 }
 
 /// The consent for each namespace. Selectors cost one request each.
-pub(super) async fn consents(
+pub(super) async fn read_consents(
     context: &Context,
     access: &AccessSpec,
 ) -> Result<Vec<NamespaceAccess>, ObserveError> {
@@ -194,7 +194,7 @@ pub(super) async fn consents(
 
 /// The members that run, those in the Service first. A new cluster has none there before its users are right.
 /// Also returns the limits for reading their keys.
-pub(super) async fn addresses(
+pub(super) async fn list_member_addresses(
     context: &Context,
     desired: &Desired,
 ) -> Result<(Vec<Address>, ReadLimits), ObserveError> {
@@ -235,7 +235,7 @@ pub(super) async fn put_secret(
 ) -> Result<(), ApplyError> {
     let (name, namespace) = (user.secret_name(), user.namespace().unwrap_or_default());
     if manifest.get("kind").is_some() {
-        return post(context, &namespace, ObjectKind::Secret, manifest).await;
+        return create_with_inherited(context, &namespace, ObjectKind::Secret, manifest).await;
     }
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
@@ -244,7 +244,7 @@ pub(super) async fn put_secret(
 }
 
 /// Writes the status if it has changed, and an event if its reason has.
-pub(super) async fn report(
+pub(super) async fn write_status(
     context: &Context,
     user: &mut EtcdUser,
     status: UserStatus,
@@ -284,6 +284,6 @@ pub(super) async fn report(
             format!("the Secret {} has a new certificate, valid until {ends}", user.secret_name()),
         ));
     }
-    publish(context, user, notes).await;
+    publish_events(context, user, notes).await;
     Ok(())
 }

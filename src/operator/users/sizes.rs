@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::etcd::Members;
 
 /// How often a measurement is asked for its result.
-const RUNNING: Duration = Duration::from_secs(1);
+const RESULT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the size of a database with budgets is read.
 const WITH_BUDGET: Duration = Duration::from_secs(5);
 
@@ -111,7 +111,7 @@ impl Sizes {
     /// The time until [`Self::advance`] should be called again, at most `longest`.
     pub(super) fn pause(&self, longest: Duration) -> Duration {
         if !self.running.is_empty() {
-            RUNNING
+            RESULT_POLL_INTERVAL
         } else if self.wanted.has_budget() {
             WITH_BUDGET.min(longest)
         } else {

@@ -25,7 +25,7 @@ use quorate_plan::users::changes::Wanted;
 use quorate_plan::users::consent::{Verdict, judge_all};
 use quorate_plan::users::secret;
 use quorate_plan::users::status::{Circumstances, InEtcd, InSecret, Obstacle, status};
-use quorate_plan::users::usage::{Ranges, restrict};
+use quorate_plan::users::usage::{Ranges, restrict_over_budget};
 use rand::distr::{Alphanumeric, SampleString};
 use serde_json::Value;
 use tokio::time::Instant;
@@ -40,7 +40,7 @@ use crate::context::Context;
 use crate::failure::ReconcileError;
 use crate::ledger;
 use crate::scope::Scope;
-use crate::write::{refusal, set_finalizer, update_inherited};
+use crate::write::{apiserver_message, set_finalizer, update_inherited};
 
 /// What is remembered of one cluster. It only saves requests.
 #[derive(Default)]
@@ -75,9 +75,9 @@ pub(super) enum Outcome {
 }
 
 /// Users whose objects are read or written at the same time.
-const TOGETHER: usize = 8;
+const MAX_CONCURRENT_USERS: usize = 8;
 /// Secrets are not watched, so one that was deleted or damaged is found after this time.
-const RESYNC: Duration = Duration::from_hours(1);
+const RESYNC_INTERVAL: Duration = Duration::from_hours(1);
 const PASSWORD_LENGTH: usize = 32;
 
 struct Cluster {
@@ -114,7 +114,7 @@ struct Draft {
     written: InSecret,
 }
 
-/// What [`finish`] has done for a user.
+/// What [`write_secret_and_status`] has done for a user.
 struct Finished {
     secret: InSecret,
     /// The user, and the certificate that its Secret should have got.
@@ -123,20 +123,21 @@ struct Finished {
     has_failed: bool,
 }
 
-pub(super) async fn sync(
+pub(super) async fn sync_users(
     context: &Context,
     scopes: &[Scope],
     key: &Key,
     state: &mut State,
 ) -> Result<Outcome, ReconcileError> {
     (state.consents, state.trust) = Default::default();
-    let found = objects::cluster(context, scopes, key).await?;
-    let (mut users, mut kept) = objects::users(context, scopes, key).await?;
+    let found = objects::read_cluster(context, scopes, key).await?;
+    let (mut users, mut kept) = objects::list_users(context, scopes, key).await?;
     let has_users = !users.is_empty();
     // This comes first, so that no other request can hold it up.
-    let ledger = revoke(context, found.as_ref().ok().map(|(_, desired)| desired), &users, &kept).await;
+    let ledger =
+        revoke_certificates(context, found.as_ref().ok().map(|(_, desired)| desired), &users, &kept).await;
     let cluster = match found {
-        Ok(found) => Ok(read_cluster(context, found, state).await?),
+        Ok(found) => Ok(read_cluster_details(context, found, state).await?),
         Err(obstacle) => Err(obstacle),
     };
     let (obstacle, stopping) = match &cluster {
@@ -146,19 +147,25 @@ pub(super) async fn sync(
         }
         Err(obstacle) => (Some(obstacle.clone()), Vec::new()),
     };
-    let undecided = undecided(cluster.as_ref().ok(), &mut users);
+    let undecided = take_undecided_users(cluster.as_ref().ok(), &mut users);
     kept.extend(undecided.iter().map(|(user, _)| user.object.etcd_name()));
     let (verdicts, cleans_up_until) = match &cluster {
-        Ok(cluster) => judge(cluster, &users, state, context.now()),
+        Ok(cluster) => judge_users(cluster, &users, state, context.now()),
         Err(_) => (vec![Verdict::default(); users.len()], None),
     };
     let mut pause =
-        cleans_up_until.map_or(RESYNC, |until| until.duration_since(context.now()).unsigned_abs());
+        cleans_up_until.map_or(RESYNC_INTERVAL, |until| until.duration_since(context.now()).unsigned_abs());
     // A finalizer that was set while nothing can be granted would only hold a deletion up.
     let each = users.into_iter().zip(verdicts).map(|(user, verdict)| {
-        prepare(context, user, verdict, obstacle.is_none(), ledger.as_ref().ok().and_then(Option::as_ref))
+        prepare_user(
+            context,
+            user,
+            verdict,
+            obstacle.is_none(),
+            ledger.as_ref().ok().and_then(Option::as_ref),
+        )
     });
-    let mut users = together(each.collect()).await;
+    let mut users = run_concurrently(each.collect()).await;
     choose_credentials(&mut users, &mut state.unsaved);
 
     state.known.disconnect();
@@ -179,7 +186,7 @@ pub(super) async fn sync(
     let usable = ledger.as_ref().ok().and_then(Option::as_ref);
     let with_drafts = with_states.chain(undecided).map(|(user, found)| {
         let unwritten = state.unwritten.remove(&user.object.etcd_name());
-        let draft = draft(
+        let draft = draft_secret(
             cluster,
             (&user, &found),
             (unwritten.filter(|fields| !is_listed(usable, fields)), usable.is_some()),
@@ -194,16 +201,16 @@ pub(super) async fn sync(
         .map(|draft| draft.issued.as_slice())
         .collect();
     let recorded = match ledger {
-        Ok(Some(_)) => record(context, cluster, &issued).await,
+        Ok(Some(_)) => record_certificates(context, cluster, &issued).await,
         Ok(None) => Ok(issued.iter().all(|one| one.is_empty())),
         Err(why) => Err(why),
     };
     let of_cluster = cluster.map(Cluster::circumstances).unwrap_or_default();
     let each = drafts.into_iter().map(|(user, found, draft)| {
         let circumstances = state.sizes.circumstances(&user.object, of_cluster);
-        finish(context, user, (found, circumstances), draft, recorded.as_ref().err())
+        write_secret_and_status(context, user, (found, circumstances), draft, recorded.as_ref().err())
     });
-    let finished = together(each.collect()).await;
+    let finished = run_concurrently(each.collect()).await;
     for Finished { secret, .. } in &finished {
         if let InSecret::Written(Some(ends)) = secret {
             pause = pause.min(until_renewal(cluster, *ends, context.now()));
@@ -262,31 +269,31 @@ fn note_failure(
     true
 }
 
-async fn read_cluster(
+async fn read_cluster_details(
     context: &Context,
     (object, desired): (EtcdCluster, Desired),
     state: &mut State,
 ) -> Result<Cluster, ReconcileError> {
     let access = desired.spec.access.clone().unwrap_or_default();
-    let (consents, unlisted) = match objects::consents(context, &access).await {
+    let (consents, unlisted) = match objects::read_consents(context, &access).await {
         Ok(consents) => (consents, None),
         Err(error) if error.is_forbidden() => (access.namespaces.clone(), Some(chain(&error))),
         Err(error) => return Err(error.into()),
     };
     state.consents = (access, consents);
-    let (root, ca) = objects::certificates(context, &desired).await?;
+    let (root, ca) = objects::read_certificates(context, &desired).await?;
     state.trust = desired.secrets().zip(root.as_ref()).map(|(own, root)| {
         (Key { namespace: desired.namespace.clone(), name: own.operator.clone() }, root.authority.clone())
     });
     let answers = match &ca {
-        Some(Ok(ca)) if desired.secrets().is_some() => users_ca::summary(context, &desired, ca),
+        Some(Ok(ca)) if desired.secrets().is_some() => users_ca::summarize_answers(context, &desired, ca),
         Some(_) | None => Summary::ACCEPTED,
     };
     Ok(Cluster { object, desired, root, ca, answers, unlisted })
 }
 
 /// Takes out the users that only a selector could allow, while namespaces cannot be listed. They stay as they are, and hold up no other.
-fn undecided(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) -> Vec<(User, InEtcd)> {
+fn take_undecided_users(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) -> Vec<(User, InEtcd)> {
     let Some(Cluster { desired, unlisted: Some(why), .. }) = cluster else { return Vec::new() };
     let named = desired.spec.access.iter().flat_map(|access| &access.namespaces);
     let named: BTreeSet<String> = named.map(|consent| consent.name.clone()).collect();
@@ -331,7 +338,7 @@ impl Cluster {
 }
 
 /// The verdicts within consents and budgets, and when a user must stop cleaning up.
-fn judge(
+fn judge_users(
     cluster: &Cluster,
     users: &[EtcdUser],
     state: &mut State,
@@ -340,13 +347,13 @@ fn judge(
     let consents = &state.consents.1;
     let mut verdicts = judge_all(consents, cluster.object.cluster_id(), users);
     state.sizes.wanted = Ranges::of(consents, users, &verdicts);
-    let until = restrict(consents, (users, &mut verdicts), &state.sizes.usage, now);
+    let until = restrict_over_budget(consents, (users, &mut verdicts), &state.sizes.usage, now);
     state.sizes.cleans_up = until.is_some();
     (verdicts, until)
 }
 
 /// U-6. That needs no member, so it also holds for a cluster that is hibernated or being restored.
-async fn revoke(
+async fn revoke_certificates(
     context: &Context,
     cluster: Option<&Desired>,
     users: &[EtcdUser],
@@ -355,7 +362,7 @@ async fn revoke(
     let Some(desired) = cluster else { return Ok(None) };
     let must_wait = desired.spec.paused || desired.spec.handover.is_some();
     let now = context.now();
-    ledger::change(context, desired, |ledger| {
+    ledger::update_ledger(context, desired, |ledger| {
         ledger.end_users(users, |name| must_wait || kept.contains(name), now);
     })
     .await
@@ -363,7 +370,7 @@ async fn revoke(
 
 /// Records [`Draft::issued`] of all users, also certificates of an earlier release. Returns `false` if another sync must follow,
 /// because a certificate that should be revoked was not in it.
-async fn record(
+async fn record_certificates(
     context: &Context,
     cluster: Option<&Cluster>,
     issued: &[&[(Holder, String)]],
@@ -374,9 +381,9 @@ async fn record(
             ledger.record(holder, certificate);
         }
     };
-    let ledger = ledger::change(context, &cluster.desired, add)
+    let ledger = ledger::update_ledger(context, &cluster.desired, add)
         .await?
-        .ok_or_else(|| ledger::missing(&cluster.desired))?;
+        .ok_or_else(|| ledger::describe_missing_ledger(&cluster.desired))?;
     let mut replaced = issued.iter().flat_map(|one| one.iter().skip(1));
     Ok(replaced.all(|(_, certificate)| ledger.is_revoked(certificate)))
 }
@@ -385,20 +392,20 @@ fn is_listed(ledger: Option<&Ledger>, fields: &Fields) -> bool {
     ledger.zip(fields.get("tls.crt")).is_some_and(|(ledger, certificate)| ledger.is_revoked(certificate))
 }
 
-async fn together<T>(each: Vec<impl Future<Output = T>>) -> Vec<T> {
-    futures::stream::iter(each).buffer_unordered(TOGETHER).collect().await
+async fn run_concurrently<T>(each: Vec<impl Future<Output = T>>) -> Vec<T> {
+    futures::stream::iter(each).buffer_unordered(MAX_CONCURRENT_USERS).collect().await
 }
 
 /// A certificate that ends with its CA is not renewed; the rotation of that is watched.
 fn until_renewal(cluster: Option<&Cluster>, ends: Timestamp, now: Timestamp) -> Duration {
     let renewable = cluster.filter(|cluster| matches!(&cluster.ca, Some(Ok(ca)) if ends < ca.ends));
-    renewable.map_or(RESYNC, |cluster| {
+    renewable.map_or(RESYNC_INTERVAL, |cluster| {
         (ends.duration_since(now) - cluster.desired.lives.renew_before).try_into().unwrap_or_default()
     })
 }
 
 /// Sets the finalizer of a user that gets access, and reads its Secret.
-async fn prepare(
+async fn prepare_user(
     context: &Context,
     mut object: EtcdUser,
     verdict: Verdict,
@@ -412,16 +419,18 @@ async fn prepare(
         if may_grant {
             set_finalizer(context, &mut object, names::USER, true)
                 .await
-                .map_err(|error| InSecret::Failed(refusal(&error)))?;
+                .map_err(|error| InSecret::Failed(apiserver_message(&error)))?;
         }
-        match objects::secret(context, &object.namespace().unwrap_or_default(), &object.secret_name()).await {
+        match objects::read_secret(context, &object.namespace().unwrap_or_default(), &object.secret_name())
+            .await
+        {
             Ok(Some(found)) if !secret::is_of(&object, &found) => Err(InSecret::Taken),
             found => found.map_err(|error| InSecret::Failed(chain(&error))),
         }
     };
     let secret = secret.await;
     let is_revoked = secret.as_ref().ok().and_then(Option::as_ref).is_some_and(|found| {
-        let listed = secret::certificate(found).zip(ledger);
+        let listed = secret::stored_certificate(found).zip(ledger);
         may_grant && secret::is_asked_to_end(&object, found)
             || listed.is_some_and(|(certificate, ledger)| ledger.is_revoked(&certificate))
     });
@@ -466,7 +475,7 @@ async fn change_etcd(
         return Ok(Err("the operator's certificate is missing or damaged".to_owned()));
     };
     let has_clients = !cluster.object.status.as_ref().is_some_and(EtcdClusterStatus::awaits_auth);
-    let (addresses, read_limits) = objects::addresses(context, &cluster.desired).await?;
+    let (addresses, read_limits) = objects::list_member_addresses(context, &cluster.desired).await?;
     let connector = context.auth_store.clone();
     let members = Members { connector, cluster_id, addresses, identity, has_clients, read_limits };
     let wanted: BTreeMap<String, Wanted> = users
@@ -483,7 +492,7 @@ async fn change_etcd(
 }
 
 /// Writes the Secret and the status of a user, and lets it go if it has no access. `unrecorded` says why the ledger is not up to date.
-async fn finish(
+async fn write_secret_and_status(
     context: &Context,
     mut user: User,
     (in_etcd, circumstances): (InEtcd, Circumstances<'_>),
@@ -513,7 +522,7 @@ async fn finish(
         if !(is_free && is_deleted) {
             let refusal = user.verdict.refusal.as_ref();
             let status = status(&user.object, refusal, (&in_etcd, &secret), circumstances, context.now());
-            objects::report(context, &mut user.object, status).await?;
+            objects::write_status(context, &mut user.object, status).await?;
         }
         if is_free {
             set_finalizer(context, &mut user.object, names::USER, false).await?;
@@ -525,7 +534,11 @@ async fn finish(
     };
     let written = written.await;
     if let Err(error) = &written {
-        tracing::warn!(user = user.object.user_name(), error = refusal(error), "an EtcdUser is not updated");
+        tracing::warn!(
+            user = user.object.user_name(),
+            error = apiserver_message(error),
+            "an EtcdUser is not updated"
+        );
     }
     Finished { secret, unwritten, has_failed: written.is_err() }
 }
@@ -547,13 +560,13 @@ async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> InSe
     if let Some(manifest) = &draft.manifest
         && let Err(error) = objects::put_secret(context, user, manifest).await
     {
-        return InSecret::Failed(refusal(&error));
+        return InSecret::Failed(apiserver_message(&error));
     }
     draft.written.clone()
 }
 
 /// The error says why the Secret stays as it is.
-fn draft(
+fn draft_secret(
     cluster: Option<&Cluster>,
     (user, in_etcd): (&User, &InEtcd),
     (unwritten, has_ledger): (Option<Fields>, bool),
@@ -567,7 +580,7 @@ fn draft(
         Some(Credential::Certificate) | None => None,
     };
     let with = |certificate: Fields, issued, written| {
-        let fields = secret::fields(object, desired, certificate.clone(), password);
+        let fields = secret::all_fields(object, desired, certificate.clone(), password);
         Ok(Draft { manifest: secret::manifest(object, found, &fields), certificate, issued, written })
     };
     let ca = match (&cluster.ca, &cluster.root) {
@@ -597,15 +610,16 @@ fn draft(
     // A certificate of an earlier release may not be in the ledger yet.
     let replaced = found
         .filter(|found| present.is_some() && secret::is_asked_to_end(object, found))
-        .and_then(secret::certificate);
+        .and_then(secret::stored_certificate);
     // The Secret's own certificate must not come back this way after a request to revoke it.
-    let is_new = |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::certificate);
+    let is_new =
+        |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::stored_certificate);
     let kept = present
         .filter(|_| !user.is_revoked)
         .or_else(|| unwritten.filter(|fields| has_ledger && is_new(fields) && is_current(fields)));
     let certificate = match kept {
         Some(kept) => kept,
-        None if !has_ledger => return Err(InSecret::Failed(ledger::missing(desired))),
+        None if !has_ledger => return Err(InSecret::Failed(ledger::describe_missing_ledger(desired))),
         None => {
             let names = (secret::common_name(object), object.etcd_name());
             issue_client(ca, (names.0.as_deref(), &names.1), desired.lives.leaf, now)

@@ -25,7 +25,7 @@ struct Index {
     clusters: BTreeMap<Key, u64>,
 }
 
-pub(super) fn watch(scopes: &[Scope], context: &Arc<Context>) -> Watches<EtcdCluster> {
+pub(super) fn watch_users(scopes: &[Scope], context: &Arc<Context>) -> Watches<EtcdCluster> {
     let index = Arc::new(Mutex::new(Index::default()));
     let wake = |owner| Change::Child { kind: "EtcdUser".to_owned(), owner };
     scopes.iter().fold(Watches::none(), |watches, scope| {
@@ -35,7 +35,7 @@ pub(super) fn watch(scopes: &[Scope], context: &Arc<Context>) -> Watches<EtcdClu
         watches
             .and(("EtcdUser", users), Config::default(), move |user, sight| {
                 if sight == Sight::Deleted {
-                    metrics.forget("EtcdUser", &key(user).namespace, &user.name_any());
+                    metrics.forget("EtcdUser", &key_of(user).namespace, &user.name_any());
                 }
                 lock(&of_users).user(user, sight).into_iter().map(wake)
             })
@@ -45,7 +45,7 @@ pub(super) fn watch(scopes: &[Scope], context: &Arc<Context>) -> Watches<EtcdClu
     })
 }
 
-fn key(object: &DynamicObject) -> Key {
+fn key_of(object: &DynamicObject) -> Key {
     Key { namespace: object.namespace().unwrap_or_default(), name: object.name_any() }
 }
 
@@ -61,8 +61,8 @@ impl Index {
         let hash =
             fingerprint(&json!([user.uid(), user.metadata.generation, user.labels(), user.annotations()]));
         let after = cluster_of(user).filter(|_| sight != Sight::Deleted).map(|cluster| (hash, cluster));
-        let before = self.users.remove(&key(user));
-        self.users.extend(after.clone().map(|after| (key(user), after)));
+        let before = self.users.remove(&key_of(user));
+        self.users.extend(after.clone().map(|after| (key_of(user), after)));
         if before == after {
             return Vec::new();
         }
@@ -70,7 +70,7 @@ impl Index {
     }
 
     fn cluster(&mut self, cluster: &DynamicObject, sight: Sight) -> Option<Key> {
-        let (key, field) = (key(cluster), |path: &str| cluster.data.pointer(path));
+        let (key, field) = (key_of(cluster), |path: &str| cluster.data.pointer(path));
         let condition = |type_: &str, name: &str| {
             let mut conditions = field("/status/conditions")?.as_array()?.iter();
             conditions.find(|condition| condition.get("type") == Some(&type_.into()))?.get(name)

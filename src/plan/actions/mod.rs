@@ -246,6 +246,6 @@ impl Volume {
     }
 }
 
-pub(crate) fn store(record: Record) -> Plan {
+pub(crate) fn plan_to_store(record: Record) -> Plan {
     Plan { record: Some(record), ..Plan::default() }
 }

@@ -1,5 +1,5 @@
 //! The backup before a hibernation. Each schedule that is not paused runs a Job for the generation of the EtcdCluster that asks for it,
-//! and the members stop when those Jobs have ended, or after [`LONGEST_WAIT`].
+//! and the members stop when those Jobs have ended, or after [`MAX_WAIT`].
 
 use jiff::SignedDuration;
 use k8s_openapi::api::batch::v1::Job;
@@ -11,14 +11,14 @@ use super::jobs::final_state;
 use crate::names;
 
 /// Less than the default of `spec.progressDeadline`.
-pub const LONGEST_WAIT: SignedDuration = SignedDuration::from_mins(10);
+pub const MAX_WAIT: SignedDuration = SignedDuration::from_mins(10);
 
 pub fn job_name(schedule: &str) -> String {
     format!("{schedule}-hibernate")
 }
 
 /// The value of [`names::BEFORE_HIBERNATION`].
-pub fn request(cluster_uid: &str, generation: i64) -> String {
+pub fn backup_request(cluster_uid: &str, generation: i64) -> String {
     format!("{cluster_uid} {generation}")
 }
 
@@ -29,7 +29,7 @@ pub(super) fn request_of(cluster: &EtcdCluster) -> Option<String> {
     if cluster.spec.state != ClusterState::Hibernated || cluster.spec.paused || is_restored {
         return None;
     }
-    Some(request(&cluster.uid()?, cluster.metadata.generation?))
+    Some(backup_request(&cluster.uid()?, cluster.metadata.generation?))
 }
 
 /// Whether this is the Job for the request, and has ended in any way.

@@ -16,10 +16,10 @@ use super::task::{Schedule, Task};
 use crate::installation::Installation;
 use crate::manifests::backup_store::{StoreAccess, access, gather, identify};
 use crate::manifests::base::{
-    self, COMPONENT, PodManifest, container, empty_dir, if_any, literal, mount, port, probe, read_only_mount,
-    resources, secret_volume, variable,
+    self, COMPONENT, PodManifest, container_port, empty_dir, http_probe, if_any, literal, read_only_mount,
+    resource_requirements, restricted_container, secret_volume, variable, volume_mount,
 };
-use crate::manifests::common::{digest, is_controlled_by, labels, sealed, strings};
+use crate::manifests::common::{digest, is_controlled_by, labels, sealed, string_map};
 use crate::manifests::restore::fetch_report;
 use crate::manifests::scratch::{keep_node, request_disk};
 use crate::names;
@@ -40,7 +40,7 @@ pub const LONGEST_LAG: SignedDuration = SignedDuration::from_secs(90);
 const EXTRA_JOB_SECONDS: u32 = 3600;
 /// So often a failed or evicted backup is tried again. A `podFailurePolicy` could exempt drains, but with one Kubernetes does not
 /// replace a Pod on a dead node.
-const TRIES: u32 = 4;
+const MAX_RETRIES: u32 = 4;
 
 /// Name of the Job that makes the first backup of a schedule.
 pub fn first(task: &Task) -> String {
@@ -52,8 +52,8 @@ pub fn job(task: &Task, cluster: &EtcdCluster, installation: &Installation, name
     json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
-        "metadata": metadata(task, name),
-        "spec": work(task, cluster, installation),
+        "metadata": task_metadata(task, name),
+        "spec": backup_workload(task, cluster, installation),
     })
 }
 
@@ -71,7 +71,7 @@ pub fn cron_job(task: &Task, rhythm: &Schedule, cluster: &EtcdCluster, installat
     sealed(json!({
         "apiVersion": "batch/v1",
         "kind": "CronJob",
-        "metadata": metadata(task, &task.name),
+        "metadata": task_metadata(task, &task.name),
         "spec": {
             "schedule": rhythm.schedule,
             "timeZone": rhythm.time_zone,
@@ -83,7 +83,7 @@ pub fn cron_job(task: &Task, rhythm: &Schedule, cluster: &EtcdCluster, installat
             "failedJobsHistoryLimit": 1,
             "jobTemplate": {
                 "metadata": {"labels": all_labels(task)},
-                "spec": work(task, cluster, installation),
+                "spec": backup_workload(task, cluster, installation),
             },
         },
     }))
@@ -91,15 +91,15 @@ pub fn cron_job(task: &Task, rhythm: &Schedule, cluster: &EtcdCluster, installat
 
 /// A hash of the spec of a schedule's Jobs.
 pub(super) fn template_hash(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> String {
-    digest(&work(task, cluster, installation).to_string())
+    digest(&backup_workload(task, cluster, installation).to_string())
 }
 
 /// Records in a Job, or in the Jobs of a CronJob, which store and which spec it has.
 pub(super) fn with_store_id(mut manifest: Value, store: &StoreId, template_hash: &str) -> Value {
     let job = job_path(&manifest);
-    annotate(&mut manifest, job, names::TEMPLATE, template_hash);
-    annotate(&mut manifest, job, names::STORE_ID, &store.to_string());
-    annotate(&mut manifest, &format!("{job}/spec/template"), names::STORE_ID, &store.to_string());
+    set_annotation(&mut manifest, job, names::TEMPLATE, template_hash);
+    set_annotation(&mut manifest, job, names::STORE_ID, &store.to_string());
+    set_annotation(&mut manifest, &format!("{job}/spec/template"), names::STORE_ID, &store.to_string());
     manifest
 }
 
@@ -119,7 +119,7 @@ fn job_path(manifest: &Value) -> &'static str {
 }
 
 /// Sets an annotation of the object or template at `path`.
-pub(super) fn annotate(manifest: &mut Value, path: &str, name: &str, value: &str) {
+pub(super) fn set_annotation(manifest: &mut Value, path: &str, name: &str, value: &str) {
     let metadata = manifest.pointer_mut(&format!("{path}/metadata")).and_then(Value::as_object_mut);
     let annotations = metadata.map(|metadata| metadata.entry("annotations").or_insert_with(|| json!({})));
     if let Some(annotations) = annotations.and_then(Value::as_object_mut) {
@@ -131,7 +131,7 @@ fn all_labels(task: &Task) -> BTreeMap<String, String> {
     labels("quorate", (task.label, &task.name), (names::BACKUP_UID, &task.uid))
 }
 
-fn metadata(task: &Task, name: &str) -> Value {
+fn task_metadata(task: &Task, name: &str) -> Value {
     json!({
         "name": name,
         "namespace": task.namespace,
@@ -153,17 +153,17 @@ pub fn deployment(
     installation: &Installation,
 ) -> Value {
     let replicas = i32::from(rhythm.continuous && !rhythm.paused);
-    let mut template = template(task, cluster, installation, &Work::Changes);
+    let mut template = pod_template(task, cluster, installation, &Work::Changes);
     template.spec.restart_policy = Some("Always".to_owned());
     if let Some(container) = template.spec.containers.first_mut() {
         container.readiness_probe =
-            Some(Probe { timeout_seconds: Some(5), ..probe("/readyz", PORT, 2, None) });
-        container.ports = Some(vec![port("metrics", PORT)]);
+            Some(Probe { timeout_seconds: Some(5), ..http_probe("/readyz", PORT, 2, None) });
+        container.ports = Some(vec![container_port("metrics", PORT)]);
     }
     sealed(json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": metadata(task, &changes(task)),
+        "metadata": task_metadata(task, &changes(task)),
         "spec": {
             "replicas": replicas,
             // Two at the same time do no harm.
@@ -191,11 +191,11 @@ impl Work {
     }
 }
 
-fn work(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> Value {
+fn backup_workload(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> Value {
     json!({
-        "backoffLimit": TRIES,
+        "backoffLimit": MAX_RETRIES,
         "activeDeadlineSeconds": LONGEST_SECONDS,
-        "template": template(task, cluster, installation, &Work::Backup),
+        "template": pod_template(task, cluster, installation, &Work::Backup),
     })
 }
 
@@ -223,17 +223,20 @@ pub fn endpoints(task: &Task, cluster: &EtcdCluster) -> Vec<String> {
     }
     // Without a quorum, only the second one still leads to a member.
     let services = [task.cluster.clone(), names::peers(&task.cluster)];
-    connection(cluster, services.iter().map(|service| format!("{service}.{}.svc", task.namespace)))
+    connection_flags(cluster, services.iter().map(|service| format!("{service}.{}.svc", task.namespace)))
 }
 
 /// The same with one endpoint for each wanted member.
 pub fn member_endpoints(task: &Task, cluster: &EtcdCluster, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let members =
         cluster.status.iter().flat_map(|status| &status.members).filter(|member| is_wanted(&member.name));
-    connection(cluster, members.map(|member| names::address(&task.namespace, &task.cluster, &member.name)))
+    connection_flags(
+        cluster,
+        members.map(|member| names::address(&task.namespace, &task.cluster, &member.name)),
+    )
 }
 
-fn connection(cluster: &EtcdCluster, hosts: impl Iterator<Item = String>) -> Vec<String> {
+fn connection_flags(cluster: &EtcdCluster, hosts: impl Iterator<Item = String>) -> Vec<String> {
     let tls = cluster.served_tls() != TlsMode::Disabled;
     let scheme = if tls { "https" } else { "http" };
     let urls = hosts.map(|host| format!("--endpoints={scheme}://{host}:{CLIENT_PORT}"));
@@ -248,7 +251,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     let template = template.filter(|_| is_controlled_by(&task.uid, cron_job))?;
     let mut pod: PodManifest = serde_json::from_value(template.clone()).ok()?;
     pod.metadata.generate_name = Some(format!("{}-command-", task.name));
-    pod.metadata.owner_references = base::owners(task.owner.clone());
+    pod.metadata.owner_references = base::typed_owner_references(task.owner.clone());
     // That would take a further RBAC permission on OpenShift.
     pod.metadata.owner_references.as_mut()?.first_mut()?.block_owner_deletion = Some(false);
     pod.spec.active_deadline_seconds = Some(LONGEST_SECONDS.into());
@@ -263,7 +266,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
 }
 
 /// The Pod without a name.
-fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, work: &Work) -> PodManifest {
+fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation, work: &Work) -> PodManifest {
     let tls = cluster.served_tls() != TlsMode::Disabled;
     let secret = match &cluster.spec.tls.secrets {
         Some(secrets) if cluster.served_tls() == TlsMode::Secrets => secrets.operator.clone(),
@@ -288,7 +291,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     } else {
         command.push("--listen".to_owned());
     }
-    variables.extend(environment(task, cluster));
+    variables.extend(common_environment(task, cluster));
     command.extend(endpoints(task, cluster));
     command.push(format!("--name={}", task.cluster));
     if let (None, Work::Backup) = (&task.rhythm, work) {
@@ -296,18 +299,19 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     }
     // The snapshot is checked here before it goes into a bucket.
     volumes.push(empty_dir("tmp", None));
-    mounts.push(mount("tmp", "/tmp"));
+    mounts.push(volume_mount("tmp", "/tmp"));
     if tls {
         volumes.push(secret_volume("tls", &secret));
         mounts.push(read_only_mount("tls", TLS));
     }
-    let usual = || resources(&[("cpu", "50m"), ("memory", "128Mi")], &[("cpu", "1"), ("memory", "1Gi")]);
+    let usual =
+        || resource_requirements(&[("cpu", "50m"), ("memory", "128Mi")], &[("cpu", "1"), ("memory", "1Gi")]);
     let container = Container {
         args: Some(literal(&command)),
         env: Some(variables),
         resources: Some(task.resources.clone().unwrap_or_else(usual)),
         volume_mounts: Some(mounts),
-        ..container(name, &installation.image)
+        ..restricted_container(name, &installation.image)
     };
     let own = task.store.pod_template.clone().unwrap_or_default();
     let members = base::of_cluster(installation, &cluster.spec);
@@ -324,7 +328,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
     };
     let mut pod = PodManifest {
         metadata: pod_metadata(task, work.component()),
-        spec: base::finished(installation, spec),
+        spec: base::add_unhashed_fields(installation, spec),
     };
     // Whether the Secret has a key to encrypt is not known here. A volume takes the packed copy itself.
     let may_pack = task.compress || task.store.secret_ref.is_some();
@@ -342,7 +346,7 @@ fn template(task: &Task, cluster: &EtcdCluster, installation: &Installation, wor
 }
 
 /// What holds for every command in such a Pod, also for those that a plugin starts with arguments of its own.
-fn environment(task: &Task, cluster: &EtcdCluster) -> Vec<EnvVar> {
+fn common_environment(task: &Task, cluster: &EtcdCluster) -> Vec<EnvVar> {
     let from = cluster.status.as_ref().and_then(|status| status.restored_from.as_ref());
     let restored = from.and_then(|from| {
         let parent = from.parent.as_ref()?;
@@ -362,7 +366,7 @@ fn environment(task: &Task, cluster: &EtcdCluster) -> Vec<EnvVar> {
 /// Labels and annotations of a Pod.
 pub(super) fn pod_metadata(task: &Task, component: &str) -> ObjectMeta {
     let mut metadata = base::outside_mesh();
-    let labels = all_labels(task).into_iter().chain(strings([(COMPONENT, component)]));
+    let labels = all_labels(task).into_iter().chain(string_map([(COMPONENT, component)]));
     metadata.labels.get_or_insert_default().extend(labels);
     metadata
 }

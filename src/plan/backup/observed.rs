@@ -21,7 +21,7 @@ use crate::observed::member_pod::{MemberPod, STARTING, may_wait, waits_since};
 pub(super) const FOLLOWER_PATIENCE: SignedDuration = SignedDuration::from_mins(2);
 
 /// A Job has a Pod within seconds, unless Kubernetes refuses it.
-const START: SignedDuration = SignedDuration::from_mins(1);
+const POD_CREATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 
 /// Everything that a decision depends on.
 #[derive(Clone, Debug, Default)]
@@ -272,7 +272,10 @@ impl Observed {
             return is_late(*created).then(|| format!("its Pod waits: {waits}"));
         }
         let without_pod = || "its Job has no Pod. kubectl describe job shows why".to_owned();
-        if newest.is_none() && last.is_none() && self.begun().is_some_and(|begun| begun + START < now) {
+        if newest.is_none()
+            && last.is_none()
+            && self.begun().is_some_and(|begun| begun + POD_CREATION_TIMEOUT < now)
+        {
             return Some(without_pod());
         }
         let due: Timestamp =

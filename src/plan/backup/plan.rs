@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::hibernation;
 use super::jobs::{JobState, ScheduleJob, find_missed_run};
 use super::manifests::{
-    annotate, cron_job, deployment, extra_job, first, job, template_hash, with_lazy_fs_group, with_store_id,
+    cron_job, deployment, extra_job, first, job, set_annotation, template_hash, with_lazy_fs_group,
+    with_store_id,
 };
 use super::observed::{Observed, is_of};
 use super::store::PresentStore;
@@ -44,7 +45,8 @@ impl<'a> Inputs<'a> {
             let job = with_lazy_fs_group(job(task, cluster, installation, &task.name));
             return self.once(job, observed.job.as_ref()).into_iter().collect();
         };
-        let regular = cron_job(task, &paused(schedule, observed.is_stopped()), cluster, installation);
+        let regular =
+            cron_job(task, &paused_schedule(schedule, observed.is_stopped()), cluster, installation);
         let mut wanted = vec![(ObjectKind::CronJob, self.completed(regular), observed.job.as_ref())];
         if self.may_begin_job() {
             let job = self.completed(job(task, cluster, installation, &first(task)));
@@ -68,7 +70,7 @@ impl<'a> Inputs<'a> {
         {
             let name = hibernation::job_name(&task.name);
             let mut job = self.completed(job(task, cluster, installation, &name));
-            annotate(&mut job, "", names::BEFORE_HIBERNATION, &request);
+            set_annotation(&mut job, "", names::BEFORE_HIBERNATION, &request);
             return Some(job);
         }
         let name = format!("{}-{}", task.name, digest(&self.occasion()?).get(..8)?);
@@ -133,9 +135,18 @@ impl<'a> Inputs<'a> {
     fn follower(self, schedule: &Schedule) -> Value {
         let Self { installation, task, observed, cluster, store, status, .. } = self;
         let manifest = |waits: bool| {
-            let mut manifest =
-                with_lazy_fs_group(deployment(task, &paused(schedule, waits), cluster, installation));
-            annotate(&mut manifest, "/spec/template", names::STORE_ID, &store.id.without_keys().to_string());
+            let mut manifest = with_lazy_fs_group(deployment(
+                task,
+                &paused_schedule(schedule, waits),
+                cluster,
+                installation,
+            ));
+            set_annotation(
+                &mut manifest,
+                "/spec/template",
+                names::STORE_ID,
+                &store.id.without_keys().to_string(),
+            );
             manifest
         };
         let running = manifest(false);
@@ -165,6 +176,6 @@ impl<'a> Inputs<'a> {
     }
 }
 
-fn paused(schedule: &Schedule, also: bool) -> Schedule {
+fn paused_schedule(schedule: &Schedule, also: bool) -> Schedule {
     Schedule { paused: schedule.paused || also, ..schedule.clone() }
 }

@@ -20,16 +20,16 @@ use crate::desired::Desired;
 use crate::facts::canary::failure;
 use crate::installation::Installation;
 use crate::manifests::backup_store::{gather, identify, mark};
-use crate::manifests::base::owners;
-use crate::manifests::common::{is_controlled_by, strings};
+use crate::manifests::base::typed_owner_references;
+use crate::manifests::common::{is_controlled_by, string_map};
 use crate::manifests::restore;
 use crate::manifests::scratch::keep_node;
-use crate::manifests::trial::{canary, with_resources_of_member};
+use crate::manifests::trial::{canary_pod, with_resources_of_member};
 use crate::names;
 use crate::observed::member_pod::STARTING;
 
 /// A test that has failed is repeated after this time, since there may be a newer backup.
-const AGAIN: SignedDuration = SignedDuration::from_hours(1);
+const RETRY_INTERVAL: SignedDuration = SignedDuration::from_hours(1);
 /// After this time a change is in the store.
 pub(crate) const KEPT: SignedDuration = SignedDuration::from_secs(10);
 
@@ -51,17 +51,17 @@ pub fn name(task: &Task) -> String {
 }
 
 /// The schedule's own Pod.
-fn own<'a>(task: &Task, observed: &'a Observed) -> Option<&'a RestoreTestPod> {
+fn own_test_pod<'a>(task: &Task, observed: &'a Observed) -> Option<&'a RestoreTestPod> {
     observed.drill.as_ref().filter(|drill| is_controlled_by(&task.uid, &drill.found))
 }
 
 /// What the test has shown.
 pub fn result(task: &Task, observed: &Observed, now: Timestamp) -> Option<Drill> {
-    shown(own(task, observed)?, now)
+    test_result(own_test_pod(task, observed)?, now)
 }
 
 /// What the Pod of a test has shown.
-pub(crate) fn shown(drill: &RestoreTestPod, now: Timestamp) -> Option<Drill> {
+pub(crate) fn test_result(drill: &RestoreTestPod, now: Timestamp) -> Option<Drill> {
     let RestoreTestPod { pod, serves_since, ended, .. } = drill;
     let created = pod.created?;
     if let Some(at) = serves_since {
@@ -89,7 +89,7 @@ pub fn next(
 ) -> Option<RestoreTestStep> {
     let rhythm = task.rhythm.as_ref()?;
     let days = rhythm.drill_every_days.filter(|_| !rhythm.paused);
-    if let Some(RestoreTestPod { pod, .. }) = own(task, observed) {
+    if let Some(RestoreTestPod { pod, .. }) = own_test_pod(task, observed) {
         let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
         // Without a last backup, the Pod tests a former store.
         let is_wanted = days.is_some() && observed.cluster.is_some() && before.last.is_some();
@@ -99,7 +99,7 @@ pub fn next(
     let (days, last) = (days?, before.last.as_ref()?);
     let pause = |drill: &Drill| match drill.problem {
         None => SignedDuration::from_hours(24 * i64::from(days)),
-        Some(_) => AGAIN,
+        Some(_) => RETRY_INTERVAL,
     };
     let until = before.drill.as_ref().and_then(|drill| {
         let at: Timestamp = drill.time.parse().ok()?;
@@ -116,7 +116,7 @@ pub fn next(
         time: rhythm.continuous.then(|| "latest".to_owned()),
         ..backup(task.store.clone(), None)
     };
-    pods(task, &name(task), cluster, installation, &from).map(RestoreTestStep::Begin)
+    test_pod_manifests(task, &name(task), cluster, installation, &from).map(RestoreTestStep::Begin)
 }
 
 /// A file in a store, or the newest one.
@@ -125,7 +125,7 @@ pub fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
 }
 
 /// The Pod in which etcd serves a backup, in the sizes of [`RestoreTestStep::Begin`]. `None` if the cluster has no member or no valid spec.
-pub fn pods(
+pub fn test_pod_manifests(
     task: &Task,
     name: &str,
     cluster: &EtcdCluster,
@@ -136,11 +136,11 @@ pub fn pods(
     let desired = Desired::of(cluster, installation).ok()?;
     // The present cluster ID decides among timelines, as in the restore itself.
     let in_place = StartFrom { gives_up: cluster.cluster_id().map(str::to_owned), ..from.clone() };
-    let mut pod = canary(&desired, member, Some(&in_place));
+    let mut pod = canary_pod(&desired, member, Some(&in_place));
     pod.metadata = ObjectMeta {
         name: Some(name.to_owned()),
         namespace: Some(task.namespace.clone()),
-        owner_references: owners(task.owner.clone()),
+        owner_references: typed_owner_references(task.owner.clone()),
         ..pod_metadata(task, "drill")
     };
     // Policies that select members by the user's labels must hold for this Pod, too.
@@ -148,7 +148,7 @@ pub fn pods(
         desired.spec.pod_template.as_ref().and_then(|template| template.metadata.clone()).unwrap_or_default();
     pod.label(members.labels);
     pod.annotate(members.annotations);
-    pod.annotate(strings([(names::START_FROM, mark(from).as_str())]));
+    pod.annotate(string_map([(names::START_FROM, mark(from).as_str())]));
     keep_node(&mut pod);
     gather(&mut pod, from.store.as_ref()?);
     identify(&mut pod, from.store.as_ref()?);
@@ -242,7 +242,7 @@ mod tests {
         let job = crate::backup::manifests::job(&task, &cluster, &installation, "first");
         let saves = job["spec"]["template"].clone();
         let label = saves["metadata"]["labels"][names::STORE].as_str().unwrap().to_owned();
-        let [check, _] = pods(&task, "check", &cluster, &installation, &from).unwrap();
+        let [check, _] = test_pod_manifests(&task, "check", &cluster, &installation, &from).unwrap();
         let first = member::pod(
             &desired,
             &member::PodIdentity { starts_from: Some(&from), ..member::PodIdentity::any("main-3") },

@@ -19,7 +19,7 @@ use super::task::{Schedule, Task};
 use crate::observed::next_pod::Missing;
 
 /// A backup may end so long after it was due.
-const LATEST: SignedDuration = SignedDuration::from_hours(1);
+const MAX_LATENESS: SignedDuration = SignedDuration::from_hours(1);
 
 /// A missing object stalls a backup only after this time. It may be applied a little later, and Flux gives up at once on anything that is
 /// Stalled.
@@ -52,7 +52,7 @@ pub fn status(
             not_recoverable: made.not_recoverable.clone(),
             unreadable: made.unreadable.clone(),
         });
-        after.windows = made.windows.iter().map(window).collect();
+        after.windows = made.windows.iter().map(window_status).collect();
     }
     if task.rhythm.as_ref().is_none_or(|rhythm| rhythm.drill_every_days.is_none()) {
         after.drill = None;
@@ -60,7 +60,9 @@ pub fn status(
         after.drill = restore_test::result(task, observed, now).or(after.drill);
     }
     let running = task.rhythm.as_ref().filter(|rhythm| !rhythm.paused && !observed.is_stopped());
-    after.due = running.and_then(|rhythm| due(before, &after, task, rhythm, now)).map(|due| due.to_string());
+    after.due = running
+        .and_then(|rhythm| next_due_time(before, &after, task, rhythm, now))
+        .map(|due| due.to_string());
     let finding = finding.cloned().unwrap_or_else(|| current_finding(&after, task, observed, now));
     let changes = running.filter(|rhythm| rhythm.continuous).map(|_| changes_kept(&after, observed));
     set_conditions(&mut after, before, task, finding, changes, now);
@@ -72,7 +74,7 @@ fn last_time(status: &BackupStatus) -> Option<Timestamp> {
 }
 
 /// When the backup after the last one is due. Only a backup or a pause lets a time go that is over.
-fn due(
+fn next_due_time(
     before: &BackupStatus,
     after: &BackupStatus,
     task: &Task,
@@ -155,7 +157,7 @@ fn follower_problem(
 }
 
 /// Why the schedule does not keep its times, whatever its Pods say.
-fn late(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<BackupFinding> {
+fn find_lateness(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<BackupFinding> {
     let rhythm = task.rhythm.as_ref()?;
     let Some(due) = status.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) else {
         let never = || {
@@ -172,10 +174,10 @@ fn late(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<BackupFind
             task.name
         )
     };
-    (due + LATEST < now).then(|| (Reason::BackupFailed, message()))
+    (due + MAX_LATENESS < now).then(|| (Reason::BackupFailed, message()))
 }
 
-fn window(window: &Window) -> BackupWindow {
+fn window_status(window: &Window) -> BackupWindow {
     let time = |at: i64| Timestamp::from_millisecond(at).unwrap_or_default().to_string();
     let (from, to) = (time(window.since.min(window.at)), time(window.at));
     BackupWindow { first_revision: window.first, last_revision: window.last, from, to }
@@ -210,7 +212,7 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             Reason::BackupUnproven,
             format!("{} may lack the last writes. {} {again}.", made.file, made.proof),
         ),
-        Some(_) | None if let Some(finding) = late(status, task, now) => finding,
+        Some(_) | None if let Some(finding) = find_lateness(status, task, now) => finding,
         Some(_) | None if task.rhythm.is_some() && is_of_another_cluster(status, observed) => (
             Reason::BackupRunning,
             format!(
@@ -304,7 +306,7 @@ fn not_restored(why: &str) -> BackupFinding {
 }
 
 /// What the last restore test has shown.
-fn proven(drill: &Drill) -> Statement {
+fn restore_test_condition(drill: &Drill) -> Statement {
     let restored = || {
         let seconds = drill.seconds.unwrap_or_default();
         (Reason::BackupDone, format!("At {} a backup was restored as a test, in {seconds} s.", drill.time))
@@ -335,7 +337,7 @@ fn set_conditions(
         };
         vec![statement(what, true), statement(READY, false)]
     };
-    statements.extend(after.drill.as_ref().map(proven).into_iter().chain(changes));
+    statements.extend(after.drill.as_ref().map(restore_test_condition).into_iter().chain(changes));
     let worst = statements.first();
     (after.reason, after.summary) = {
         let (reason, summary) = headline(worst);

@@ -66,7 +66,10 @@ pub trait HasTask {
 impl HasTask for EtcdBackup {
     fn task(&self) -> Task {
         let EtcdBackupSpec { cluster_ref, store, compress, resources } = &self.spec;
-        Task { compress: *compress, ..task(self, names::BACKUP, &cluster_ref.name, (store, resources), None) }
+        Task {
+            compress: *compress,
+            ..build_task(self, names::BACKUP, &cluster_ref.name, (store, resources), None)
+        }
     }
 }
 
@@ -81,7 +84,10 @@ impl HasTask for EtcdBackupSchedule {
         ];
         let rhythm = Schedule {
             keep_also: keep_also.into_iter().filter_map(|(flag, count)| Some((flag, count?))).collect(),
-            schedule: spec.schedule.clone().unwrap_or_else(|| hourly(&self.uid().unwrap_or_default())),
+            schedule: spec
+                .schedule
+                .clone()
+                .unwrap_or_else(|| hourly_cron_line(&self.uid().unwrap_or_default())),
             time_zone: spec.time_zone.clone(),
             keep: spec.keep,
             continuous: spec.continuous,
@@ -91,7 +97,7 @@ impl HasTask for EtcdBackupSchedule {
         let place = (&spec.store, &spec.resources);
         Task {
             compress: spec.compress,
-            ..task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(rhythm))
+            ..build_task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(rhythm))
         }
     }
 }
@@ -99,11 +105,11 @@ impl HasTask for EtcdBackupSchedule {
 /// Only for the Pod of its restore test, which gets the store with the backup.
 impl HasTask for EtcdRestore {
     fn task(&self) -> Task {
-        task(self, names::RESTORE, &self.spec.cluster_ref.name, (&BackupStore::default(), &None), None)
+        build_task(self, names::RESTORE, &self.spec.cluster_ref.name, (&BackupStore::default(), &None), None)
     }
 }
 
-fn task<K>(
+fn build_task<K>(
     object: &K,
     label: &'static str,
     cluster: &str,
@@ -131,7 +137,7 @@ where
 }
 
 /// Every hour, at a minute that depends on the object, so that many clusters are not backed up at the same moment.
-fn hourly(uid: &str) -> String {
+fn hourly_cron_line(uid: &str) -> String {
     let sum = uid.bytes().fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
     format!("{} * * * *", sum % 60)
 }

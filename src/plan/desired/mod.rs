@@ -29,7 +29,7 @@ use quorate_etcd::vitals::Limits;
 
 use self::parsed::Parsed;
 pub use self::parsed::{InvalidSpec, Lives, invalid_settings};
-use self::restore_order::{RestoreStage, overlaid};
+use self::restore_order::{RestoreStage, spec_with_restore_order};
 use crate::installation::Installation;
 use crate::names;
 use crate::observed::record::Record;
@@ -116,7 +116,7 @@ impl Desired {
     /// Parses `object`. A version that was resolved earlier is kept until `spec.version` changes. A cluster with data
     /// gets fallbacks for its [`invalid_settings`].
     pub fn of(object: &EtcdCluster, installation: &Installation) -> Result<Self, InvalidSpec> {
-        let (mut spec, restore) = overlaid(object);
+        let (mut spec, restore) = spec_with_restore_order(object);
         let (restore, restore_stage) = restore.unzip();
         let is_new = object.cluster_id().is_none() && !Record::of(object.status.as_ref()).gives_data_up();
         let Parsed { release, quota_bytes, progress_deadline, lives, replicas, invalid } =
@@ -137,7 +137,7 @@ impl Desired {
             uid: object.uid().unwrap_or_default(),
             generation: object.metadata.generation.unwrap_or_default(),
             replicas,
-            image: image(&spec, installation, version),
+            image: etcd_image(&spec, installation, version),
             version,
             release,
             quota_bytes: quota_bytes.max(grown),
@@ -324,7 +324,7 @@ impl Desired {
 }
 
 /// The image of this etcd version.
-pub(crate) fn image(spec: &EtcdClusterSpec, installation: &Installation, version: Version) -> String {
+pub(crate) fn etcd_image(spec: &EtcdClusterSpec, installation: &Installation, version: Version) -> String {
     let image = spec.image.clone().unwrap_or_default();
     let repository = image.repository.as_ref().unwrap_or(&installation.etcd_repository);
     let prefix = image.tag_prefix.as_ref().unwrap_or(&installation.etcd_tag_prefix);

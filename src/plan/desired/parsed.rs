@@ -22,7 +22,7 @@ const FALLBACK_PROGRESS_DEADLINE: Duration = Duration::from_mins(15);
 
 /// Longest validity period of a certificate. It is longer than any cluster needs, and keeps all sums of times within
 /// the range of their type.
-const LONGEST: SignedDuration = SignedDuration::from_hours(24 * 365 * 300);
+const MAX_VALIDITY: SignedDuration = SignedDuration::from_hours(24 * 365 * 300);
 
 /// Validity periods of certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Parsed {
             fallbacks.take("progressDeadline", parse_duration(&spec.progress_deadline), || {
                 Some(FALLBACK_PROGRESS_DEADLINE)
             })?;
-        let lives = lives(&spec.tls.rotation, &mut fallbacks)?;
+        let lives = certificate_lifetimes(&spec.tls.rotation, &mut fallbacks)?;
 
         let count = usize::try_from(spec.replicas).unwrap_or_default();
         let replicas = match count {
@@ -126,9 +126,10 @@ impl Fallbacks {
     }
 }
 
-fn lives(rotation: &RotationSpec, fallbacks: &mut Fallbacks) -> Result<Lives, InvalidSpec> {
+fn certificate_lifetimes(rotation: &RotationSpec, fallbacks: &mut Fallbacks) -> Result<Lives, InvalidSpec> {
     let of = |text: &str| {
-        parse_duration(text).map(|life| SignedDuration::try_from(life).unwrap_or(LONGEST).min(LONGEST))
+        parse_duration(text)
+            .map(|life| SignedDuration::try_from(life).unwrap_or(MAX_VALIDITY).min(MAX_VALIDITY))
     };
     let (field, default) = ("tls.rotation", RotationSpec::default());
     let leaf = fallbacks.take(field, of(&rotation.leaf_life), || of(&default.leaf_life).ok())?;

@@ -13,7 +13,7 @@ use crate::observed::drift::Drift;
 use crate::observed::{Inputs, Observed};
 
 /// What etcd needs on a volume beside its database, for its log. It only matters if the present quota is unknown.
-const LOG: u64 = 200 << 20;
+const WAL_RESERVE_BYTES: u64 = 200 << 20;
 
 /// Name and size in bytes of the smallest volume of a member.
 pub fn smallest_volume(inputs: Inputs<'_>) -> Option<(&str, u64)> {
@@ -66,7 +66,7 @@ pub fn fitting(desired: Desired, observed: &Observed) -> Desired {
     if present.is_none() && quotas().any(|quota| quota == desired.quota_bytes) {
         return desired;
     }
-    let quota_bytes = present.unwrap_or_else(|| smallest.saturating_sub(LOG).max(smallest / 2));
+    let quota_bytes = present.unwrap_or_else(|| smallest.saturating_sub(WAL_RESERVE_BYTES).max(smallest / 2));
     Desired { quota_bytes, template: OnceLock::new(), settings: OnceLock::new(), ..desired }
 }
 

@@ -58,23 +58,25 @@ impl RestoreOrder {
     pub fn running(cluster: &EtcdCluster) -> Option<Self> {
         let counts = |order: &Self| match cluster.cluster_id() {
             Some(id) => order.from.gives_up.as_deref() == Some(id),
-            None => begun(cluster).is_some_and(|begun| begun.uid == order.uid),
+            None => begun_restore(cluster).is_some_and(|begun| begun.uid == order.uid),
         };
         Self::on(cluster).filter(|order| !matches!(order.stage, RestoreStage::Failed(_)) && counts(order))
     }
 }
 
 /// The restore for which the cluster gives its data up.
-fn begun(cluster: &EtcdCluster) -> Option<&RestoreRecord> {
+fn begun_restore(cluster: &EtcdCluster) -> Option<&RestoreRecord> {
     let status = cluster.status.as_ref();
     status?.restore.as_ref().filter(|_| Record::of(status).gives_data_up())
 }
 
 /// The spec with the backup of an order that counts, its EtcdRestore, and its stage.
-pub(crate) fn overlaid(cluster: &EtcdCluster) -> (EtcdClusterSpec, Option<(RestoreRecord, RestoreStage)>) {
+pub(crate) fn spec_with_restore_order(
+    cluster: &EtcdCluster,
+) -> (EtcdClusterSpec, Option<(RestoreRecord, RestoreStage)>) {
     let mut spec = cluster.spec.clone();
     let overrules = spec.start_from.as_ref().map(mark);
-    if begun(cluster).is_some_and(|begun| begun.overrules == overrules) {
+    if begun_restore(cluster).is_some_and(|begun| begun.overrules == overrules) {
         spec.start_from = None;
     }
     let Some(RestoreOrder { name, uid, stage, from }) = RestoreOrder::running(cluster) else {

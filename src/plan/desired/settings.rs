@@ -11,11 +11,11 @@ use crate::manifests::common::digest;
 
 /// Hash of these settings.
 pub fn hash(desired: &Desired) -> String {
-    desired.settings.get_or_init(|| digest(&settings(desired).to_string())).clone()
+    desired.settings.get_or_init(|| digest(&explicit_settings(desired).to_string())).clone()
 }
 
 /// Only what is set, so that a new field changes no hash.
-fn settings(desired: &Desired) -> Value {
+fn explicit_settings(desired: &Desired) -> Value {
     let spec = &desired.spec;
     let image = spec.image.as_ref();
     let template = spec.pod_template.as_ref();

@@ -81,11 +81,11 @@ impl Desired {
     pub fn is_guest(&self, peer_urls: &[String]) -> bool {
         let mut patterns = self.spec.handover.iter().flat_map(|handover| &handover.peers);
         self.member_of(peer_urls).is_none()
-            && patterns.any(|pattern| peer_urls.iter().any(|url| matches(pattern, url)))
+            && patterns.any(|pattern| peer_urls.iter().any(|url| matches_pattern(pattern, url)))
     }
 }
 
-fn matches(pattern: &str, url: &str) -> bool {
+fn matches_pattern(pattern: &str, url: &str) -> bool {
     let Some((before, after)) = pattern.split_once('*') else { return pattern == url };
     let label = url.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
     label.is_some_and(|label| !label.is_empty() && !label.contains(['.', ':', '/']))

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::owned::owns;
+use super::owned::owns_pod;
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::names;
@@ -28,8 +28,8 @@ pub(crate) fn may_open(Inputs { desired, observed }: Inputs) -> bool {
 }
 
 /// The ConfigMap with the revocation list.
-pub fn revocations(Inputs { desired, observed }: Inputs<'_>) -> Option<&Value> {
-    observed.children.get(&(ObjectKind::ConfigMap, names::revocations(&desired.name)))
+pub fn revocations_config_map(Inputs { desired, observed }: Inputs<'_>) -> Option<&Value> {
+    observed.children.get(&(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name)))
 }
 
 /// Whether that is missing, and can be created: there is a CA whose certificates the operator can revoke, or a Pod that mounts it.
@@ -39,17 +39,18 @@ pub(crate) fn awaits_revocations(inputs: Inputs) -> bool {
         Some(_) => desired.spec.tls.ca_secret_ref.is_some(),
         None => observed.credentials.uids.contains_key(&names::authority(&desired.name)),
     };
-    let is_taken = observed.taken.contains_key(&(ObjectKind::ConfigMap, names::revocations(&desired.name)));
-    let is_mounted = observed.pods.values().any(|pod| owns(desired, pod) && pod.checks_revocations);
-    (has_ca || is_mounted) && !is_taken && revocations(inputs).is_none()
+    let is_taken =
+        observed.taken.contains_key(&(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name)));
+    let is_mounted = observed.pods.values().any(|pod| owns_pod(desired, pod) && pod.checks_revocations);
+    (has_ca || is_mounted) && !is_taken && revocations_config_map(inputs).is_none()
 }
 
 /// How certificates let clients get past auth or a revocation, with the remedy.
-pub fn bypass(inputs: Inputs) -> Option<String> {
+pub fn describe_auth_bypass(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     observed.credentials.bypass.clone().or_else(|| {
-        revocations(inputs).and_then(listed_version)?;
-        let pods = observed.pods.iter().filter(|(_, pod)| owns(desired, pod) && !pod.checks_revocations);
+        revocations_config_map(inputs).and_then(listed_version)?;
+        let pods = observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod) && !pod.checks_revocations);
         let members: Vec<&str> = pods.map(|(name, _)| name.as_str()).collect();
         (!members.is_empty()).then(|| {
             format!(

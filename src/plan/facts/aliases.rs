@@ -27,7 +27,7 @@ pub fn slice<'a>(Inputs { desired, observed }: Inputs<'a>, service: &str) -> Opt
 }
 
 /// The hostnames in a slice, with their addresses.
-pub fn published(slice: Option<&Value>) -> impl Iterator<Item = (&str, &str)> {
+pub fn published_hostnames(slice: Option<&Value>) -> impl Iterator<Item = (&str, &str)> {
     let endpoints = slice.and_then(|slice| slice.get("endpoints")?.as_array()).into_iter().flatten();
     endpoints.filter_map(|endpoint| {
         Some((endpoint.get("hostname")?.as_str()?, endpoint.pointer("/addresses/0")?.as_str()?))
@@ -52,7 +52,7 @@ fn shares_last_name(Inputs { desired, observed }: Inputs) -> bool {
 }
 
 /// The hostnames that should lead to the members now.
-pub(crate) fn hostnames<'a>(inputs: Inputs, alias: &'a Alias, state: &AliasState) -> Vec<&'a str> {
+pub(crate) fn wanted_hostnames<'a>(inputs: Inputs, alias: &'a Alias, state: &AliasState) -> Vec<&'a str> {
     let Inputs { desired, observed } = inputs;
     let has_guests = !observed.record.guests.is_empty();
     let is_free = |hostname: &&str| {
@@ -80,7 +80,7 @@ fn is_listed(Inputs { desired, observed }: Inputs, service: &str, hostname: &str
 }
 
 /// The first name or Service that should lead to the members, and is not known to.
-pub(crate) fn unverified(inputs: Inputs) -> Option<String> {
+pub(crate) fn first_unverified_name(inputs: Inputs) -> Option<String> {
     inputs.desired.aliases().iter().find_map(|alias| {
         let service = &alias.service;
         let state = inputs.observed.aliases.get(service).and_then(|state| state.as_ref().ok());
@@ -114,7 +114,7 @@ fn last_change(slice: Option<&Value>) -> Option<Timestamp> {
 }
 
 /// The names that the members have taken over, as `HOSTNAME.SERVICE`. An admission policy refuses Pods with them.
-pub(crate) fn reserved(inputs: Inputs) -> BTreeSet<String> {
+pub(crate) fn reserved_hostnames(inputs: Inputs) -> BTreeSet<String> {
     let Inputs { desired, observed } = inputs;
     // A guest that advertises an address may have any of the names, and must be able to start again.
     let has_name = |url: &Option<String>| url.as_ref().is_some_and(|url| has_pod_name(desired, url));
@@ -124,7 +124,7 @@ pub(crate) fn reserved(inputs: Inputs) -> BTreeSet<String> {
         return BTreeSet::new();
     }
     let of = |Alias { service, hostnames }: &Alias| {
-        let names = published(slice(inputs, service)).map(|(hostname, _)| hostname);
+        let names = published_hostnames(slice(inputs, service)).map(|(hostname, _)| hostname);
         names
             .filter(|name| {
                 hostnames.iter().any(|one| one == name) && !is_listed(inputs, service, name, false)

@@ -6,12 +6,12 @@ use quorate_api::cluster::BootstrapStatus;
 use quorate_etcd::MemberId;
 
 use super::access::needs_auth_first;
-use super::existing_volumes::earlier;
+use super::existing_volumes::volumes_of_earlier_clusters;
 use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
 
-pub(crate) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
+pub(crate) fn new_bootstrap_record(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
     let Inputs { desired, observed } = inputs;
     let used = observed.volumes.keys().chain(observed.pods.keys());
     let first =
@@ -20,8 +20,8 @@ pub(crate) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> Bootstra
     BootstrapStatus {
         incarnation,
         serials: (first..first + replicas).collect(),
-        token: token(desired, incarnation),
-        beside: earlier(inputs).map(|(name, _)| name.clone()).collect(),
+        token: bootstrap_token(desired, incarnation),
+        beside: volumes_of_earlier_clusters(inputs).map(|(name, _)| name.clone()).collect(),
         adopted: observed.record.bootstrap.as_ref().and_then(|bootstrap| bootstrap.adopted.clone()),
         awaits_auth: needs_auth_first(desired),
     }
@@ -29,7 +29,7 @@ pub(crate) fn start(inputs: Inputs, incarnation: i32, replicas: i32) -> Bootstra
 
 /// The token of a bootstrap. etcd computes the IDs of cluster and members from peer URLs and token, without a time.
 /// So each attempt needs another token to become another cluster (I-5).
-pub(crate) fn token(desired: &Desired, incarnation: i32) -> String {
+pub(crate) fn bootstrap_token(desired: &Desired, incarnation: i32) -> String {
     let token = format!("{}/{}/{}", desired.namespace, desired.name, desired.uid);
     if incarnation == 0 { token } else { format!("{token}/{incarnation}") }
 }

@@ -10,24 +10,24 @@ use std::collections::BTreeSet;
 
 use quorate_etcd::quorum::margin;
 
-use super::owned::owns;
-use super::replacement::wanted as wanted_voters;
+use super::owned::owns_pod;
+use super::replacement::wanted_voters;
 use super::roster::{Member, Roster};
-use super::scaling::{is_promotion_next, leaving, next_size};
+use super::scaling::{is_promotion_next, next_leaving_voters, next_size};
 use crate::kind::ObjectKind;
 use crate::manifests::network::Budget;
 use crate::names;
 use crate::observed::Inputs;
 
 /// The budget that the cluster needs now.
-pub(crate) fn wanted(inputs: Inputs, roster: Option<&Roster>) -> Budget {
+pub(crate) fn wanted_budget(inputs: Inputs, roster: Option<&Roster>) -> Budget {
     let Inputs { desired, observed } = inputs;
-    let mut counted = counted(inputs);
+    let mut counted = pods_in_budget(inputs);
     let may_be_missing = match roster {
         None => {
             counted.extend(recorded_voters(inputs));
             let voters = observed.record.voters(&desired.name);
-            spare(voters).max(lone(&counted, voters, voters))
+            tolerated_failures(voters).max(allowance_for_only_member(&counted, voters, voters))
         }
         Some(roster) => {
             let joins = roster.learners.iter().filter(|member| is_about_to_vote(roster, member));
@@ -36,9 +36,11 @@ pub(crate) fn wanted(inputs: Inputs, roster: Option<&Roster>) -> Budget {
             let next = if is_promotion_next(roster) {
                 next_size(now, wanted_voters(roster))
             } else {
-                now - leaving(roster).len()
+                now - next_leaving_voters(roster).len()
             };
-            spare(now).min(spare(next)).max(lone(&counted, now, next))
+            tolerated_failures(now)
+                .min(tolerated_failures(next))
+                .max(allowance_for_only_member(&counted, now, next))
         }
     };
     let may_be_missing = if desired.forbids_evictions() { 0 } else { may_be_missing };
@@ -55,7 +57,7 @@ pub(crate) fn wanted(inputs: Inputs, roster: Option<&Roster>) -> Budget {
 /// because then one is missing.
 pub(crate) fn is_in_force(roster: &Roster) -> bool {
     let Inputs { desired, observed } = roster.inputs;
-    let wanted = wanted(roster.inputs, Some(roster));
+    let wanted = wanted_budget(roster.inputs, Some(roster));
     let one_is_missing = observed.record.voters(&desired.name).is_multiple_of(2);
     let Some(budget) = observed.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone())) else {
         return true;
@@ -70,7 +72,7 @@ pub(crate) fn is_in_force(roster: &Roster) -> bool {
 
 /// Whether the budget that the cluster needs lets any member be evicted.
 pub(crate) fn permits_evictions(roster: &Roster) -> bool {
-    wanted(roster.inputs, Some(roster)).min_available < counted(roster.inputs).len()
+    wanted_budget(roster.inputs, Some(roster)).min_available < pods_in_budget(roster.inputs).len()
 }
 
 /// Whether a learner can be promoted next.
@@ -81,19 +83,20 @@ pub(crate) fn is_about_to_vote(roster: &Roster, learner: &Member) -> bool {
 }
 
 /// The only member of a cluster may be missing while its node is drained, because the drain would never end otherwise.
-fn lone(counted: &BTreeSet<String>, now: usize, next: usize) -> usize {
+fn allowance_for_only_member(counted: &BTreeSet<String>, now: usize, next: usize) -> usize {
     usize::from((counted.len(), now, next) == (1, 1, 1))
 }
 
 /// How many of these voters may be missing without losing quorum.
-fn spare(voters: usize) -> usize {
+fn tolerated_failures(voters: usize) -> usize {
     margin(voters, voters).unwrap_or_default()
 }
 
 /// The labelled Pods. Pods that are being deleted are left out.
-fn counted(inputs: Inputs) -> BTreeSet<String> {
+fn pods_in_budget(inputs: Inputs) -> BTreeSet<String> {
     let Inputs { desired, observed } = inputs;
-    let counts = observed.pods.iter().filter(|(_, pod)| pod.in_budget && !pod.deleting && owns(desired, pod));
+    let counts =
+        observed.pods.iter().filter(|(_, pod)| pod.in_budget && !pod.deleting && owns_pod(desired, pod));
     counts.map(|(name, _)| name.clone()).collect()
 }
 

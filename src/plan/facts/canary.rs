@@ -29,7 +29,7 @@ pub(crate) fn has_passed(Inputs { desired, observed }: Inputs) -> bool {
 }
 
 /// Hash of the current template for the status, if it has worked in the canary Pod.
-pub(crate) fn passed(inputs: Inputs) -> Option<String> {
+pub(crate) fn verified_template_hash(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let passes = |pod: &MemberPod| pod.ready && pod.starts_from.is_none() && tries_spec(desired, pod);
     (has_passed(inputs) || observed.trial.as_ref().is_some_and(passes)).then(|| template_hash(desired))

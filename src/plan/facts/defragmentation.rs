@@ -9,24 +9,33 @@ use crate::observed::{Inputs, Observed};
 /// A member is defragmented at most so often: if space becomes free again and again, etcd needs it.
 pub(crate) const RARELY: SignedDuration = SignedDuration::from_hours(24);
 
-pub(crate) fn recorded<'a>(observed: &'a Observed, name: &str) -> Option<&'a DefragmentationStatus> {
+pub(crate) fn recorded_defragmentation<'a>(
+    observed: &'a Observed,
+    name: &str,
+) -> Option<&'a DefragmentationStatus> {
     observed.record.defragmentation.as_ref().filter(|record| record.member == name)
 }
 
 /// Whether this Pod must end its clients' connections first.
 pub(crate) fn must_restart(observed: &Observed, name: &str, pod: &MemberPod) -> bool {
-    recorded(observed, name).is_some_and(|record| record.restart_pod_uid.as_ref() == Some(&pod.uid))
+    recorded_defragmentation(observed, name)
+        .is_some_and(|record| record.restart_pod_uid.as_ref() == Some(&pod.uid))
 }
 
 /// Whether a member stays out of the Service.
 pub(crate) fn is_withdrawn(Inputs { desired, observed }: Inputs, name: &str) -> bool {
     let restarts = observed.pods.get(name).is_some_and(|pod| must_restart(observed, name, pod));
-    recorded(observed, name).is_some() && !restarts && observed.record.voters(&desired.name) > 1
+    recorded_defragmentation(observed, name).is_some()
+        && !restarts
+        && observed.record.voters(&desired.name) > 1
 }
 
 /// Whether a member may be silent only because it is being defragmented, also at another operator's request.
 pub(crate) fn may_be_working(observed: &Observed, name: &str, pod: &MemberPod) -> bool {
-    recorded(observed, name).is_some() && pod.running && !pod.deleting && !pod.has_fallen_silent()
+    recorded_defragmentation(observed, name).is_some()
+        && pod.running
+        && !pod.deleting
+        && !pod.has_fallen_silent()
 }
 
 /// Whether a user has asked for it. A request expires, so that one which stays in Git does not apply to later members.

@@ -21,7 +21,7 @@ use crate::observed::{Inputs, Observed};
 /// Used if `spec.repair.unhealthyAfter` is invalid.
 const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_mins(10);
 /// Time for which `maxPerHour` counts the repairs of members that were only down.
-const COUNTED: SignedDuration = SignedDuration::from_hours(1);
+const REPAIR_COUNT_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 
 /// A member to replace, how, and why.
 pub(crate) struct Diagnosis<'a> {
@@ -40,11 +40,11 @@ pub(crate) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
 }
 
 /// Whether a repair counts for `maxPerHour`.
-pub(crate) fn counts(observed: &Observed, replacement: &Replacement) -> bool {
+pub(crate) fn counts_toward_hourly_limit(observed: &Observed, replacement: &Replacement) -> bool {
     let is_slow =
         replacement.repair.as_ref().is_some_and(|repair| repair.cause == RepairCause::MemberSlow.to_string());
     (replacement.cause == ReplacementCause::Down || is_slow)
-        && observed.now.duration_since(replacement.created) < COUNTED
+        && observed.now.duration_since(replacement.created) < REPAIR_COUNT_PERIOD
 }
 
 /// Whether a member has been down for longer than the spec allows.
@@ -59,7 +59,7 @@ pub(crate) fn is_needed(inputs: Inputs, member: &Member, replacement: &Replaceme
     if replacement.cause == ReplacementCause::SharesPlace {
         return rebalance::is_needed(inputs, member);
     }
-    diagnose(inputs, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
+    diagnose_member(inputs, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
 }
 
 /// Whether a repair was made for a healthy member that needs an urgent one by now.
@@ -70,17 +70,17 @@ pub(crate) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Repla
         replacement.cause,
         ReplacementCause::Moves | ReplacementCause::StorageEdited | ReplacementCause::SharesPlace
     ) && (!member.healthy || member.discarded)
-        && diagnose(inputs, member).is_some_and(leaves_first)
+        && diagnose_member(inputs, member).is_some_and(leaves_first)
 }
 
-pub(crate) fn diagnose<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
+pub(crate) fn diagnose_member<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
     let Inputs { desired, observed } = inputs;
     let of = |cause, volume, why| Some(Diagnosis { member, cause, volume, why });
     let name = &member.name;
     let volume = observed.volumes.get(name);
     let usable = volume.is_some_and(|volume| is_usable(desired, volume));
     let kept = |wanted| if usable { wanted } else { ReplacementVolume::New };
-    if let Some(why) = differs(observed, member) {
+    if let Some(why) = divergence_symptom(observed, member) {
         return of(ReplacementCause::BadData, kept(ReplacementVolume::Keep), why);
     }
     if member.healthy {
@@ -156,7 +156,7 @@ fn slow_for_too_long(inputs: Inputs, name: &str) -> Option<Symptom<'static>> {
 }
 
 /// The reason to replace a member whose data are discarded.
-fn differs(observed: &Observed, member: &Member) -> Option<Symptom<'static>> {
+fn divergence_symptom(observed: &Observed, member: &Member) -> Option<Symptom<'static>> {
     let dispute = observed.record.dispute.as_ref().filter(|_| member.discarded)?;
     let compared = || dispute.members.iter().filter(|member| member.group.is_some());
     Some(Symptom::DataDiffer {

@@ -16,7 +16,7 @@ use crate::observed::Inputs;
 use crate::observed::member_volume::{Volume, VolumeState};
 
 /// The volumes with data of other EtcdClusters.
-pub(super) fn earlier(
+pub(super) fn volumes_of_earlier_clusters(
     Inputs { desired, observed }: Inputs<'_>,
 ) -> impl Iterator<Item = (&String, &Volume)> + Clone {
     let is_earlier = |volume: &Volume| {
@@ -31,31 +31,33 @@ fn is_going(volume: &Volume) -> bool {
 }
 
 /// The UIDs of the earlier EtcdClusters whose members have left volumes.
-fn candidates(inputs: Inputs<'_>) -> BTreeSet<&String> {
-    let members =
-        earlier(inputs).filter(|(_, volume)| volume.state == VolumeState::Member && !is_going(volume));
+fn candidate_uids(inputs: Inputs<'_>) -> BTreeSet<&String> {
+    let members = volumes_of_earlier_clusters(inputs)
+        .filter(|(_, volume)| volume.state == VolumeState::Member && !is_going(volume));
     members.filter_map(|(_, volume)| volume.cluster_uid.as_ref()).collect()
 }
 
 /// The UID that `Adopt` means, if there is only one.
-pub(crate) fn chosen(inputs: Inputs<'_>) -> Option<&String> {
-    let mut uids = candidates(inputs);
+pub(crate) fn uid_to_adopt(inputs: Inputs<'_>) -> Option<&String> {
+    let mut uids = candidate_uids(inputs);
     let adopts = inputs.desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
         && !inputs.desired.begins_empty;
     uids.pop_first().filter(|_| adopts && uids.is_empty())
 }
 
 /// Why the bootstrap does not begin, if nothing is adopted.
-pub(crate) fn question(inputs: Inputs) -> Option<Finding> {
+pub(crate) fn ask_about_volumes(inputs: Inputs) -> Option<Finding> {
     let Inputs { desired, observed } = inputs;
     let given_up =
         desired.spec.start_from.as_ref().and_then(|from| from.gives_up.as_ref()?.parse::<ClusterId>().ok());
-    let is_given_up =
-        earlier(inputs).any(|(_, volume)| volume.identity.map(|(cluster, _)| cluster) == given_up);
-    let kept: Vec<&str> =
-        earlier(inputs).filter(|(_, volume)| !is_going(volume)).map(|(name, _)| name.as_str()).collect();
+    let is_given_up = volumes_of_earlier_clusters(inputs)
+        .any(|(_, volume)| volume.identity.map(|(cluster, _)| cluster) == given_up);
+    let kept: Vec<&str> = volumes_of_earlier_clusters(inputs)
+        .filter(|(_, volume)| !is_going(volume))
+        .map(|(name, _)| name.as_str())
+        .collect();
     if !kept.is_empty() && !desired.begins_empty && !is_given_up {
-        let uids: Vec<&str> = candidates(inputs).into_iter().map(String::as_str).collect();
+        let uids: Vec<&str> = candidate_uids(inputs).into_iter().map(String::as_str).collect();
         let (name, volumes) = (&desired.name, kept.join(", "));
         return Some(Finding::from(match uids.len() {
             0 => Question::OldVolumes { name, volumes },

@@ -8,10 +8,10 @@ use crate::observed::Inputs;
 use crate::observed::record::Record;
 
 /// So many are kept in the status.
-const MOST: usize = 16;
-const LONGEST_URL: usize = 300;
+const MAX_RECORDED_MEMBERS: usize = 16;
+const MAX_URL: usize = 300;
 
-pub(crate) fn listed(roster: &Roster) -> Vec<ForeignMember> {
+pub(crate) fn listed_foreign_members(roster: &Roster) -> Vec<ForeignMember> {
     for_status(roster.listed.iter().filter(|entry| roster.unknown_ids.contains(&entry.id)))
 }
 
@@ -26,31 +26,31 @@ pub(crate) fn without_quorum(Inputs { desired, observed }: Inputs) -> Vec<Foreig
 
 fn for_status<'a>(foreign: impl Iterator<Item = &'a ListedMember>) -> Vec<ForeignMember> {
     foreign
-        .take(MOST)
+        .take(MAX_RECORDED_MEMBERS)
         .map(|entry| ForeignMember {
             member_id: entry.id.to_string(),
             peer_url: entry
                 .peer_urls
                 .first()
-                .map(|url| url.chars().take(LONGEST_URL).collect())
+                .map(|url| url.chars().take(MAX_URL).collect())
                 .unwrap_or_default(),
             learner: entry.learner,
         })
         .collect()
 }
 
-pub(crate) fn voters(record: &Record) -> impl Iterator<Item = &ForeignMember> {
+pub(crate) fn foreign_voters(record: &Record) -> impl Iterator<Item = &ForeignMember> {
     record.foreign.iter().filter(|member| !member.learner)
 }
 
 /// Number of all recorded voters: members, guests and foreign ones. If `spec.handover` is removed too early, guests are both.
 pub(crate) fn all_voters(record: &Record, cluster: &str) -> usize {
     let is_guest = |id: &&_| record.foreign.iter().all(|member| member.member_id.parse().as_ref() != Ok(*id));
-    record.voters(cluster) + record.guests.keys().filter(is_guest).count() + voters(record).count()
+    record.voters(cluster) + record.guests.keys().filter(is_guest).count() + foreign_voters(record).count()
 }
 
 /// Their IDs and peer URLs, for a message.
-pub(crate) fn names<'a>(members: impl IntoIterator<Item = &'a ForeignMember>) -> String {
+pub(crate) fn describe_foreign_members<'a>(members: impl IntoIterator<Item = &'a ForeignMember>) -> String {
     let name = |member: &ForeignMember| format!("{} ({})", member.member_id, member.peer_url);
     members.into_iter().map(name).collect::<Vec<_>>().join(", ")
 }

@@ -30,7 +30,7 @@ pub(crate) fn guests_keep_quorum(roster: &Roster) -> bool {
 }
 
 /// The voter that leaves next: one that has lost its data, or with Give any.
-pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
+pub(crate) fn next_leaving_voter<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
     let Inputs { desired, observed } = roster.inputs;
     let handover = desired.spec.handover.as_ref()?;
     let gives = desired.goal() == Some(Goal::Give) && roster.healthy_guests() >= usize::from(handover.voters);
@@ -41,7 +41,7 @@ pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
         let is_lost = member.is_down() && (is_stopped || member.defect().is_some());
         // A healthy member that is needed for quorum runs until it is removed, as beside a single guest.
         let list = roster.size().saturating_sub(usize::from(member.healthy));
-        (gives || is_lost) && safety::allows(roster, Disruption::Leave { member, list }).is_ok()
+        (gives || is_lost) && safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok()
     };
     let order = |member: &&Member| {
         (member.healthy, Some(member.id) != observed.record.leaving, Some(member.id) == roster.leader)

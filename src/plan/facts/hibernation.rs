@@ -5,7 +5,7 @@
 
 use quorate_api::replacement::Phase;
 
-use super::owned::{is_usable, owns};
+use super::owned::{is_usable, owns_pod};
 use super::restart_cause;
 use super::restart_cause::RestartCause;
 use crate::observed::Inputs;
@@ -13,12 +13,12 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::{Volume, VolumeState};
 
 /// What must have happened before the members stop, as the end of a sentence.
-pub(crate) fn unfinished(inputs: Inputs) -> Option<&'static str> {
+pub(crate) fn unfinished_work(inputs: Inputs) -> Option<&'static str> {
     let Inputs { desired, observed } = inputs;
-    let pods: Vec<_> = observed.pods.iter().filter(|(_, pod)| owns(desired, pod)).collect();
+    let pods: Vec<_> = observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod)).collect();
     let record = &observed.record;
     let edited = |(name, pod): &(&String, &MemberPod)| {
-        !pod.deleting && restart_cause::cause(inputs, name, pod) == Some(RestartCause::Edited)
+        !pod.deleting && restart_cause::find_restart_cause(inputs, name, pod) == Some(RestartCause::Edited)
     };
     // Without the member list, as in an election, only its volume shows a learner that was just added. That matters until the
     // members have left the Service.

@@ -12,7 +12,7 @@ use crate::observed::{Inputs, Observed};
 /// A fault that has ended may return. For this time the member stays out of the Service, and is not stopped again.
 pub(crate) const PROBATION: SignedDuration = SignedDuration::from_mins(10);
 /// For this time an order is renewed, after the time of its check.
-const RENEWALS: SignedDuration = SignedDuration::from_mins(1);
+const ORDER_RENEWAL_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 /// A start reads the whole database. From a disk that takes about two minutes for each GiB (docs/contributing/benchmarks.md).
 const START_BYTES_PER_SECOND: u64 = 8 << 20;
 
@@ -68,7 +68,7 @@ impl<'a> SlowMember<'a> {
 
     /// Whether the last samples found it slow. The record may be from before the operator's start.
     pub(crate) fn is_confirmed(self, observed: &Observed) -> bool {
-        measured(observed).is_some_and(|(found, _)| found.member == self.name)
+        measured_slow_voter(observed).is_some_and(|(found, _)| found.member == self.name)
     }
 
     pub(crate) fn restart(self, observed: &Observed, pod: &MemberPod) -> SlowRestart {
@@ -104,7 +104,7 @@ fn start_time(observed: &Observed, name: &str) -> SignedDuration {
 }
 
 /// The voter that the last samples found slow. Members that join or are defragmented are slow for a reason that passes.
-pub(crate) fn measured(observed: &Observed) -> Option<(&Slow, Illness)> {
+pub(crate) fn measured_slow_voter(observed: &Observed) -> Option<(&Slow, Illness)> {
     let (slow, record) = (observed.internal().vitals.slow.as_ref()?, &observed.record);
     let cause = match slow.bottleneck {
         Bottleneck::Disk => Illness::Disk,
@@ -120,7 +120,7 @@ pub(crate) fn measured(observed: &Observed) -> Option<(&Slow, Illness)> {
 
 /// A slow member that has to wait until the record of another one is ten minutes old (I-17).
 pub(crate) fn second_slow(observed: &Observed) -> Option<(&str, Illness)> {
-    let (slow, cause) = measured(observed)?;
+    let (slow, cause) = measured_slow_voter(observed)?;
     (SlowMember::recorded(observed)?.name != slow.member).then_some((&slow.member, cause))
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn is_suspect(observed: &Observed, name: &str) -> bool {
 }
 
 /// The member that stays out of the Service although it may serve. There is at most one, and only while all others serve.
-pub(crate) fn avoided(inputs: Inputs<'_>) -> Option<&str> {
+pub(crate) fn avoided_member(inputs: Inputs<'_>) -> Option<&str> {
     let (observed, record) = (inputs.observed, &inputs.observed.record);
     let stopped = observed.pods.iter().filter(|(name, _)| record.members.contains_key(*name));
     let stopped =
@@ -167,7 +167,7 @@ pub(crate) fn own_note(pod: &MemberPod) -> Option<SilenceNote> {
 pub fn is_examined(observed: &Observed, name: &str) -> bool {
     let is_due = |note: SilenceNote| {
         let age = observed.now.duration_since(note.since);
-        age < RENEWALS + SignedDuration::from_secs(note.check_seconds.into()) || age >= PROBATION
+        age < ORDER_RENEWAL_PERIOD + SignedDuration::from_secs(note.check_seconds.into()) || age >= PROBATION
     };
     let runs = |pod: &MemberPod| pod.running && !pod.deleting && pod.has_served() && !pod.has_fallen_silent();
     !observed.serves(name)
@@ -176,7 +176,7 @@ pub fn is_examined(observed: &Observed, name: &str) -> bool {
 }
 
 /// Why a member that does not serve has fallen silent, unless it has failed in another way since.
-pub(crate) fn silence(observed: &Observed, name: &str) -> Option<Illness> {
+pub(crate) fn cause_of_silence(observed: &Observed, name: &str) -> Option<Illness> {
     let pod = observed.pods.get(name).filter(|pod| !observed.serves(name) && !pod.has_fallen_silent())?;
     let note =
         own_note(pod).or(pod.silence.filter(|_| pod.disconnected_at.is_some() && pod.failure().is_none()));
@@ -184,10 +184,12 @@ pub(crate) fn silence(observed: &Observed, name: &str) -> Option<Illness> {
 }
 
 /// What a member lacks.
-pub(crate) fn of(observed: &Observed, name: &str) -> Option<Illness> {
+pub(crate) fn illness_of(observed: &Observed, name: &str) -> Option<Illness> {
     let slow = SlowMember::current(observed).map(|slow| (slow.name, slow.cause));
     let slow = slow.into_iter().chain(second_slow(observed)).find(|(slow, _)| *slow == name);
     let is_killed = observed.pods.get(name).is_some_and(|pod| pod.out_of_memory && pod.ended_recently);
     let lacks_memory = is_killed || observed.internal().vitals.short_of_memory.contains(name);
-    silence(observed, name).or(slow.map(|(_, cause)| cause)).or(lacks_memory.then_some(Illness::Memory))
+    cause_of_silence(observed, name)
+        .or(slow.map(|(_, cause)| cause))
+        .or(lacks_memory.then_some(Illness::Memory))
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::canary::{failure, runs_spec, tries_spec};
 use super::maintenance::lacks_slot;
 use super::upgrade_backup::holds_back;
-use crate::desired::{Desired, image, settings};
+use crate::desired::{Desired, etcd_image, settings};
 use crate::manifests::pod::template_hash;
 use crate::observed::Inputs;
 use crate::versions::can_open;
@@ -36,7 +36,7 @@ fn is_served(inputs: Inputs) -> bool {
 }
 
 /// The verified settings for the status.
-pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
+pub(crate) fn settings_to_record(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     if !is_served(inputs) {
         return observed.record.proven_settings.clone();
@@ -52,7 +52,7 @@ pub(crate) fn recorded(inputs: Inputs) -> Option<String> {
 }
 
 /// Hash of the current template, if it has failed in the canary Pod, or that waits for a node or image. The status keeps it, because a drain deletes the canary Pod, too.
-pub(crate) fn failed(inputs: Inputs) -> Option<String> {
+pub(crate) fn failed_template_hash(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let roll_out = observed.roll_out.as_ref()?;
     let template = template_hash(desired);
@@ -68,10 +68,10 @@ pub(crate) fn failed(inputs: Inputs) -> Option<String> {
 }
 
 /// The spec with the verified settings, if it has failed in the canary Pod, or waits for a backup or a slot.
-pub(crate) fn instead(inputs: Inputs) -> Option<Desired> {
+pub(crate) fn spec_with_verified_settings(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
-    let (has_failed, awaits_backup) = (failed(inputs).is_some(), holds_back(inputs));
+    let (has_failed, awaits_backup) = (failed_template_hash(inputs).is_some(), holds_back(inputs));
     if record.cluster_id.is_none() || !(has_failed || awaits_backup || lacks_slot(inputs)) {
         return None;
     }
@@ -88,7 +88,7 @@ pub(crate) fn instead(inputs: Inputs) -> Option<Desired> {
     if has_failed || lacks_slot(inputs) {
         (spec.resources, spec.pod_template) = (last_good.resources, last_good.pod_template);
     }
-    let image = image(&spec, &desired.installation, version);
+    let image = etcd_image(&spec, &desired.installation, version);
     let former = Desired {
         spec,
         version,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 
 use super::maintenance::awaits_window;
-use super::owned::owns;
+use super::owned::owns_pod;
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
@@ -15,7 +15,7 @@ use crate::tls::loaded_files::Files;
 use crate::tls::user_certificates::{Use, are_usable};
 
 /// So long before a loaded CA expires, its restarts wait for neither window nor slot. A window opens at least once a week.
-const URGENT: SignedDuration = SignedDuration::from_hours(8 * 24);
+const URGENT_RESTART_PERIOD: SignedDuration = SignedDuration::from_hours(8 * 24);
 
 /// A running member with a note of what it has loaded.
 struct Loaded<'a> {
@@ -27,7 +27,7 @@ struct Loaded<'a> {
 fn list_loaded(Inputs { desired, observed }: Inputs<'_>) -> impl Iterator<Item = Loaded<'_>> {
     let files = &observed.internal().files;
     let running =
-        observed.pods.iter().filter(move |(_, pod)| owns(desired, pod) && pod.running && !pod.deleting);
+        observed.pods.iter().filter(move |(_, pod)| owns_pod(desired, pod) && pod.running && !pod.deleting);
     running.filter_map(move |(name, pod)| {
         let files = files.loaded.get(name)?.files(files.in_secrets.as_ref(), pod.running_since);
         Some(Loaded { name, pod, files })
@@ -94,7 +94,7 @@ pub(crate) fn needs_renewed_ca_now(inputs: Inputs<'_>, name: &str, pod: &MemberP
 }
 
 fn is_near(inputs: Inputs<'_>, end: Timestamp) -> bool {
-    end.duration_since(inputs.observed.now) <= URGENT
+    end.duration_since(inputs.observed.now) <= URGENT_RESTART_PERIOD
 }
 
 /// A certificate of the peers or the operator that a restarted member would refuse, although the operator's own check accepts it: its CA

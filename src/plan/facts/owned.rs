@@ -5,7 +5,7 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 
 /// Whether a Pod belongs to this EtcdCluster. A Pod with a member's name may belong to another owner.
-pub(crate) fn owns(desired: &Desired, pod: &MemberPod) -> bool {
+pub(crate) fn owns_pod(desired: &Desired, pod: &MemberPod) -> bool {
     pod.owner_uid.as_deref() == Some(desired.uid.as_str())
 }
 

@@ -9,7 +9,7 @@ use crate::desired::volume_for;
 use crate::observed::Inputs;
 
 /// The quota that the database needs next, as far as it may grow: by a half each time, until a fifth of it is free.
-pub(crate) fn next(inputs: Inputs) -> Option<u64> {
+pub(crate) fn next_quota(inputs: Inputs) -> Option<u64> {
     let Inputs { desired, observed } = inputs;
     let most = parse_bytes(desired.spec.maintenance.grow_quota_to.as_ref()?).ok()?;
     let used = observed.known_answers().map(|(_, answer)| answer.db_used_bytes).max()?;
@@ -22,17 +22,17 @@ pub(crate) fn next(inputs: Inputs) -> Option<u64> {
 
 /// The grown quota to record: the next one as soon as every volume is large enough for it. One that the spec has reached
 /// is forgotten.
-pub(crate) fn recorded(inputs: Inputs) -> Option<u64> {
+pub(crate) fn quota_to_record(inputs: Inputs) -> Option<u64> {
     let Inputs { desired, observed } = inputs;
     let fits = |quota: &u64| {
         let mut volumes = observed.record.members.keys().filter_map(|name| observed.volumes.get(name));
         volumes.all(|volume| volume.bytes().is_some_and(|bytes| bytes >= volume_for(*quota)))
     };
     let before = observed.record.grown_quota.filter(|_| desired.grown_quota().is_some());
-    next(inputs).filter(fits).or(before)
+    next_quota(inputs).filter(fits).or(before)
 }
 
 /// The size in bytes that every volume needs for the quota, if that has grown or is to grow.
-pub(crate) fn needed(inputs: Inputs) -> Option<u64> {
-    next(inputs).or(inputs.desired.grown_quota()).map(volume_for)
+pub(crate) fn needed_volume_bytes(inputs: Inputs) -> Option<u64> {
+    next_quota(inputs).or(inputs.desired.grown_quota()).map(volume_for)
 }

@@ -17,7 +17,7 @@ use quorate_api::replacement::Phase;
 use super::maintenance;
 use super::replacement::Running;
 use super::roster::{Member, Roster};
-use super::unfit_node::unfit;
+use super::unfit_node::why_node_is_unfit;
 use crate::desired::Desired;
 use crate::observed::member_volume::Volume;
 use crate::observed::replacement::{Replacement, ReplacementCause};
@@ -25,7 +25,7 @@ use crate::observed::topology::{Places, full, shared_by_all};
 use crate::observed::{Inputs, Inquiry, NodeState, Observed};
 
 /// Pause after a failure, because free capacity seldom appears sooner.
-const PAUSE: SignedDuration = SignedDuration::from_hours(24);
+const RETRY_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 
 /// Whether one of the members may be replaced now. Only then are nodes searched.
 pub fn is_wanted(inputs: Inputs) -> bool {
@@ -49,12 +49,12 @@ fn is_automatic(desired: &Desired) -> bool {
 
 fn was_in_vain(observed: &Observed, replacement: &Replacement) -> bool {
     replacement.cause == ReplacementCause::SharesPlace
-        && observed.now.duration_since(replacement.created) < PAUSE
+        && observed.now.duration_since(replacement.created) < RETRY_INTERVAL
         && matches!(replacement.phase(), Phase::Failed | Phase::Rejected)
 }
 
 /// What happens to members that share a node or zone (`what`), as a sentence. `member` is one of them.
-pub(crate) fn outlook(inputs: Inputs, what: &str, member: &str) -> String {
+pub(crate) fn describe_outlook(inputs: Inputs, what: &str, member: &str) -> String {
     let Inputs { desired, observed } = inputs;
     let command = format!("kubectl quorate replace {} {member}", desired.name);
     if !is_automatic(desired) {
@@ -69,7 +69,7 @@ pub(crate) fn outlook(inputs: Inputs, what: &str, member: &str) -> String {
 }
 
 /// The healthy member to replace, if another place has capacity, and the reason.
-pub(crate) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crowded)> {
+pub(crate) fn member_to_move<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crowded)> {
     let Inputs { desired, observed } = roster.inputs;
     if !observed.has_asked(Inquiry::Capacity) || observed.room.is_empty() || !is_wanted(roster.inputs) {
         return None;
@@ -80,8 +80,9 @@ pub(crate) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crow
     // A user has chosen the size of the volume or the node, so the member stays.
     let own_place = |volume: &Volume| volume.own_size || !volume.node_selector.is_empty();
     let full = full(roster.inputs, &leaver.name);
-    let takes =
-        |(name, node): (&String, &NodeState)| !full.nodes.contains(name) && fits(desired, &full, name, node);
+    let takes = |(name, node): (&String, &NodeState)| {
+        !full.nodes.contains(name) && node_fits(desired, &full, name, node)
+    };
     // An autoscaler adds a node to an empty zone only for a Pod that waits.
     let zones = desired.spec.placement.min_zones.and_then(|zones| usize::try_from(zones).ok());
     let has_free_zone = zones.is_some_and(|zones| (1..zones).contains(&full.zones.len()));
@@ -92,10 +93,10 @@ pub(crate) fn leaver<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crow
     Some((leaver, Crowded { place: shared.words(), others: others.map(str::to_owned).collect() }))
 }
 
-fn fits(desired: &Desired, full: &Places, name: &str, node: &NodeState) -> bool {
+fn node_fits(desired: &Desired, full: &Places, name: &str, node: &NodeState) -> bool {
     let placement = &desired.spec.placement;
     let is_full = node.zone().is_some_and(|zone| full.zones.contains(zone));
-    let unfit = unfit(name, node, placement, BTreeMap::new(), &placement.tolerations);
+    let unfit = why_node_is_unfit(name, node, placement, BTreeMap::new(), &placement.tolerations);
     !is_full && !node.cordoned && !node.unreachable && unfit.is_none()
 }
 
@@ -105,7 +106,7 @@ pub(crate) fn is_needed(inputs: Inputs, member: &Member) -> bool {
 }
 
 /// Nodes and zones that the Pod must avoid, if its volume was created for such a replacement.
-pub(crate) fn avoided(inputs: Inputs, volume: &Volume) -> Places {
+pub(crate) fn places_to_avoid(inputs: Inputs, volume: &Volume) -> Places {
     let leaver = Running::waiting_for(inputs.observed, volume)
         .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace);
     leaver.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()

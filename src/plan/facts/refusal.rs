@@ -102,7 +102,7 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
         return vec![wrong];
     }
     let mut found = match &guests.inspection {
-        Some(Ok(inspection)) => inspected(desired, guests, *inspection),
+        Some(Ok(inspection)) => refusals_from_inspection(desired, guests, *inspection),
         Some(Err(why)) => vec![Refusal::Unreachable(why.clone())],
         None => vec![Refusal::Unreachable("they were not examined".to_owned())],
     };
@@ -114,7 +114,7 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
     found.extend(foreign.map(|member| Refusal::NotAGuest(member.peer_urls.join(", "))));
     found.extend(guests.distrust.clone().map(Refusal::Distrust));
     found.extend(each_guest(desired, guests, &quorum.members));
-    found.extend(guests.keys.as_ref().and_then(differing));
+    found.extend(guests.keys.as_ref().and_then(refusal_for_differing_keys));
     found
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn first_silence(inputs: Inputs<'_>) -> Option<&str> {
     inputs.observed.guests.asked.values().find_map(|guest| guest.answer.as_ref().err()).map(String::as_str)
 }
 
-pub(crate) fn differing(keys: &KeyHashes) -> Option<Refusal> {
+pub(crate) fn refusal_for_differing_keys(keys: &KeyHashes) -> Option<Refusal> {
     let hashes: BTreeSet<_> = keys.values().collect();
     let side = |hash: &&Option<u32>| {
         let ids: Vec<_> = keys.iter().filter(|(_, own)| own == hash).map(|(id, _)| id.to_string()).collect();
@@ -150,7 +150,7 @@ fn wrong_id(desired: &Desired, found: ClusterId) -> Option<Refusal> {
 }
 
 /// A member with simple tokens makes a guessable one of a login at a member with signed tokens, so the kinds must not mix.
-fn inspected(desired: &Desired, guests: &Guests, inspection: Inspection) -> Vec<Refusal> {
+fn refusals_from_inspection(desired: &Desired, guests: &Guests, inspection: Inspection) -> Vec<Refusal> {
     let signs = desired.spec.auth.jwt.is_some()
         || desired.spec.extra_args.get("auth-token").is_some_and(|flag| flag.starts_with("jwt"));
     let access = &guests.access;

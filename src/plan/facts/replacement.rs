@@ -111,7 +111,7 @@ impl<'a> Running<'a> {
 
 /// The number of voters that should exist now. It is one more than in the spec while a new member must vote before the
 /// old one leaves.
-pub(crate) fn wanted(roster: &Roster) -> usize {
+pub(crate) fn wanted_voters(roster: &Roster) -> usize {
     let Inputs { desired, observed } = roster.inputs;
     let adds = Running::of(observed)
         .is_some_and(|replacement| replacement.how == How::AddFirst && replacement.member(roster).is_some());
@@ -128,12 +128,12 @@ pub(crate) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>>
     if let Some((How::SameVolume | How::NewVolume, member)) = asked {
         let waits = is_one_of_several(roster);
         let leave = Disruption::Leave { member, list: voters };
-        return (!waits && safety::allows(roster, leave).is_ok()).then_some(member);
+        return (!waits && safety::check_disruption(roster, leave).is_ok()).then_some(member);
     }
     let marked = || roster.voters.iter().find(|member| member.intent() == Some(Intent::Leave(member.id)));
     let replaced = asked.map(|(_, member)| member).or_else(marked)?;
     let leave = Disruption::Leave { member: replaced, list: voters - 1 };
-    (voters > desired.replicas && safety::allows(roster, leave).is_ok()).then_some(replaced)
+    (voters > desired.replicas && safety::check_disruption(roster, leave).is_ok()).then_some(replaced)
 }
 
 /// Whether the running replacement is a repair of bad data that must stop, because another member has bad data, too.
@@ -160,7 +160,7 @@ pub(crate) fn is_another_bad(roster: &Roster, one: &Member) -> bool {
 
 /// The planned change to record on a member's volume. It comes from the running replacement. If that was cancelled too
 /// late, the recorded change stays.
-pub(crate) fn intent(roster: &Roster, name: &str, volume: &Volume) -> Option<Intent> {
+pub(crate) fn intent_to_record(roster: &Roster, name: &str, volume: &Volume) -> Option<Intent> {
     let Inputs { desired, observed } = roster.inputs;
     let replacement = Running::of(observed).and_then(|replacement| replacement.intent());
     let of_it = |intent: &Intent| match intent {
@@ -181,7 +181,8 @@ pub(crate) fn intent(roster: &Roster, name: &str, volume: &Volume) -> Option<Int
 /// The planned change of a voter that leaves because its data are discarded: a new member uses its volume, if that is known to work.
 pub(crate) fn wipe_of_discarded(roster: &Roster) -> Option<Intent> {
     let Inputs { desired, observed } = roster.inputs;
-    let member = witnesses::leaver(roster).filter(|_| roster.voters.len() <= desired.replicas)?;
+    let member =
+        witnesses::discarded_voter_to_remove(roster).filter(|_| roster.voters.len() <= desired.replicas)?;
     let wipe = Intent::Wipe(member.id);
     let works = member.volume.is_some_and(|volume| is_usable(desired, volume))
         && (member.healthy || member.has_bad_data() || member.intent() == Some(wipe));
@@ -203,8 +204,8 @@ fn to_be_compared(roster: &Roster, name: &str) -> Option<Intent> {
     let member = roster.member(name)?;
     let stopped = member.pod?.failure() == Some(Failure::PeersDiffer);
     let compares = |member: &Member| matches!(member.intent(), Some(Intent::Compare(_)));
-    let alone =
-        safety::allows(roster, Disruption::Absence(member)).is_ok() && !roster.voters.iter().any(compares);
+    let alone = safety::check_disruption(roster, Disruption::Absence(member)).is_ok()
+        && !roster.voters.iter().any(compares);
     (stopped && alone).then_some(Intent::Compare(member.id))
 }
 
@@ -241,7 +242,7 @@ pub(crate) fn is_marked(roster: &Roster) -> bool {
 }
 
 /// Finds the member that the replacement names.
-pub(crate) fn named<'r>(
+pub(crate) fn find_named_member<'r>(
     roster: &'r Roster<'r>,
     replacement: &Replacement,
 ) -> Result<&'r Member<'r>, NotNamed> {

@@ -47,7 +47,7 @@ impl RestartCause {
 }
 
 /// Why the member with this name and Pod must be restarted, if it must.
-pub(crate) fn cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<RestartCause> {
+pub(crate) fn find_restart_cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<RestartCause> {
     let Inputs { desired, observed } = inputs;
     let difference = Drift::of(desired, pod);
     // With a lower version the members wait until their data are ready for it (`downgrade`).

@@ -3,21 +3,21 @@
 use quorate_api::backup::StartFrom;
 
 use super::canary::{failure, tries_spec};
-use super::owned::owns;
+use super::owned::owns_pod;
 use crate::desired::Desired;
 use crate::manifests::backup_store::mark;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::{Inputs, Observed};
 
 /// The backup for which the present data are discarded.
-pub(crate) fn named<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
+pub(crate) fn requested_backup<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
     let id = observed.record.cluster_id?.to_string();
     desired.spec.start_from.as_ref().filter(|from| from.gives_up.as_ref() == Some(&id))
 }
 
 /// The same, once the cluster should run.
 pub fn wanted<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
-    named(desired, observed).filter(|_| !desired.stops_members())
+    requested_backup(desired, observed).filter(|_| !desired.stops_members())
 }
 
 /// Name of the EtcdRestore that asks for the restore.
@@ -27,7 +27,7 @@ pub(crate) fn ordered_by(desired: &Desired) -> Option<&str> {
 
 /// Whether members run although their data should be replaced. A running cluster does not stop by itself for that.
 pub(crate) fn finds_members_running(Inputs { desired, observed }: Inputs) -> bool {
-    wanted(desired, observed).is_some() && observed.pods.values().any(|pod| owns(desired, pod))
+    wanted(desired, observed).is_some() && observed.pods.values().any(|pod| owns_pod(desired, pod))
 }
 
 /// Whether the canary Pod tests the wanted backup with the current spec.

@@ -22,9 +22,9 @@ use crate::observed::{Inputs, Observed};
 
 /// A learner that lacks fewer entries than this has caught up, because the rest arrives within milliseconds. (etcd
 /// itself promotes a learner with 90 % of the leader's log, which may still lack a million entries.)
-const LEVEL: u64 = 1_000;
+const MAX_LEARNER_LAG: u64 = 1_000;
 /// Maximum length of etcd's error in a message.
-const LONGEST_WHY: usize = 300;
+const MAX_ERROR_LENGTH: usize = 300;
 
 /// The members of the list.
 pub(crate) struct Roster<'a> {
@@ -92,7 +92,7 @@ impl<'a> Roster<'a> {
             inputs,
             listed,
             cluster_id: observed.record.cluster_id?,
-            leader: leader(observed),
+            leader: agreed_leader(observed),
             voters: Vec::new(),
             learners: Vec::new(),
             unknown_ids: Vec::new(),
@@ -199,7 +199,7 @@ impl<'a> Roster<'a> {
     /// Whether a learner has copied the data, is recorded in the status, and its Pod stays.
     pub(crate) fn has_caught_up(&self, learner: &Member) -> bool {
         let stays = learner.pod.is_some_and(|pod| !pod.deleting);
-        stays && learner.recorded && self.lag(learner).is_some_and(|lag| lag < LEVEL)
+        stays && learner.recorded && self.lag(learner).is_some_and(|lag| lag < MAX_LEARNER_LAG)
     }
 
     /// Names and peer URLs of all members and guests. A guest is named by its ID, because it may have a member's name or none.
@@ -262,7 +262,7 @@ impl<'a> Member<'a> {
             Remedy::Wait | Remedy::Ask => return None,
         };
         let sentence = pod.last_exit.as_ref().map(GuardReport::sentence).unwrap_or_default();
-        let short: String = sentence.trim_end_matches('.').chars().take(LONGEST_WHY).collect();
+        let short: String = sentence.trim_end_matches('.').chars().take(MAX_ERROR_LENGTH).collect();
         Some((volume, format!("{}: {short}", failure.name())))
     }
 
@@ -297,7 +297,7 @@ impl<'a> Member<'a> {
 }
 
 /// The leader that all healthy voters report; `None` while they do not agree.
-fn leader(observed: &Observed) -> Option<MemberId> {
+fn agreed_leader(observed: &Observed) -> Option<MemberId> {
     let leader = observed.serving().find_map(|answer| answer.leader)?;
     observed.serving().all(|answer| answer.leader == Some(leader)).then_some(leader)
 }

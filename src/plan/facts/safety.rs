@@ -5,7 +5,7 @@
 //! - A voter that only the operator cannot reach stays, because it may still vote.
 //! - A voter that may have the right data stays while data may differ (W-3).
 //!
-//! Rules ask [`allows`]. Directly before the step `apply` observes once more, and asks here whether the answer still holds.
+//! Rules ask [`check_disruption`]. Directly before the step `apply` observes once more, and asks here whether the answer still holds.
 //! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too.
 
 use std::collections::BTreeMap;
@@ -14,8 +14,8 @@ use quorate_api::consistency::RemovalCheckState;
 use quorate_etcd::quorum::{can_do_without, others_have_quorum};
 use quorate_etcd::survey::{Alarm, Answer, Survey};
 
-use super::illness::avoided;
-use super::owned::owns;
+use super::illness::avoided_member;
+use super::owned::owns_pod;
 use super::roster::{Member, Roster};
 pub use crate::actions::wait::Stays;
 use crate::desired::Desired;
@@ -46,7 +46,7 @@ pub(crate) enum Disruption<'a> {
 }
 
 /// Checks whether the cluster can bear a disruption now.
-pub(crate) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stays> {
+pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Result<(), Stays> {
     let voters = roster.size();
     match disruption {
         Disruption::Leave { member, list } => {
@@ -61,10 +61,10 @@ pub(crate) fn allows(roster: &Roster, disruption: Disruption) -> Result<(), Stay
         Disruption::OnlyFailure(member) => {
             require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
         }
-        Disruption::Removal(leaving) => removal(roster, leaving),
-        Disruption::Restart => restart(roster, None, |_| true),
-        Disruption::Defragmentation(member) => restart(roster, Some(member), |_| true),
-        Disruption::RestartOfSlow(slow) => restart(roster, Some(slow), |member| member.id != slow.id),
+        Disruption::Removal(leaving) => check_removal(roster, leaving),
+        Disruption::Restart => check_restart(roster, None, |_| true),
+        Disruption::Defragmentation(member) => check_restart(roster, Some(member), |_| true),
+        Disruption::RestartOfSlow(slow) => check_restart(roster, Some(slow), |member| member.id != slow.id),
     }
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Stays>
 
 /// A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays while a voter that is to
 /// remain does not answer.
-fn removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
+fn check_removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
     let votes = |member: &Member| member.answer.is_some_and(|answer| answer.quorum.is_some());
     let stays = |member: &&Member| !leaving.iter().any(|left| left.id == member.id);
     let costs_a_vote = leaving.iter().any(|member| votes(member));
@@ -114,7 +114,7 @@ pub(crate) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
 }
 
 /// `withdrawn` may be out of the Service.
-fn restart(
+fn check_restart(
     roster: &Roster,
     withdrawn: Option<&Member>,
     must_serve: impl Fn(&Member) -> bool,
@@ -134,11 +134,11 @@ fn restart(
     require(settled, Stays::Unsettled)?;
     let is_withdrawn = |member: &Member| {
         withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id)
-            || avoided(roster.inputs) == Some(&member.name)
+            || avoided_member(roster.inputs) == Some(&member.name)
     };
     let serves = |member: &Member| {
         member.pod.is_some_and(|pod| {
-            owns(desired, pod)
+            owns_pod(desired, pod)
                 && (pod.ready || awaits_edit(desired, pod))
                 && (pod.voter_label || is_withdrawn(member))
         })

@@ -6,7 +6,7 @@ use quorate_etcd::version::Minor;
 
 use super::owned::is_ours;
 use super::replacement::{
-    How, Running, is_asked_for, is_given_up, is_left_over, named, replaced_now, wanted,
+    How, Running, find_named_member, is_asked_for, is_given_up, is_left_over, replaced_now, wanted_voters,
 };
 use super::roster::{Member, Roster, Unwanted};
 use super::safety::Disruption;
@@ -43,7 +43,7 @@ impl<'a> Joiners<'a> {
         let Inputs { desired, observed } = roster.inputs;
         let voters = roster.voters.len();
         let room = if roster.guests.is_empty() {
-            next_size(voters, wanted(roster)).saturating_sub(voters)
+            next_size(voters, wanted_voters(roster)).saturating_sub(voters)
         } else {
             usize::from(handover::wants_another(roster))
         };
@@ -124,7 +124,7 @@ pub(crate) fn is_promotion_next(roster: &Roster) -> bool {
 
 /// etcd adds the next member only when all voters have been connected for five seconds (`HealthInterval`). If a learner
 /// has been connected for this time when it is promoted, the next member does not have to wait.
-const CONNECTED: jiff::SignedDuration = jiff::SignedDuration::from_secs(6);
+const MIN_CONNECTED_TIME: jiff::SignedDuration = jiff::SignedDuration::from_secs(6);
 
 /// The learners that are promoted next: all joining members. If etcd allows one learner at a time, it is the first one,
 /// as soon as the second one's Pod has a node and a bound volume, and etcd would add the second one at once.
@@ -145,7 +145,7 @@ pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
     };
     let connected = |name: &String| {
         let since = observed.pods.get(name).and_then(|pod| pod.running_since);
-        since.is_some_and(|since| since + CONNECTED <= observed.now)
+        since.is_some_and(|since| since + MIN_CONNECTED_TIME <= observed.now)
     };
     let one_at_a_time = learners_at_once(roster) == 1;
     let ready: Option<Vec<MemberId>> = match joiners.names.as_slice() {
@@ -161,11 +161,11 @@ pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
 
 /// Whether a voter leaves as soon as the next learner votes.
 pub(crate) fn adds_first(roster: &Roster) -> bool {
-    roster.guests.is_empty() && wanted(roster) > roster.inputs.desired.replicas
+    roster.guests.is_empty() && wanted_voters(roster) > roster.inputs.desired.replicas
 }
 
 /// Whether a voter is to leave, and how soon.
-pub(crate) fn removal(roster: &Roster) -> Option<Removal> {
+pub(crate) fn pending_removal(roster: &Roster) -> Option<Removal> {
     let Inputs { desired, observed } = roster.inputs;
     let leaves_first =
         Running::of(observed).is_some_and(|it| it.how != How::AddFirst && it.member(roster).is_some());
@@ -180,12 +180,12 @@ pub(crate) fn removal(roster: &Roster) -> Option<Removal> {
 
 /// The voters that leave next. Voters that are down leave first, one at a time. Otherwise as many leave as are needed
 /// for an odd number, the newest first, and the leader only if no other can.
-pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
+pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
     let Inputs { desired, observed } = roster.inputs;
     if !roster.guests.is_empty() {
-        return handover::leaving(roster).into_iter().collect();
+        return handover::next_leaving_voter(roster).into_iter().collect();
     }
-    if let Some(member) = replaced_now(roster).or_else(|| witnesses::leaver(roster)) {
+    if let Some(member) = replaced_now(roster).or_else(|| witnesses::discarded_voter_to_remove(roster)) {
         return vec![member];
     }
     let voters = roster.voters.len();
@@ -197,7 +197,8 @@ pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
     if let Some(down) = newest_first().find(|member| member.is_down()) {
         return Vec::from_iter(safety::spares_data(roster, down).is_ok().then_some(down));
     }
-    if safety::allows(roster, Disruption::Choice).is_err() || !observed.record.is_removal_checked() {
+    if safety::check_disruption(roster, Disruption::Choice).is_err() || !observed.record.is_removal_checked()
+    {
         return Vec::new();
     }
     // A member that is replaced, or that the operator is about to replace, leaves before those that stay otherwise, and the
@@ -207,7 +208,7 @@ pub(crate) fn leaving<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<'a>> {
         replacement.cause.is_repair() && !replacement.deleting && !replacement.phase().is_over()
     });
     let repaired: Vec<MemberId> =
-        repaired.filter_map(|replacement| Some(named(roster, replacement).ok()?.id)).collect();
+        repaired.filter_map(|replacement| Some(find_named_member(roster, replacement).ok()?.id)).collect();
     let mut order: Vec<&Member> = newest_first().collect();
     order.sort_by_key(|member| {
         let stays = Some(member.id) != replaced && !repaired.contains(&member.id);

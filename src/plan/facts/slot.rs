@@ -12,7 +12,7 @@ use quorate_api::cluster::RollOutSlot;
 use super::canary::{failure, has_passed, runs_spec};
 use super::maintenance::{awaits_window, lacks_slot, nears_quota, outdated_volumes};
 use super::replacement::Running;
-use super::restart_cause::{RestartCause, cause, is_replaced_instead};
+use super::restart_cause::{RestartCause, find_restart_cause, is_replaced_instead};
 use super::restore;
 use crate::actions::{Ensure, Plan, Step};
 use crate::desired::settings;
@@ -31,7 +31,7 @@ pub enum SlotChange {
 }
 
 /// A member that has ended, and is not ready again after this time, is in a restart loop.
-const LOOPING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+const RESTART_LOOP_THRESHOLD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 
 pub fn change(inputs: Inputs) -> Option<SlotChange> {
     let Inputs { desired, observed } = inputs;
@@ -43,14 +43,15 @@ pub fn change(inputs: Inputs) -> Option<SlotChange> {
             .then(|| SlotChange::Release(RollOutSlot { since: None, ..held.clone() }));
     }
     let limit = limit.filter(|_| lacks_slot(inputs))?;
-    let former = older(inputs).find_map(|(_, pod)| pod.settings.clone());
+    let former = outdated_pods(inputs).find_map(|(_, pod)| pod.settings.clone());
     let slot = RollOutSlot { since: Some(observed.now.to_string()), former };
     let is_revert = desired.slot.as_ref().is_some_and(|last| last.former == Some(settings::hash(desired)));
     if cannot_wait(inputs) || (rolls_out(inputs) && (is_revert || nears_quota(inputs))) {
         return Some(SlotChange::Take(slot));
     }
-    let is_verified =
-        !restarts(inputs) || has_passed(inputs) || pods(inputs).any(|(name, _)| runs_spec(inputs, name));
+    let is_verified = !needs_restarts(inputs)
+        || has_passed(inputs)
+        || owned_pods(inputs).any(|(name, _)| runs_spec(inputs, name));
     (rolls_out(inputs) && is_verified && is_healthy_for(inputs, jiff::SignedDuration::ZERO))
         .then_some(SlotChange::Request(slot, limit.at_once))
 }
@@ -83,22 +84,24 @@ pub fn frees_temporary_slot(inputs: Inputs) -> bool {
 fn cannot_wait(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let fails = |pod: &MemberPod| {
-        let lasts = pod.ready_changed.is_some_and(|at| observed.now.duration_since(at) >= LOOPING);
+        let lasts =
+            pod.ready_changed.is_some_and(|at| observed.now.duration_since(at) >= RESTART_LOOP_THRESHOLD);
         let ends = pod.ended_recently && pod.fatal_failure().is_none() && (lasts || pod.out_of_memory);
         let cannot_start = !pod.may_wait && (pod.finds_no_room() || pod.lacks_image().is_some());
         !pod.ready && !pod.deleting && (ends || cannot_start || pod.awaits_sidecar)
     };
     !desired.spec.paused
-        && older(inputs).any(|(name, pod)| pod.restart_requested && !is_stuck(inputs, name) || fails(pod))
+        && outdated_pods(inputs)
+            .any(|(name, pod)| pod.restart_requested && !is_stuck(inputs, name) || fails(pod))
 }
 
 /// The Pods with other settings than those of the spec.
-fn older(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
+fn outdated_pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
     let wanted = Some(settings::hash(inputs.desired));
-    pods(inputs).filter(move |(_, pod)| pod.settings != wanted)
+    owned_pods(inputs).filter(move |(_, pod)| pod.settings != wanted)
 }
 
-fn pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
+fn owned_pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
     let observed = inputs.observed;
     observed.record.members.keys().filter_map(|name| observed.pods.get_key_value(name))
 }
@@ -111,20 +114,23 @@ fn is_stuck(inputs: Inputs, name: &str) -> bool {
     is_held && Running::of(inputs.observed).is_none()
 }
 
-fn restarts(inputs: Inputs) -> bool {
-    pods(inputs)
-        .any(|(name, pod)| cause(inputs, name, pod) == Some(RestartCause::Edited) && !is_stuck(inputs, name))
+fn needs_restarts(inputs: Inputs) -> bool {
+    owned_pods(inputs).any(|(name, pod)| {
+        find_restart_cause(inputs, name, pod) == Some(RestartCause::Edited) && !is_stuck(inputs, name)
+    })
 }
 
 fn has_work_for_slot(inputs: Inputs) -> bool {
-    pods(inputs).any(|(name, pod)| cause(inputs, name, pod).is_some_and(RestartCause::needs_slot))
+    owned_pods(inputs)
+        .any(|(name, pod)| find_restart_cause(inputs, name, pod).is_some_and(RestartCause::needs_slot))
         || !outdated_volumes(inputs).is_empty()
 }
 
 /// Whether members wait for an edit that nothing but a slot holds back.
 fn rolls_out(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
-    let is_due = restarts(inputs) || desired.release.next.is_some() || !outdated_volumes(inputs).is_empty();
+    let is_due =
+        needs_restarts(inputs) || desired.release.next.is_some() || !outdated_volumes(inputs).is_empty();
     let has_failed = observed.trial.as_ref().and_then(failure).is_some();
     is_due
         && !has_failed

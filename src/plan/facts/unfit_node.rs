@@ -37,12 +37,12 @@ pub(crate) fn must_move(inputs: Inputs, member: &str) -> Option<UnfitNode> {
     let own = volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
     // Admission may add tolerations, so that the new Pod could be scheduled to the same node again.
     let tolerations = [desired.spec.placement.tolerations.as_slice(), &pod.tolerations].concat();
-    let why = unfit(name, node, &desired.spec.placement, own, &tolerations)?;
+    let why = why_node_is_unfit(name, node, &desired.spec.placement, own, &tolerations)?;
     Some(UnfitNode { name: name.clone(), why })
 }
 
 /// The reason why the scheduler would not choose this node for the member now.
-pub(crate) fn unfit(
+pub(crate) fn why_node_is_unfit(
     name: &str,
     node: &NodeState,
     placement: &PlacementSpec,
@@ -60,14 +60,14 @@ pub(crate) fn unfit(
     let repels = |taint: &&Taint| {
         let lasts = !taint.key.starts_with(OF_KUBERNETES);
         let forbids = taint.effect == "NoSchedule" || taint.effect == "NoExecute";
-        lasts && forbids && !tolerations.iter().any(|toleration| tolerates(toleration, taint))
+        lasts && forbids && !tolerations.iter().any(|toleration| tolerates_taint(toleration, taint))
     };
     let taint = node.taints.iter().find(repels)?;
     Some(Unfit::Taint { key: taint.key.clone(), effect: taint.effect.clone() })
 }
 
 /// Whether a toleration matches a taint, by the scheduler's rules (k8s.io/api/core/v1/toleration.go, `ToleratesTaint`).
-pub(super) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+pub(super) fn tolerates_taint(toleration: &Toleration, taint: &Taint) -> bool {
     let is = |wanted: &Option<String>, found: &str| {
         wanted.as_deref().is_none_or(|wanted| wanted.is_empty() || wanted == found)
     };

@@ -38,9 +38,12 @@ pub(super) struct Scheduling<'a> {
 }
 
 /// The affinity of a member's Pod.
-pub(super) fn all(desired: &Desired, Scheduling { avoids, replaces, .. }: Scheduling) -> Affinity {
+pub(super) fn member_affinity(
+    desired: &Desired,
+    Scheduling { avoids, replaces, .. }: Scheduling,
+) -> Affinity {
     let mut affinity = desired.spec.placement.affinity.clone().unwrap_or_default();
-    let Spreading { required, preferred } = spread(desired, replaces);
+    let Spreading { required, preferred } = spread_rules(desired, replaces);
     if !required.is_empty() {
         let rules = affinity.pod_anti_affinity.get_or_insert_default();
         rules.required_during_scheduling_ignored_during_execution.get_or_insert_default().extend(required);
@@ -53,13 +56,13 @@ pub(super) fn all(desired: &Desired, Scheduling { avoids, replaces, .. }: Schedu
         let rules = affinity.node_affinity.get_or_insert_default();
         let own = rules.required_during_scheduling_ignored_during_execution.take();
         rules.required_during_scheduling_ignored_during_execution =
-            Some(NodeSelector { node_selector_terms: elsewhere(own, avoids) });
+            Some(NodeSelector { node_selector_terms: terms_excluding_places(own, avoids) });
     }
     affinity
 }
 
 /// The node must match one of the terms, so each of them excludes the zones.
-fn elsewhere(own: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm> {
+fn terms_excluding_places(own: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm> {
     let exclude = |mut term: NodeSelectorTerm| {
         term.match_expressions.get_or_insert_default().push(NodeSelectorRequirement {
             key: ZONE.to_owned(),
@@ -77,17 +80,17 @@ fn elsewhere(own: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm
     }
 }
 
-fn required(affinity: &Affinity) -> Option<&NodeSelector> {
+fn required_node_selector(affinity: &Affinity) -> Option<&NodeSelector> {
     affinity.node_affinity.as_ref()?.required_during_scheduling_ignored_during_execution.as_ref()
 }
 
 /// Whether the user's own node affinity allows this node.
 pub fn admits(affinity: Option<&Affinity>, node: &str, labels: &BTreeMap<String, String>) -> bool {
-    affinity.and_then(required).is_none_or(|own| selects(own, node, labels))
+    affinity.and_then(required_node_selector).is_none_or(|own| selects_node(own, node, labels))
 }
 
 /// Whether a node matches one of the selector's terms.
-pub(crate) fn selects(selector: &NodeSelector, node: &str, labels: &BTreeMap<String, String>) -> bool {
+pub(crate) fn selects_node(selector: &NodeSelector, node: &str, labels: &BTreeMap<String, String>) -> bool {
     let meets = |rule: &NodeSelectorRequirement, found: Option<&str>| {
         let values = rule.values.as_deref().unwrap_or_default();
         let is_in = || found.is_some_and(|found| values.iter().any(|value| value == found));
@@ -116,7 +119,7 @@ pub(crate) fn selects(selector: &NodeSelector, node: &str, labels: &BTreeMap<Str
 
 /// Whether the spec has rules of its own that decide about nodes.
 pub fn chooses_nodes(affinity: Option<&Affinity>) -> bool {
-    affinity.and_then(required).is_some()
+    affinity.and_then(required_node_selector).is_some()
 }
 
 /// Rules that keep members apart.
@@ -130,10 +133,10 @@ struct Spreading {
 /// spread constraints of a Pod (kubernetes/pkg/scheduler/framework/plugins/podtopologyspread/scoring.go,
 /// `IgnoredNodes`), so members on bare metal would share nodes. And with a skew of 1 four members may share three
 /// nodes.
-fn spread(desired: &Desired, leaver: Option<&str>) -> Spreading {
+fn spread_rules(desired: &Desired, leaver: Option<&str>) -> Spreading {
     let anti_affinity = |key: &str, leaver| PodAffinityTerm {
         topology_key: key.to_owned(),
-        label_selector: Some(without(members(desired), leaver)),
+        label_selector: Some(selector_without_member(member_selector(desired), leaver)),
         ..PodAffinityTerm::default()
     };
     let weighted = |key: &str, weight: i32| WeightedPodAffinityTerm {
@@ -152,14 +155,14 @@ fn spread(desired: &Desired, leaver: Option<&str>) -> Spreading {
     }
 }
 
-fn members(desired: &Desired) -> LabelSelector {
+fn member_selector(desired: &Desired) -> LabelSelector {
     LabelSelector {
         match_labels: Some([(names::CLUSTER.to_owned(), desired.name.clone())].into()),
         ..LabelSelector::default()
     }
 }
 
-fn without(mut selector: LabelSelector, leaver: Option<&str>) -> LabelSelector {
+fn selector_without_member(mut selector: LabelSelector, leaver: Option<&str>) -> LabelSelector {
     if let Some(leaver) = leaver {
         selector.match_expressions.get_or_insert_default().push(LabelSelectorRequirement {
             key: names::MEMBER.to_owned(),
@@ -183,18 +186,19 @@ pub(super) fn spread_constraints(desired: &Desired, pod: Scheduling) -> Vec<Topo
         [preferred_zones(desired, pod), limit_for_nodes(desired, pod)].into_iter().flatten().filter(is_free);
     let all = required_zones(desired, pod).into_iter().chain(for_a_replacement).chain(own.iter().cloned());
     all.map(|mut constraint| {
-        constraint.label_selector = constraint.label_selector.map(|selector| without(selector, pod.replaces));
+        constraint.label_selector =
+            constraint.label_selector.map(|selector| selector_without_member(selector, pod.replaces));
         constraint
     })
     .collect()
 }
 
-fn evenly(desired: &Desired, key: &str, action: &str) -> TopologySpreadConstraint {
+fn even_spread_constraint(desired: &Desired, key: &str, action: &str) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         topology_key: key.to_owned(),
         max_skew: 1,
         when_unsatisfiable: action.to_owned(),
-        label_selector: Some(members(desired)),
+        label_selector: Some(member_selector(desired)),
         ..TopologySpreadConstraint::default()
     }
 }
@@ -206,7 +210,7 @@ fn required_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadCo
     // The scheduler counts only the zones that this Pod may use.
     let min_domains = placement.min_zones.filter(|_| pod.avoids.zones.is_empty() && !pod.has_own_nodes);
     (placement.zones == Zones::Required && !pod.is_placed)
-        .then(|| TopologySpreadConstraint { min_domains, ..evenly(desired, ZONE, HARD) })
+        .then(|| TopologySpreadConstraint { min_domains, ..even_spread_constraint(desired, ZONE, HARD) })
 }
 
 /// Anti-affinity works in both directions, so that of the leaving member pushes the new one out of the zone that it frees. This
@@ -216,7 +220,7 @@ fn preferred_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadC
     let prefers = placement.zones == Zones::Preferred && placement.spread != Spread::None;
     // On nodes without a zone it would make the scheduler ignore the user's soft constraints.
     let has_own = placement.topology_spread_constraints.iter().any(|own| own.when_unsatisfiable == SOFT);
-    (prefers && !has_own && pod.replaces.is_some()).then(|| evenly(desired, ZONE, SOFT))
+    (prefers && !has_own && pod.replaces.is_some()).then(|| even_spread_constraint(desired, ZONE, SOFT))
 }
 
 /// Keeps the Pod off the nodes that it avoids, by a limit: a node gets only as many members as may fail. The skew is measured from
@@ -228,7 +232,7 @@ fn limit_for_nodes(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadC
     (!pod.avoids.nodes.is_empty()).then(|| TopologySpreadConstraint {
         max_skew,
         min_domains,
-        ..evenly(desired, HOST, HARD)
+        ..even_spread_constraint(desired, HOST, HARD)
     })
 }
 
@@ -265,7 +269,7 @@ mod tests {
         let avoids =
             Places { nodes: ["n1".to_owned(), "n2".to_owned()].into(), zones: ["a".to_owned()].into() };
         let pod = Scheduling { avoids: &avoids, replaces: None, is_placed: false, has_own_nodes: false };
-        let affinity = json!(all(&own, pod));
+        let affinity = json!(member_affinity(&own, pod));
         let keys = |rules: &Value| {
             let rules = rules.as_array().unwrap().iter();
             rules.map(|rule| rule["podAffinityTerm"]["topologyKey"].clone()).collect::<Vec<_>>()

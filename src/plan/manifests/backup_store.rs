@@ -6,8 +6,8 @@ use quorate_api::backup::{BackupStore, StartFrom};
 use quorate_api::pod::PodMetadata;
 use serde_json::json;
 
-use super::base::{PodManifest, claim_volume, mount, read_only_mount, secret_volume, variable};
-use super::common::{digest, strings};
+use super::base::{PodManifest, claim_volume, read_only_mount, secret_volume, variable, volume_mount};
+use super::common::{digest, string_map};
 use crate::names;
 
 /// Folders in the container.
@@ -49,7 +49,7 @@ pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> StoreAcc
     }
     if let Some(claim) = &store.claim_name {
         access.volumes.push(claim_volume("backups", claim, None));
-        access.mounts.push(VolumeMount { read_only: Some(!writes), ..mount("backups", VOLUME) });
+        access.mounts.push(VolumeMount { read_only: Some(!writes), ..volume_mount("backups", VOLUME) });
     }
     access
 }
@@ -74,7 +74,7 @@ pub fn mark(from: &StartFrom) -> String {
 /// volume as long as it runs, and so does a member that has started from it. So all Pods with that volume prefer the same node.
 pub fn gather(pod: &mut PodManifest, store: &BackupStore) {
     let Some(claim) = store.claim_name.as_deref().map(digest) else { return };
-    let label = strings([(names::STORE, claim.as_str())]);
+    let label = string_map([(names::STORE, claim.as_str())]);
     pod.label(label.clone());
     let pod_affinity_term = PodAffinityTerm {
         label_selector: Some(LabelSelector { match_labels: Some(label), match_expressions: None }),

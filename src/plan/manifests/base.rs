@@ -18,7 +18,7 @@ use quorate_api::EtcdClusterSpec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::common::{NO_LINKERD, NO_MESH, strings};
+use super::common::{NO_LINKERD, NO_MESH, string_map};
 use crate::installation::Installation;
 
 /// The label that says what a Pod is for.
@@ -137,7 +137,7 @@ pub(crate) fn of_cluster(installation: &Installation, cluster: &EtcdClusterSpec)
 }
 
 /// Adds what is no part of the hash of a member's template.
-pub(crate) fn finished(installation: &Installation, spec: PodSpec) -> PodSpec {
+pub(crate) fn add_unhashed_fields(installation: &Installation, spec: PodSpec) -> PodSpec {
     let mut spec = on_linux(spec);
     installation.apply_to(&mut spec);
     spec
@@ -154,14 +154,14 @@ pub(crate) fn on_linux(mut spec: PodSpec) -> PodSpec {
 /// peer with the names in its certificate.
 pub(crate) fn outside_mesh() -> ObjectMeta {
     ObjectMeta {
-        labels: Some(strings(NO_MESH)),
-        annotations: Some(strings(NO_LINKERD)),
+        labels: Some(string_map(NO_MESH)),
+        annotations: Some(string_map(NO_LINKERD)),
         ..ObjectMeta::default()
     }
 }
 
 /// The references that [`owner`](super::common::owner) has made.
-pub(crate) fn owners(references: Value) -> Option<Vec<OwnerReference>> {
+pub(crate) fn typed_owner_references(references: Value) -> Option<Vec<OwnerReference>> {
     serde_json::from_value(references).ok()
 }
 
@@ -171,7 +171,7 @@ pub(crate) fn if_any<T: Clone + Default + PartialEq>(items: &T) -> Option<T> {
 }
 
 /// A container as Pod Security `restricted` demands it, with a read-only root file system.
-pub(crate) fn container(name: &str, image: &str) -> Container {
+pub(crate) fn restricted_container(name: &str, image: &str) -> Container {
     Container {
         name: name.to_owned(),
         image: Some(image.to_owned()),
@@ -196,13 +196,13 @@ pub fn variable(name: &str, value: impl Into<String>) -> EnvVar {
     EnvVar { name: name.to_owned(), value: Some(value.into()), value_from: None }
 }
 
-pub(crate) fn port(name: &str, number: u16) -> ContainerPort {
+pub(crate) fn container_port(name: &str, number: u16) -> ContainerPort {
     let (name, protocol) = (Some(name.to_owned()), Some("TCP".to_owned()));
     ContainerPort { name, container_port: number.into(), protocol, ..ContainerPort::default() }
 }
 
 /// An HTTP probe every `period` seconds, with a timeout of two.
-pub(crate) fn probe(path: &str, port: u16, period: i32, failures: Option<i32>) -> Probe {
+pub(crate) fn http_probe(path: &str, port: u16, period: i32, failures: Option<i32>) -> Probe {
     let (path, port) = (Some(path.to_owned()), IntOrString::Int(port.into()));
     Probe {
         http_get: Some(HTTPGetAction { path, port, ..HTTPGetAction::default() }),
@@ -216,7 +216,10 @@ pub(crate) fn probe(path: &str, port: u16, period: i32, failures: Option<i32>) -
 /// Requests that fit on a full node, for a container that holds few data.
 pub(crate) const SMALL: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
 
-pub(crate) fn resources(requests: &[(&str, &str)], limits: &[(&str, &str)]) -> ResourceRequirements {
+pub(crate) fn resource_requirements(
+    requests: &[(&str, &str)],
+    limits: &[(&str, &str)],
+) -> ResourceRequirements {
     let amounts = |all: &[(&str, &str)]| {
         if_any(&all.iter().map(|&(name, amount)| (name.to_owned(), Quantity(amount.to_owned()))).collect())
     };
@@ -224,32 +227,35 @@ pub(crate) fn resources(requests: &[(&str, &str)], limits: &[(&str, &str)]) -> R
 }
 
 /// A volume that has no source yet.
-pub(crate) fn volume(name: &str) -> Volume {
+pub(crate) fn volume_without_source(name: &str) -> Volume {
     Volume { name: name.to_owned(), ..Volume::default() }
 }
 
 pub(crate) fn empty_dir(name: &str, size_limit: Option<&str>) -> Volume {
     let size_limit = size_limit.map(|size| Quantity(size.to_owned()));
-    Volume { empty_dir: Some(EmptyDirVolumeSource { size_limit, medium: None }), ..volume(name) }
+    Volume {
+        empty_dir: Some(EmptyDirVolumeSource { size_limit, medium: None }),
+        ..volume_without_source(name)
+    }
 }
 
 pub(crate) fn claim_volume(name: &str, claim: &str, read_only: Option<bool>) -> Volume {
     let claim = PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only };
-    Volume { persistent_volume_claim: Some(claim), ..volume(name) }
+    Volume { persistent_volume_claim: Some(claim), ..volume_without_source(name) }
 }
 
 pub(crate) fn secret_volume(name: &str, secret: &str) -> Volume {
     let (secret_name, default_mode) = (Some(secret.to_owned()), Some(SECRET_MODE));
     Volume {
         secret: Some(SecretVolumeSource { secret_name, default_mode, ..Default::default() }),
-        ..volume(name)
+        ..volume_without_source(name)
     }
 }
 
-pub(crate) fn mount(name: &str, path: &str) -> VolumeMount {
+pub(crate) fn volume_mount(name: &str, path: &str) -> VolumeMount {
     VolumeMount { name: name.to_owned(), mount_path: path.to_owned(), ..VolumeMount::default() }
 }
 
 pub(crate) fn read_only_mount(name: &str, path: &str) -> VolumeMount {
-    VolumeMount { read_only: Some(true), ..mount(name, path) }
+    VolumeMount { read_only: Some(true), ..volume_mount(name, path) }
 }

@@ -25,11 +25,13 @@ pub const USER: i64 = 65532;
 /// `app.kubernetes.io/instance` is not among them, because Argo CD may track its own objects by it. A volume, for example,
 /// has no owner, so an Argo CD application with the name of the cluster would take it for its own, and delete it.
 pub fn labels(application: &str, name: (&str, &str), uid: (&str, &str)) -> BTreeMap<String, String> {
-    strings([(names::APPLICATION, application), (names::MANAGED_BY, names::MANAGER), name, uid])
+    string_map([(names::APPLICATION, application), (names::MANAGED_BY, names::MANAGER), name, uid])
 }
 
 /// Labels or annotations.
-pub(crate) fn strings<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, String> {
+pub(crate) fn string_map<'a>(
+    pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<String, String> {
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 

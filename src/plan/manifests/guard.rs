@@ -6,7 +6,9 @@ use k8s_openapi::api::core::v1::{
 };
 use serde_json::Value;
 
-use super::base::{self, PodManifest, container, empty_dir, if_any, read_only_mount, resources};
+use super::base::{
+    self, PodManifest, empty_dir, if_any, read_only_mount, resource_requirements, restricted_container,
+};
 use crate::desired::Desired;
 
 /// Name of the init container that copies the guard.
@@ -26,23 +28,23 @@ pub const PROGRAM: &str = "/usr/local/bin/quorate-guard";
 pub(super) const COPY: &str = "/quorate/quorate-guard";
 
 /// The volume with the guard's notes.
-pub(super) fn volume() -> Volume {
+pub(super) fn state_volume() -> Volume {
     empty_dir(VOLUME, Some("64Mi"))
 }
 
 /// Mounts this volume into a container.
-pub(super) fn mount() -> VolumeMount {
-    base::mount(VOLUME, FOLDER)
+pub(super) fn state_mount() -> VolumeMount {
+    base::volume_mount(VOLUME, FOLDER)
 }
 
 /// The init container that copies the guard.
-pub(super) fn copied(desired: &Desired) -> Container {
+pub(super) fn copy_container(desired: &Desired) -> Container {
     Container {
         command: Some([PROGRAM, "install", FOLDER].map(str::to_owned).into()),
-        resources: Some(resources(&[("cpu", "10m"), ("memory", "16Mi")], &[("memory", "64Mi")])),
-        volume_mounts: Some(vec![mount()]),
+        resources: Some(resource_requirements(&[("cpu", "10m"), ("memory", "16Mi")], &[("memory", "64Mi")])),
+        volume_mounts: Some(vec![state_mount()]),
         termination_message_policy: None,
-        ..container(CONTAINER, &desired.installation.image)
+        ..restricted_container(CONTAINER, &desired.installation.image)
     }
 }
 
@@ -68,7 +70,9 @@ pub fn mounted(pod: &Value) -> Value {
         let copy = containers.remove(at);
         spec.init_containers.take_if(|others| others.is_empty());
         let image = Some(ImageVolumeSource { reference: copy.image, pull_policy: copy.image_pull_policy });
-        spec.volumes.get_or_insert_default().push(Volume { image, ..base::volume(IMAGE_VOLUME) });
+        spec.volumes
+            .get_or_insert_default()
+            .push(Volume { image, ..base::volume_without_source(IMAGE_VOLUME) });
         etcd.volume_mounts.get_or_insert_default().push(read_only_mount(IMAGE_VOLUME, IMAGE_FOLDER));
         if let Some(program) = etcd.command.iter_mut().flatten().next() {
             *program = format!("{IMAGE_FOLDER}{PROGRAM}");
@@ -92,8 +96,8 @@ mod tests {
     fn a_mounted_guard_needs_no_container_of_its_own() {
         let pod = json!({"spec": {
             "initContainers": [{"name": CONTAINER, "image": "quorate:1", "imagePullPolicy": "IfNotPresent", "resources": {"requests": {"cpu": "10m"}}}],
-            "containers": [{"name": "etcd", "command": [COPY, "--", "etcd"], "resources": {}, "volumeMounts": [mount()]}],
-            "volumes": [volume()],
+            "containers": [{"name": "etcd", "command": [COPY, "--", "etcd"], "resources": {}, "volumeMounts": [state_mount()]}],
+            "volumes": [state_volume()],
         }});
         let image = json!({"reference": "quorate:1", "pullPolicy": "IfNotPresent"});
         let image_mount = json!({"name": IMAGE_VOLUME, "mountPath": "/guard", "readOnly": true});
@@ -103,9 +107,9 @@ mod tests {
                 "command": ["/guard/usr/local/bin/quorate-guard", "--", "etcd"],
                 "resources": {"requests": {"cpu": "10m"}},
                 // The guard's notes stay in the emptyDir.
-                "volumeMounts": [mount(), image_mount],
+                "volumeMounts": [state_mount(), image_mount],
             }],
-            "volumes": [volume(), {"name": IMAGE_VOLUME, "image": image}],
+            "volumes": [state_volume(), {"name": IMAGE_VOLUME, "image": image}],
         }});
         assert_eq!(mounted(&pod), mounted_pod);
         assert_eq!(mounted(&mounted_pod), mounted_pod);

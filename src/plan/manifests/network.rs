@@ -13,7 +13,7 @@ use super::metadata;
 use crate::desired::Desired;
 use crate::kind::ObjectKind;
 use crate::names;
-use crate::observed::own_keys::{Section, own_keys, removal};
+use crate::observed::own_keys::{Section, own_keys, removal_patch};
 use crate::observed::{Inputs, Observed};
 use crate::tls::pem::only_certificates;
 
@@ -24,10 +24,13 @@ pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(Obj
     let Inputs { desired, observed } = inputs;
     let found = observed.children.get(&(ObjectKind::Service, desired.name.clone()));
     vec![
-        (ObjectKind::Service, clients(desired, &selector(inputs, Some((names::ROLE, names::VOTER))), found)),
-        (ObjectKind::Service, peers(inputs)),
+        (
+            ObjectKind::Service,
+            client_service(desired, &pod_selector(inputs, Some((names::ROLE, names::VOTER))), found),
+        ),
+        (ObjectKind::Service, peer_service(inputs)),
         (ObjectKind::PodDisruptionBudget, disruption_budget(inputs, budget)),
-        (ObjectKind::ConfigMap, connection(inputs, authority)),
+        (ObjectKind::ConfigMap, connection_config_map(inputs, authority)),
     ]
 }
 
@@ -47,11 +50,11 @@ pub(crate) fn without_former_keys(observed: &Observed, kind: ObjectKind, manifes
             && has(found, *section, key)
             && !has(manifest, *section, key)
     });
-    removal(&name, found.pointer("/metadata/resourceVersion")?.as_str()?, &former)
+    removal_patch(&name, found.pointer("/metadata/resourceVersion")?.as_str()?, &former)
 }
 
 /// While Pods are adopted, some have the earlier UID and some the new one, so none is named.
-fn selector(Inputs { desired, observed }: Inputs, label: Option<(&str, &str)>) -> Value {
+fn pod_selector(Inputs { desired, observed }: Inputs, label: Option<(&str, &str)>) -> Value {
     let is_adopted = |name: &String| {
         observed.pods.get(name).is_some_and(|pod| {
             pod.owner_uid.is_none()
@@ -78,7 +81,7 @@ pub(crate) fn would_select(Inputs { desired, observed }: Inputs) -> bool {
 }
 
 /// The Service for clients. It selects only voters whose identity is recorded.
-fn clients(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value {
+fn client_service(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value {
     let access = desired.spec.access.clone().and_then(|access| access.service).unwrap_or_default();
     // Only this hash shows that an annotation was removed from the spec.
     let asked = digest(&json!(access).to_string());
@@ -128,7 +131,7 @@ pub(crate) fn address_name(desired: &Desired, service: &str, hostname: &str) -> 
 }
 
 /// That Service. No Pod has the target of its peer port, so that a former peer is refused at once.
-pub(crate) fn address(inputs: Inputs, service: &str, hostname: &str) -> Value {
+pub(crate) fn addressed_service(inputs: Inputs, service: &str, hostname: &str) -> Value {
     let port = |name: &str, port: u16, target: Value| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
     let mut metadata = metadata(inputs.desired, &address_name(inputs.desired, service, hostname));
     if let Some(labels) = metadata.get_mut("labels").and_then(Value::as_object_mut) {
@@ -139,7 +142,7 @@ pub(crate) fn address(inputs: Inputs, service: &str, hostname: &str) -> Value {
         "kind": "Service",
         "metadata": metadata,
         "spec": {
-            "selector": selector(inputs, Some((names::ROLE, names::VOTER))),
+            "selector": pod_selector(inputs, Some((names::ROLE, names::VOTER))),
             "ports": [
                 port("client", CLIENT_PORT, CLIENT_PORT.into()),
                 port("peer", PEER_PORT, "closed".into()),
@@ -156,7 +159,7 @@ const SRV_OFFSET: u16 = 10_000;
 /// The headless Service for peers. It also has the addresses of Pods that are not ready, because members must find each
 /// other before any of them can become ready. Two of its ports have the names by which etcd's clients look up SRV
 /// records (etcd/client/pkg/srv/srv.go).
-fn peers(inputs: Inputs) -> Value {
+fn peer_service(inputs: Inputs) -> Value {
     let desired = inputs.desired;
     let of = |name: &str, port: u16, target: u16| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
     let port = |name: &str, port: u16| of(name, port, port);
@@ -169,7 +172,7 @@ fn peers(inputs: Inputs) -> Value {
         "spec": {
             "clusterIP": "None",
             "publishNotReadyAddresses": true,
-            "selector": selector(inputs, None),
+            "selector": pod_selector(inputs, None),
             "ports": [
                 port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT),
                 found("etcd-client", CLIENT_PORT), found("etcd-server", PEER_PORT),
@@ -203,7 +206,7 @@ fn disruption_budget(inputs: Inputs, budget: &Budget) -> Value {
         "metadata": metadata(desired, &desired.name),
         "spec": {
             "minAvailable": budget.min_available,
-            "selector": {"matchLabels": selector(inputs, Some(budget.selector()))},
+            "selector": {"matchLabels": pod_selector(inputs, Some(budget.selector()))},
             // A Pod that is not ready may be evicted if enough others are ready, because it contributes nothing to
             // quorum.
             "unhealthyPodEvictionPolicy": "IfHealthyBudget",
@@ -211,7 +214,7 @@ fn disruption_budget(inputs: Inputs, budget: &Budget) -> Value {
     })
 }
 
-fn connection(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> Value {
+fn connection_config_map(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> Value {
     let tls = desired.tls() && !desired.gains_tls();
     let service = format!("{}.{}.svc", desired.name, desired.namespace);
     let endpoint = url(tls, &service, CLIENT_PORT);
@@ -253,7 +256,7 @@ mod tests {
     use crate::desired::tests::desired;
 
     fn service(access: &Value) -> Value {
-        clients(&desired(&json!({"access": access}), "quorate:test"), &json!({}), None)
+        client_service(&desired(&json!({"access": access}), "quorate:test"), &json!({}), None)
     }
 
     #[test]

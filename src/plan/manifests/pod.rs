@@ -20,10 +20,10 @@ use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
 
 use super::base::{
-    self, COMPONENT, PodManifest, SECRET_MODE, claim_volume, container, if_any, mount, port, probe,
-    read_only_mount, secret_volume, variable, volume,
+    self, COMPONENT, PodManifest, SECRET_MODE, claim_volume, container_port, http_probe, if_any,
+    read_only_mount, restricted_container, secret_volume, variable, volume_mount, volume_without_source,
 };
-use super::common::{digest, strings};
+use super::common::{digest, string_map};
 use super::{affinity, guard, labels, owner, restore};
 use crate::desired::{Desired, settings};
 use crate::names;
@@ -135,12 +135,12 @@ pub fn template_hash(desired: &Desired) -> String {
 
 fn hash_of_template(desired: &Desired) -> String {
     // As a `Value`, whose fields are sorted by name.
-    digest(&json!(spec(desired, &PodIdentity { is_template: true, ..PodIdentity::any("") })).to_string())
+    digest(&json!(pod_spec(desired, &PodIdentity { is_template: true, ..PodIdentity::any("") })).to_string())
 }
 
 /// The Pod of `member`.
 pub fn pod(desired: &Desired, member: &PodIdentity) -> Value {
-    typed(desired, member).into_json()
+    typed_pod(desired, member).into_json()
 }
 
 /// The same Pod with a log that fits into this memory limit, which admission sets in the place of that of the spec.
@@ -149,37 +149,39 @@ pub(crate) fn pod_for_memory_limit(
     member: &PodIdentity,
     memory_bytes: Option<u64>,
 ) -> Value {
-    let mut pod = typed(desired, member);
+    let mut pod = typed_pod(desired, member);
     if let Some(etcd) = pod.spec.containers.first_mut() {
-        etcd.command = Some(command(desired, member, memory_bytes));
+        etcd.command = Some(etcd_command(desired, member, memory_bytes));
     }
     pod.into_json()
 }
 
-pub(crate) fn typed(desired: &Desired, member: &PodIdentity) -> PodManifest {
+pub(crate) fn typed_pod(desired: &Desired, member: &PodIdentity) -> PodManifest {
     let metadata = ObjectMeta {
         name: Some(member.name.to_owned()),
         namespace: Some(desired.namespace.clone()),
-        owner_references: base::owners(owner(desired)),
+        owner_references: base::typed_owner_references(owner(desired)),
         ..base::outside_mesh()
     };
-    let mut pod =
-        PodManifest { metadata, spec: base::finished(&desired.installation, spec(desired, member)) };
+    let mut pod = PodManifest {
+        metadata,
+        spec: base::add_unhashed_fields(&desired.installation, pod_spec(desired, member)),
+    };
     guard::share_resources_of_etcd(&mut pod.spec);
-    let user = template(desired).metadata.unwrap_or_default();
+    let user = user_pod_template(desired).metadata.unwrap_or_default();
     pod.label(user.labels);
     pod.label(labels(desired));
-    pod.label(strings([(COMPONENT, "member"), (names::MEMBER, member.name)]));
-    pod.label(strings(member.votes.then_some((names::IN_BUDGET, "true"))));
-    pod.label(strings(member.serves.then_some((names::ROLE, names::VOTER))));
+    pod.label(string_map([(COMPONENT, "member"), (names::MEMBER, member.name)]));
+    pod.label(string_map(member.votes.then_some((names::IN_BUDGET, "true"))));
+    pod.label(string_map(member.serves.then_some((names::ROLE, names::VOTER))));
     pod.annotate(user.annotations);
-    pod.annotate(strings([
+    pod.annotate(string_map([
         (names::TEMPLATE, template_hash(desired).as_str()),
         (names::SETTINGS, &settings::hash(desired)),
         (names::RESOURCES, &json!(desired.spec.resources).to_string()),
     ]));
     if let Some(from) = member.starts_from {
-        restore::add(&mut pod, desired, from);
+        restore::add_backup_to_pod(&mut pod, desired, from);
     }
     pod
 }
@@ -200,7 +202,7 @@ pub fn role_labels(desired: &Desired, member: &str, pod: &MemberPod, serves: boo
 
 /// A merge patch that takes over a Pod which has lost its owner. One of an earlier EtcdCluster restarts in its turn, because only a
 /// new guard writes the new UID on the volume.
-pub(crate) fn adoption(desired: &Desired, member: &str, pod: &MemberPod) -> Value {
+pub(crate) fn adoption_patch(desired: &Desired, member: &str, pod: &MemberPod) -> Value {
     let restarts = pod.cluster_uid.as_ref() != Some(&desired.uid) || pod.restart_requested;
     json!({"metadata": {
         "name": member,
@@ -211,12 +213,13 @@ pub(crate) fn adoption(desired: &Desired, member: &str, pod: &MemberPod) -> Valu
     }})
 }
 
-fn template(desired: &Desired) -> PodTemplateSpec {
+fn user_pod_template(desired: &Desired) -> PodTemplateSpec {
     desired.spec.pod_template.clone().unwrap_or_default()
 }
 
-fn spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
-    let (template, mut spec) = (template(desired), base::of_cluster(&desired.installation, &desired.spec));
+fn pod_spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
+    let (template, mut spec) =
+        (user_pod_template(desired), base::of_cluster(&desired.installation, &desired.spec));
     if let Some(security) = spec.security_context.as_mut().filter(|security| security.fs_group.is_some()) {
         security.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     }
@@ -237,10 +240,10 @@ fn spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
         subdomain: Some(names::peers(&desired.name)),
         restart_policy: Some("Always".to_owned()),
         termination_grace_period_seconds: Some(grace_seconds(desired)),
-        init_containers: Some(vec![guard::copied(desired)]),
-        containers: std::iter::once(etcd(desired, member)).chain(template.sidecars).collect(),
-        volumes: Some(volumes(desired, member).into_iter().chain(template.volumes).collect()),
-        affinity: Some(affinity::all(desired, scheduling)),
+        init_containers: Some(vec![guard::copy_container(desired)]),
+        containers: std::iter::once(etcd_container(desired, member)).chain(template.sidecars).collect(),
+        volumes: Some(pod_volumes(desired, member).into_iter().chain(template.volumes).collect()),
+        affinity: Some(affinity::member_affinity(desired, scheduling)),
         topology_spread_constraints: if_any(&affinity::spread_constraints(desired, scheduling)),
         priority_class_name: template.priority_class_name,
         service_account_name: template.service_account_name,
@@ -249,22 +252,22 @@ fn spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
 }
 
 fn grace_seconds(desired: &Desired) -> i64 {
-    template(desired).termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS)
+    user_pod_template(desired).termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS)
 }
 
-fn command(desired: &Desired, member: &PodIdentity, memory_bytes: Option<u64>) -> Vec<String> {
+fn etcd_command(desired: &Desired, member: &PodIdentity, memory_bytes: Option<u64>) -> Vec<String> {
     let mut command = vec![guard::COPY.to_owned(), "--".to_owned(), "/usr/local/bin/etcd".to_owned()];
-    command.extend(arguments(desired, member, memory_bytes));
+    command.extend(etcd_arguments(desired, member, memory_bytes));
     if member.checks_revocations {
         command.push(format!("{REVOCATION_LIST}{REVOCATIONS_DIR}/{LIST}"));
     }
     command
 }
 
-fn etcd(desired: &Desired, member: &PodIdentity) -> Container {
+fn etcd_container(desired: &Desired, member: &PodIdentity) -> Container {
     // The limits of the log are no part of the template: they depend on the member's volume, and released versions had fewer.
     let memory_bytes = if member.is_template { None } else { desired.limits().memory_bytes };
-    let mut mounts = vec![guard::mount(), mount("data", "/var/lib/etcd")];
+    let mut mounts = vec![guard::state_mount(), volume_mount("data", "/var/lib/etcd")];
     if desired.tls() {
         mounts.push(read_only_mount("tls", TLS_DIR));
     }
@@ -277,27 +280,31 @@ fn etcd(desired: &Desired, member: &PodIdentity) -> Container {
     if !member.is_template {
         mounts.push(read_only_mount(ORDERS_VOLUME, ORDERS_DIR));
     }
-    let template = template(desired);
+    let template = user_pod_template(desired);
     mounts.extend(template.volume_mounts);
-    let mut variables = environment(desired, member);
+    let mut variables = guard_environment(desired, member);
     if !member.is_template {
         let is_set = |name: &str| template.env.iter().any(|variable| variable.name == name);
         variables.extend(later_environment(desired, is_set));
     }
     variables.extend(template.env);
-    let mut ports = vec![port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT)];
-    ports.extend(desired.gateway().map(|_| port(names::GATEWAY_PORT_NAME, GATEWAY_PORT)));
+    let mut ports = vec![
+        container_port("client", CLIENT_PORT),
+        container_port("peer", PEER_PORT),
+        container_port("metrics", METRICS_PORT),
+    ];
+    ports.extend(desired.gateway().map(|_| container_port(names::GATEWAY_PORT_NAME, GATEWAY_PORT)));
     Container {
         image_pull_policy: Some(pull_policy(desired).to_owned()),
-        command: Some(command(desired, member, memory_bytes)),
+        command: Some(etcd_command(desired, member, memory_bytes)),
         env: Some(variables),
         ports: Some(ports),
         // An election takes about two seconds, and must not remove all members from the Service.
-        readiness_probe: Some(probe("/readyz", METRICS_PORT, 1, Some(5))),
+        readiness_probe: Some(http_probe("/readyz", METRICS_PORT, 1, Some(5))),
         resources: Some(desired.spec.resources.clone()),
         termination_message_policy: Some("File".to_owned()),
         volume_mounts: Some(mounts),
-        ..container("etcd", &desired.image)
+        ..restricted_container("etcd", &desired.image)
     }
 }
 
@@ -309,7 +316,7 @@ fn pull_policy(desired: &Desired) -> &'static str {
     }
 }
 
-fn arguments(desired: &Desired, member: &PodIdentity, memory: Option<u64>) -> Vec<String> {
+fn etcd_arguments(desired: &Desired, member: &PodIdentity, memory: Option<u64>) -> Vec<String> {
     let own = member.initial.iter().find(|(name, _)| name == member.name);
     let peer_url = own.map_or_else(|| desired.peer_url(member.name), |(_, url)| url.clone());
     let flags = Flags {
@@ -385,13 +392,13 @@ fn variable_from(name: &str, source: EnvVarSource) -> EnvVar {
     EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
 }
 
-fn field(path: &str) -> ObjectFieldSelector {
+fn field_selector(path: &str) -> ObjectFieldSelector {
     ObjectFieldSelector { field_path: path.to_owned(), api_version: None }
 }
 
 /// The guard's settings (`src/guard/config.rs`).
-fn environment(desired: &Desired, member: &PodIdentity) -> Vec<EnvVar> {
-    let address = EnvVarSource { field_ref: Some(field("status.podIP")), ..EnvVarSource::default() };
+fn guard_environment(desired: &Desired, member: &PodIdentity) -> Vec<EnvVar> {
+    let address = EnvVarSource { field_ref: Some(field_selector("status.podIP")), ..EnvVarSource::default() };
     let mut environment = vec![
         variable("QUORATE_CLUSTER_UID", desired.uid.clone()),
         variable("QUORATE_MEMBER", member.name.to_owned()),
@@ -423,30 +430,31 @@ fn environment(desired: &Desired, member: &PodIdentity) -> Vec<EnvVar> {
     environment
 }
 
-fn volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
-    let mut volumes = vec![guard::volume(), claim_volume("data", member.name, None)];
+fn pod_volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
+    let mut volumes = vec![guard::state_volume(), claim_volume("data", member.name, None)];
     if let Some(jwt) = &desired.spec.auth.jwt {
         volumes.push(secret_volume("quorate-jwt", &jwt.secret_ref.name));
     }
     if member.checks_revocations {
         // The kubelet keeps the last file if a named key is removed, and has a projected volume in memory, so a full disk cannot lose it (U-7).
         let items = Some(vec![KeyToPath { key: LIST.to_owned(), path: LIST.to_owned(), mode: None }]);
-        let list = ConfigMapProjection { name: names::revocations(&desired.name), items, optional: None };
+        let list =
+            ConfigMapProjection { name: names::revocations_config_map(&desired.name), items, optional: None };
         let sources = Some(vec![VolumeProjection { config_map: Some(list), ..VolumeProjection::default() }]);
         volumes.push(Volume {
             projected: Some(ProjectedVolumeSource { default_mode: None, sources }),
-            ..volume(REVOCATIONS_VOLUME)
+            ..volume_without_source(REVOCATIONS_VOLUME)
         });
     }
     if !member.is_template {
         let file = |(path, annotation): (&str, &str)| DownwardAPIVolumeFile {
             path: path.to_owned(),
-            field_ref: Some(field(&format!("metadata.annotations['{annotation}']"))),
+            field_ref: Some(field_selector(&format!("metadata.annotations['{annotation}']"))),
             ..Default::default()
         };
         let items = [("old-data", names::HOLD_OLD_DATA), ("disconnect", names::DISCONNECT)].map(file);
         let files = DownwardAPIVolumeSource { items: Some(items.into()), default_mode: None };
-        volumes.push(Volume { downward_api: Some(files), ..volume(ORDERS_VOLUME) });
+        volumes.push(Volume { downward_api: Some(files), ..volume_without_source(ORDERS_VOLUME) });
     }
     if let Some(secrets) = desired.secrets() {
         volumes.push(user_secrets_volume(secrets));
@@ -472,7 +480,7 @@ fn user_secrets_volume(secrets: &TlsSecrets) -> Volume {
         Some(vec![source(&secrets.server, "server", "client"), source(&secrets.peer, "peer", "peer")]);
     Volume {
         projected: Some(ProjectedVolumeSource { default_mode: Some(SECRET_MODE), sources }),
-        ..volume("tls")
+        ..volume_without_source("tls")
     }
 }
 
@@ -490,7 +498,7 @@ mod tests {
     }
 
     fn snapshot_counts(desired: &Desired, volume_bytes: Option<u64>) -> Vec<String> {
-        let arguments = arguments(desired, &member(volume_bytes), None).into_iter();
+        let arguments = etcd_arguments(desired, &member(volume_bytes), None).into_iter();
         arguments.filter(|argument| argument.contains("snapshot-count")).collect()
     }
 
@@ -522,7 +530,7 @@ mod tests {
     fn http_leaves_the_client_port_only_where_grpc_then_serves_every_client() {
         let listeners = |gateway: &str, plain: &[&str]| {
             let spec = json!({"access": {"gateway": gateway}, "tls": {"plain": plain}});
-            let mut all = arguments(&desired(&spec), &member(None), None);
+            let mut all = etcd_arguments(&desired(&spec), &member(None), None);
             all.retain(|argument| argument.starts_with("--listen-client"));
             all.join(" ").replace("--listen-client-", "").replace("://[::]", "")
         };

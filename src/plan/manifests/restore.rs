@@ -10,9 +10,10 @@ use serde_json::Value;
 
 use super::backup_store::{StoreAccess, access, gather, identify, mark};
 use super::base::{
-    PodManifest, SMALL, claim_volume, container, if_any, literal, mount, read_only_mount, resources, variable,
+    PodManifest, SMALL, claim_volume, if_any, literal, read_only_mount, resource_requirements,
+    restricted_container, variable, volume_mount,
 };
-use super::common::strings;
+use super::common::string_map;
 use crate::desired::Desired;
 use crate::names;
 
@@ -43,9 +44,9 @@ pub(crate) fn awaiting_revision(pod: &Value, revision: i64) -> Value {
 }
 
 /// Adds the backup to the first member's Pod.
-pub(super) fn add(pod: &mut PodManifest, desired: &Desired, from: &StartFrom) {
+pub(super) fn add_backup_to_pod(pod: &mut PodManifest, desired: &Desired, from: &StartFrom) {
     if let Some(store) = &from.store {
-        fetch(pod, desired, from, store);
+        add_fetch_container(pod, desired, from, store);
         gather(pod, store);
         identify(pod, store);
     } else {
@@ -54,11 +55,11 @@ pub(super) fn add(pod: &mut PodManifest, desired: &Desired, from: &StartFrom) {
         let gives_up = variable("QUORATE_GIVES_UP", from.gives_up.clone().unwrap_or_default());
         pod.add(vec![volume], vec![mount], vec![variable("QUORATE_SURVIVOR", SURVIVOR), gives_up]);
     }
-    pod.annotate(strings([(names::START_FROM, mark(from).as_str())]));
+    pod.annotate(string_map([(names::START_FROM, mark(from).as_str())]));
 }
 
 /// The flags of `backup fetch` that name the state, and that describe the member.
-fn flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Vec<String> {
+fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Vec<String> {
     let text = |number: Option<i64>| number.map(|number| number.to_string());
     // Otherwise the backup of the only other cluster in the store would be taken.
     let cluster = from.cluster.clone().or_else(|| from.or_empty.then(|| desired.name.clone()));
@@ -90,7 +91,7 @@ fn flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Vec<Stri
         .collect()
 }
 
-fn fetch(pod: &mut PodManifest, desired: &Desired, from: &StartFrom, store: &BackupStore) {
+fn add_fetch_container(pod: &mut PodManifest, desired: &Desired, from: &StartFrom, store: &BackupStore) {
     // In a URL only its ending tells a file from a prefix.
     let is_in_path = |file: &&String| file.ends_with(".db");
     let in_path = from.file.as_ref().filter(is_in_path).map(String::as_str);
@@ -98,15 +99,17 @@ fn fetch(pod: &mut PodManifest, desired: &Desired, from: &StartFrom, store: &Bac
     let mut command = vec!["backup".to_owned(), "fetch".to_owned()];
     command.extend(arguments);
     command.push(FILE.to_owned());
-    command.extend(flags(desired, from, from.file.as_ref().filter(|file| !is_in_path(file))));
+    command.extend(fetch_flags(desired, from, from.file.as_ref().filter(|file| !is_in_path(file))));
     // The snapshot from the store may lie there while the new one is written.
     variables.extend([variable("TMPDIR", "/var/lib/etcd"), fetch_report()]);
     let container = Container {
         args: Some(literal(&command)),
         env: Some(variables),
-        resources: Some(if_any(&desired.spec.resources).unwrap_or_else(|| resources(&SMALL, &[]))),
-        volume_mounts: Some([mount("data", "/var/lib/etcd")].into_iter().chain(mounts).collect()),
-        ..container(CONTAINER, &desired.installation.image)
+        resources: Some(
+            if_any(&desired.spec.resources).unwrap_or_else(|| resource_requirements(&SMALL, &[])),
+        ),
+        volume_mounts: Some([volume_mount("data", "/var/lib/etcd")].into_iter().chain(mounts).collect()),
+        ..restricted_container(CONTAINER, &desired.installation.image)
     };
     pod.spec.init_containers.get_or_insert_default().push(container);
     pod.add(volumes, Vec::new(), vec![variable("QUORATE_RESTORE", FILE)]);

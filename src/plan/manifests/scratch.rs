@@ -6,17 +6,22 @@ use super::base::PodManifest;
 
 const DISK: &str = "ephemeral-storage";
 /// Requests are multiples of this, so that a growing database seldom changes them.
-const STEP: u64 = 256 << 20;
+const REQUEST_STEP_BYTES: u64 = 256 << 20;
 /// Less is not requested: it fits the usual defaults, and a quota or a LimitRange may refuse a request.
-const LEAST: u64 = 512 << 20;
+const MIN_REQUEST_BYTES: u64 = 512 << 20;
 
 /// Requests disk for so many copies of a database, and a quarter more, unless the user has set an amount.
 pub(crate) fn request_disk(pod: &mut PodManifest, database_bytes: u64, copies: u64) {
     let bytes = (database_bytes / 4).saturating_mul(5 * copies);
-    let Some(container) = pod.spec.containers.first_mut().filter(|_| bytes >= LEAST) else { return };
+    let Some(container) = pod.spec.containers.first_mut().filter(|_| bytes >= MIN_REQUEST_BYTES) else {
+        return;
+    };
     let resources = container.resources.get_or_insert_default();
     if !resources.limits.as_ref().is_some_and(|limits| limits.contains_key(DISK)) {
-        let amount = Quantity(format!("{}Mi", bytes.div_ceil(STEP).saturating_mul(STEP >> 20)));
+        let amount = Quantity(format!(
+            "{}Mi",
+            bytes.div_ceil(REQUEST_STEP_BYTES).saturating_mul(REQUEST_STEP_BYTES >> 20)
+        ));
         resources.requests.get_or_insert_default().entry(DISK.to_owned()).or_insert(amount);
     }
 }

@@ -9,22 +9,22 @@ use serde_json::Value;
 
 use super::backup_store::gather;
 use super::base::{
-    COMPONENT, PodManifest, SMALL, empty_dir, read_only_mount, resources, secret_volume, variable,
+    COMPONENT, PodManifest, SMALL, empty_dir, read_only_mount, resource_requirements, secret_volume, variable,
 };
-use super::common::strings;
+use super::common::string_map;
 use super::guard;
-use super::pod::{DRAIN, PodIdentity, typed, with_gateway};
+use super::pod::{DRAIN, PodIdentity, typed_pod, with_gateway};
 use super::scratch::{keep_node, request_disk};
 use crate::desired::Desired;
 use crate::names;
 
 /// The Pod ends after this time, even if no operator runs.
-const LONGEST_SECONDS: i64 = 600;
+const MAX_SECONDS: i64 = 600;
 /// The same time if it restores a backup.
-const LONGEST_RESTORE_SECONDS: i64 = 3 * 3600;
+const MAX_RESTORE_SECONDS: i64 = 3 * 3600;
 
 /// The fetched snapshot, and the database that etcd gets from it.
-const COPIES: u64 = 2;
+const DATABASE_COPIES: u64 = 2;
 
 /// The guard opens this port when a backup has passed its check, for which it has the operator's certificate in this directory.
 const CHECK_PORT: u16 = 2382;
@@ -33,29 +33,29 @@ const ROOT_TLS: &str = "/root-tls";
 /// The Pod. It uses the certificates of `member`, and differs from that member's Pod in nothing that can be wrong. With `from` it
 /// tries a backup.
 pub fn trial(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value {
-    canary(desired, member, from).into_json()
+    canary_pod(desired, member, from).into_json()
 }
 
-pub(crate) fn canary(desired: &Desired, member: &str, from: Option<&StartFrom>) -> PodManifest {
-    let mut pod = typed(desired, &PodIdentity { starts_from: from, ..PodIdentity::any(member) });
+pub(crate) fn canary_pod(desired: &Desired, member: &str, from: Option<&StartFrom>) -> PodManifest {
+    let mut pod = typed_pod(desired, &PodIdentity { starts_from: from, ..PodIdentity::any(member) });
     pod.metadata.name = Some(names::trial(&desired.name));
     // By these labels members keep apart from each other, serve clients and are counted.
     for label in [names::CLUSTER, names::MEMBER, names::IN_BUDGET] {
         pod.metadata.labels.get_or_insert_default().remove(label);
     }
-    pod.label(strings([(COMPONENT, "trial")]));
+    pod.label(string_map([(COMPONENT, "trial")]));
     let spec = &mut pod.spec;
     (spec.hostname, spec.subdomain, spec.topology_spread_constraints) = (None, None, None);
     // Rules about other Pods could keep it off the nodes of all members; those about nodes can be wrong.
     let nodes = spec.affinity.take().and_then(|affinity| affinity.node_affinity);
     spec.affinity = nodes.map(|nodes| Affinity { node_affinity: Some(nodes), ..Affinity::default() });
     spec.restart_policy = Some("Never".to_owned());
-    spec.active_deadline_seconds = Some(from.map_or(LONGEST_SECONDS, |_| LONGEST_RESTORE_SECONDS));
+    spec.active_deadline_seconds = Some(from.map_or(MAX_SECONDS, |_| MAX_RESTORE_SECONDS));
     if let Some(data) = spec.volumes.iter_mut().flatten().find(|volume| volume.name == "data") {
         *data = empty_dir("data", None);
     }
     if let Some(etcd) = spec.containers.first_mut() {
-        isolate(desired, member, etcd);
+        isolate_etcd(desired, member, etcd);
     }
     spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()).for_each(lower_requests);
     if let Some(store) = from.and_then(|from| from.store.as_ref()) {
@@ -63,7 +63,7 @@ pub(crate) fn canary(desired: &Desired, member: &str, from: Option<&StartFrom>) 
         add_check(&mut pod, desired);
     }
     if from.is_some() {
-        request_disk(&mut pod, desired.database_bytes, COPIES);
+        request_disk(&mut pod, desired.database_bytes, DATABASE_COPIES);
         keep_node(&mut pod);
     }
     pod
@@ -99,12 +99,12 @@ pub fn with_resources_of_member(desired: &Desired, trial: &Value) -> Value {
         }
         guard::share_resources_of_etcd(&mut pod.spec);
         if pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(names::START_FROM)) {
-            request_disk(pod, desired.database_bytes, COPIES);
+            request_disk(pod, desired.database_bytes, DATABASE_COPIES);
         }
     })
 }
 
-fn isolate(desired: &Desired, member: &str, etcd: &mut Container) {
+fn isolate_etcd(desired: &Desired, member: &str, etcd: &mut Container) {
     // Of a flag that is given twice, etcd takes the last value.
     etcd.command.get_or_insert_default().extend(with_gateway(desired, alone(desired.tls(), member)));
     let environment = etcd.env.get_or_insert_default();
@@ -119,7 +119,9 @@ fn isolate(desired: &Desired, member: &str, etcd: &mut Container) {
 /// Without requests, Kubernetes would take the limits for them.
 fn lower_requests(container: &mut Container) {
     if let Some(own) = container.resources.as_mut().filter(|own| **own != ResourceRequirements::default()) {
-        own.requests.get_or_insert_default().extend(resources(&SMALL, &[]).requests.into_iter().flatten());
+        own.requests
+            .get_or_insert_default()
+            .extend(resource_requirements(&SMALL, &[]).requests.into_iter().flatten());
     }
 }
 
@@ -188,7 +190,7 @@ mod tests {
         let desired = desired(&json!({"placement": {"affinity": affinity}}), "quorate:v0.1.0");
         let mut wanted = serde_json::from_value(json!({"affinity": affinity})).unwrap();
         desired.installation.apply_to(&mut wanted);
-        assert_eq!(canary(&desired, "main-0", None).spec.affinity, wanted.affinity);
+        assert_eq!(canary_pod(&desired, "main-0", None).spec.affinity, wanted.affinity);
     }
 
     /// A member's Pod is told no version, so that it stays as it is.

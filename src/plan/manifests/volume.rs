@@ -14,7 +14,7 @@ use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
 use crate::observed::member_volume::{Intent, Volume, VolumeState, access_mode, asked_of};
-use crate::observed::own_keys::{Section, removal};
+use crate::observed::own_keys::{Section, removal_patch};
 
 /// Special properties of a new volume.
 #[derive(Default)]
@@ -87,7 +87,7 @@ pub(crate) fn without_former_metadata(inputs: Inputs, member: &str, volume: &Vol
         Section::Annotations => !annotations.contains_key(key.as_str()),
         Section::Data => false,
     });
-    removal(member, &volume.resource_version, &former)
+    removal_patch(member, &volume.resource_version, &former)
 }
 
 /// The merge patch that records the number of the next member on a volume.

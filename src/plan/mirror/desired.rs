@@ -8,7 +8,7 @@ use quorate_api::mirror::{EtcdMirror, EtcdMirrorSpec, MirrorSite, RequestsDone, 
 use quorate_report::mirror::config::{ActiveSite, Fence, Requests};
 
 use super::observed::MirrorOutline;
-use super::self_heal::{committed, is_reverted};
+use super::self_heal::{committed_override, is_reverted};
 use super::writers::{is_left_over, stopped};
 use crate::desired::InvalidSpec;
 use crate::installation::Installation;
@@ -104,7 +104,7 @@ impl Desired {
             last_active: object.status.as_ref().and_then(|status| {
                 Some(ActiveSite { site: status.source.clone()?, term: u64::try_from(status.term?).ok()? })
             }),
-            done: done(object),
+            done: finished_requests(object),
             requests: Requests { verify: asked(names::VERIFY), resync: asked(names::RESYNC) },
             deleting: object.metadata.deletion_timestamp.is_some(),
             installation: installation.clone(),
@@ -138,7 +138,7 @@ pub(super) fn invalid_duration(spec: &EtcdMirrorSpec) -> Option<InvalidSpec> {
 
 /// The requests that are done. An earlier release kept no record: if the mirror has run with it, all requests count as
 /// done.
-fn done(object: &EtcdMirror) -> RequestsDone {
+fn finished_requests(object: &EtcdMirror) -> RequestsDone {
     let status = object.status.clone().unwrap_or_default();
     let asked =
         |annotation: &str| object.annotations().get(annotation).cloned().filter(|_| status.term.is_some());
@@ -147,5 +147,5 @@ fn done(object: &EtcdMirror) -> RequestsDone {
         resync: asked(names::RESYNC),
         ..RequestsDone::default()
     });
-    RequestsDone { committed: committed(object).or(done.committed), ..done }
+    RequestsDone { committed: committed_override(object).or(done.committed), ..done }
 }

@@ -6,9 +6,11 @@ use quorate_api::mirror::{EtcdMirrorStatus, PatternStatus};
 use quorate_api::reason::Reason;
 use quorate_report::mirror::status::{AgentPhase, AgentStatus};
 
-use super::readiness::checked;
+use super::readiness::checked_by_agent;
 use super::reason::api_reason;
-use super::status::{activity, count, new_statement, numbers, pattern_warning, phase_name, set_summary};
+use super::status::{
+    agent_activity, fill_numbers, new_statement, pattern_warning, phase_name, set_summary, to_status_count,
+};
 
 /// A file has no objective for the lag. This is the default of an EtcdMirror, and the limit of the alert for hosts.
 const LAG_OBJECTIVE_SECONDS: f64 = 60.0;
@@ -16,21 +18,21 @@ const LAG_OBJECTIVE_SECONDS: f64 = 60.0;
 /// The status that the agent's answer amounts to.
 pub fn status(agent: &AgentStatus, now: Timestamp) -> EtcdMirrorStatus {
     let mut status = EtcdMirrorStatus { source: agent.active.clone(), ..EtcdMirrorStatus::default() };
-    numbers(&mut status, agent, now);
+    fill_numbers(&mut status, agent, now);
     if let Some(source) = &agent.active {
         status.target = agent.sites.iter().map(|site| site.name.clone()).find(|name| name != source);
     }
     let pattern = |(pattern, keys): (&String, &u64)| PatternStatus {
         pattern: pattern.clone(),
-        keys: Some(count(*keys)),
+        keys: Some(to_status_count(*keys)),
         warning: pattern_warning(pattern),
     };
     status.ignored = agent.ignored.iter().map(pattern).collect();
-    let stalled = stalled(agent);
+    let stalled = stalled_condition(agent);
     let stands = stalled.is_some() && !agent.phase.copies();
     status.phase = Some(if stands { "Stalled" } else { phase_name(agent.phase) }.to_owned());
     let statements: Vec<Statement> =
-        [stalled, Some(ready_or_paused(agent)), mismatch(agent), switchover(agent)]
+        [stalled, Some(ready_or_paused(agent)), mismatch_condition(agent), switchover_condition(agent)]
             .into_iter()
             .flatten()
             .collect();
@@ -39,7 +41,7 @@ pub fn status(agent: &AgentStatus, now: Timestamp) -> EtcdMirrorStatus {
     status
 }
 
-fn stalled(agent: &AgentStatus) -> Option<Statement> {
+fn stalled_condition(agent: &AgentStatus) -> Option<Statement> {
     if let Some(problem) = agent.problem.as_ref().filter(|problem| !problem.reason.may_pass()) {
         return Some(new_statement(STALLED, true, api_reason(problem.reason), problem.message.clone()));
     }
@@ -60,7 +62,7 @@ fn ready_or_paused(agent: &AgentStatus) -> Statement {
     {
         return new_statement(READY, false, api_reason(problem.reason), problem.message.clone());
     }
-    let (reason, message) = match activity(agent.phase) {
+    let (reason, message) = match agent_activity(agent.phase) {
         Some(activity) => activity,
         None if agent.lag_seconds.is_some_and(|lag| lag > LAG_OBJECTIVE_SECONDS) => (
             Reason::LagHigh,
@@ -71,7 +73,7 @@ fn ready_or_paused(agent: &AgentStatus) -> Statement {
     new_statement(READY, reason == Reason::Healthy, reason, message.to_owned())
 }
 
-fn mismatch(agent: &AgentStatus) -> Option<Statement> {
+fn mismatch_condition(agent: &AgentStatus) -> Option<Statement> {
     let message = "The sites differed when they were last compared. Find the client that writes to the target; then write \
                    requests: {resync: WORD} into the agent's file.";
     (agent.verification.as_ref()?.mismatched() > 0)
@@ -79,10 +81,13 @@ fn mismatch(agent: &AgentStatus) -> Option<Statement> {
 }
 
 /// The agent's last check says nothing about a mirror that has stopped since.
-fn switchover(agent: &AgentStatus) -> Option<Statement> {
+fn switchover_condition(agent: &AgentStatus) -> Option<Statement> {
     if agent.phase != AgentPhase::Streaming {
         return None;
     }
     let message = "The last check found nothing that would refuse a switchover.".to_owned();
-    Some(checked(agent.readiness.as_ref()?, new_statement(SWITCHOVER_READY, true, Reason::Healthy, message)))
+    Some(checked_by_agent(
+        agent.readiness.as_ref()?,
+        new_statement(SWITCHOVER_READY, true, Reason::Healthy, message),
+    ))
 }

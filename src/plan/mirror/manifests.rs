@@ -12,9 +12,10 @@ use serde_json::{Map, Value, json};
 use super::desired::Desired;
 use super::observed::Fields;
 use crate::manifests::base::{
-    self, COMPONENT, PodManifest, if_any, port, probe, read_only_mount, secret_volume, volume,
+    self, COMPONENT, PodManifest, container_port, http_probe, if_any, read_only_mount, secret_volume,
+    volume_without_source,
 };
-use crate::manifests::common::{self, controller, sealed, strings};
+use crate::manifests::common::{self, controller, sealed, string_map};
 use crate::names;
 
 /// Port of an agent's `/status`, `/metrics`, `/livez` and `/readyz`.
@@ -45,28 +46,28 @@ pub fn deployment(desired: &Desired, mounts: &[Mount], replicas: i32) -> Value {
     sealed(json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": metadata(desired, &names::agent(&desired.name)),
+        "metadata": mirror_metadata(desired, &names::agent(&desired.name)),
         "spec": {
             "replicas": replicas,
             // Two agents never run at once: the new one starts after the old one has ended.
             "strategy": {"type": "Recreate"},
             "revisionHistoryLimit": 1,
             "selector": {"matchLabels": {names::MIRROR: desired.name, names::MIRROR_UID: desired.uid}},
-            "template": pod(desired, mounts),
+            "template": agent_pod(desired, mounts),
         },
     }))
 }
 
-fn pod(desired: &Desired, mounts: &[Mount]) -> PodManifest {
+fn agent_pod(desired: &Desired, mounts: &[Mount]) -> PodManifest {
     let template = desired.spec.agent.pod_template.clone().unwrap_or_default();
     let file =
         ConfigMapVolumeSource { name: names::agent(&desired.name), ..ConfigMapVolumeSource::default() };
-    let file = Volume { config_map: Some(file), ..volume("config") };
+    let file = Volume { config_map: Some(file), ..volume_without_source("config") };
     let secrets = mounts.iter().map(|mount| secret_volume(&mount.volume, &mount.secret));
     let general = base::of_installation(&desired.installation);
     let spec = PodSpec {
         termination_grace_period_seconds: Some(GRACE_SECONDS),
-        containers: vec![container(desired, mounts)],
+        containers: vec![agent_container(desired, mounts)],
         volumes: Some(std::iter::once(file).chain(secrets).collect()),
         node_selector: Some(template.node_selector),
         tolerations: if_any(&template.tolerations),
@@ -80,22 +81,22 @@ fn pod(desired: &Desired, mounts: &[Mount]) -> PodManifest {
         annotations: if_any(&user.annotations),
         ..ObjectMeta::default()
     };
-    let mut pod = PodManifest { metadata, spec: base::finished(&desired.installation, spec) };
-    pod.label(labels(desired));
-    pod.label(strings([(COMPONENT, "mirror-agent")]));
+    let mut pod = PodManifest { metadata, spec: base::add_unhashed_fields(&desired.installation, spec) };
+    pod.label(mirror_labels(desired));
+    pod.label(string_map([(COMPONENT, "mirror-agent")]));
     pod
 }
 
-fn container(desired: &Desired, mounts: &[Mount]) -> Container {
+fn agent_container(desired: &Desired, mounts: &[Mount]) -> Container {
     let secrets = mounts.iter().map(|mount| read_only_mount(&mount.volume, &mount.folder));
     Container {
         args: Some(vec!["mirror".to_owned(), "--config".to_owned(), format!("{CONFIG_DIR}/{CONFIG_FILE}")]),
-        ports: Some(vec![port("http", AGENT_PORT)]),
-        liveness_probe: Some(probe("/livez", AGENT_PORT, 10, Some(3))),
-        readiness_probe: Some(probe("/readyz", AGENT_PORT, 2, Some(1))),
+        ports: Some(vec![container_port("http", AGENT_PORT)]),
+        liveness_probe: Some(http_probe("/livez", AGENT_PORT, 10, Some(3))),
+        readiness_probe: Some(http_probe("/readyz", AGENT_PORT, 2, Some(1))),
         resources: Some(desired.spec.agent.resources.clone()),
         volume_mounts: Some(std::iter::once(read_only_mount("config", CONFIG_DIR)).chain(secrets).collect()),
-        ..base::container("agent", &desired.installation.image)
+        ..base::restricted_container("agent", &desired.installation.image)
     }
 }
 
@@ -106,7 +107,7 @@ pub fn config_map(desired: &Desired, name: &str, data: &[(&str, String)]) -> Val
     sealed(json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": metadata(desired, name),
+        "metadata": mirror_metadata(desired, name),
         "data": data,
     }))
 }
@@ -118,7 +119,7 @@ pub fn secret_copy(desired: &Desired, name: &str, fields: &Fields) -> Value {
     let mut secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": metadata(desired, name),
+        "metadata": mirror_metadata(desired, name),
         "type": "Opaque",
     });
     // The apiserver does not store an empty field.
@@ -129,15 +130,15 @@ pub fn secret_copy(desired: &Desired, name: &str, fields: &Fields) -> Value {
 }
 
 /// Labels of all objects.
-fn labels(desired: &Desired) -> BTreeMap<String, String> {
+fn mirror_labels(desired: &Desired) -> BTreeMap<String, String> {
     common::labels("quorate", (names::MIRROR, &desired.name), (names::MIRROR_UID, &desired.uid))
 }
 
-fn metadata(desired: &Desired, name: &str) -> Value {
+fn mirror_metadata(desired: &Desired, name: &str) -> Value {
     json!({
         "name": name,
         "namespace": desired.namespace,
-        "labels": labels(desired),
+        "labels": mirror_labels(desired),
         "ownerReferences": common::owner::<EtcdMirror>(&desired.name, &desired.uid),
     })
 }

@@ -203,12 +203,12 @@ impl AgentPod {
             unschedulable: unschedulable.map(|condition| condition.message.unwrap_or_default()),
             waits_since: member_pod::waits_since(pod),
             waiting,
-            last_exit: ended(&state).or_else(|| ended(&last)),
+            last_exit: describe_termination(&state).or_else(|| describe_termination(&last)),
         }
     }
 }
 
-fn ended(state: &ContainerState) -> Option<String> {
+fn describe_termination(state: &ContainerState) -> Option<String> {
     let ended = state.terminated.as_ref()?;
     let log = ended.message.clone().unwrap_or_default();
     let log = log.trim().lines().last().unwrap_or_default().trim_end_matches('.');

@@ -29,7 +29,7 @@ pub fn conflict(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Confli
     let older: Vec<&MirrorOutline> =
         others.iter().filter(|other| is_older(other, pair) && !is_twin(other, pair)).collect();
     same_cluster(pair)
-        .or_else(|| claimed(pair, &older))
+        .or_else(|| find_older_claim(pair, &older))
         .or_else(|| same_id(pair, &older))
         .or_else(|| replication_loop(pair, &older))
 }
@@ -47,10 +47,12 @@ fn same_cluster(pair: &MirrorOutline) -> Option<Conflict> {
 }
 
 /// An older mirror writes to the same range.
-fn claimed(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
+fn find_older_claim(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
     let at_odds = |other: &&&MirrorOutline| {
-        let theirs: Vec<(Range, Range)> = legs(other);
-        legs(pair).iter().any(|(_, ours)| theirs.iter().any(|(_, theirs)| meet(ours, theirs)))
+        let theirs: Vec<(Range, Range)> = mapped_ranges(other);
+        mapped_ranges(pair)
+            .iter()
+            .any(|(_, ours)| theirs.iter().any(|(_, theirs)| ranges_overlap(ours, theirs)))
     };
     let other = older.iter().find(at_odds)?;
     Some(Conflict {
@@ -84,7 +86,7 @@ fn same_id(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
 /// Older mirrors copy the keys that this one writes back to where this one reads. So the youngest mirror of a circle is
 /// refused, and no other one.
 fn replication_loop(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
-    for (source, target) in legs(pair) {
+    for (source, target) in mapped_ranges(pair) {
         let mut path: Vec<&MirrorOutline> = Vec::new();
         if leads_back(&source, &target, older, &mut path) {
             let names: Vec<String> =
@@ -115,10 +117,10 @@ fn leads_back<'a>(
         if path.iter().any(|used| std::ptr::eq(*used, other)) {
             continue;
         }
-        for (source, target) in legs(other) {
-            let Some(next) = carried(at, &source, &target) else { continue };
+        for (source, target) in mapped_ranges(other) {
+            let Some(next) = target_range(at, &source, &target) else { continue };
             path.push(other);
-            if meet(&next, goal) || leads_back(goal, &next, others, path) {
+            if ranges_overlap(&next, goal) || leads_back(goal, &next, others, path) {
                 return true;
             }
             path.pop();
@@ -128,7 +130,7 @@ fn leads_back<'a>(
 }
 
 /// Source range and target range of each mapping.
-fn legs(pair: &MirrorOutline) -> Vec<(Range<'_>, Range<'_>)> {
+fn mapped_ranges(pair: &MirrorOutline) -> Vec<(Range<'_>, Range<'_>)> {
     let source = pair.sites.iter().find(|place| place.site == pair.active);
     let target = pair.sites.iter().find(|place| place.site != pair.active);
     let (Some(source), Some(target)) = (source, target) else { return Vec::new() };
@@ -147,7 +149,7 @@ fn legs(pair: &MirrorOutline) -> Vec<(Range<'_>, Range<'_>)> {
 }
 
 /// The range that the keys of `range` are copied to by this mapping; `None` if they are not copied.
-fn carried<'a>(range: &Range, source: &Range, target: &Range<'a>) -> Option<Range<'a>> {
+fn target_range<'a>(range: &Range, source: &Range, target: &Range<'a>) -> Option<Range<'a>> {
     if !is_same(range.place, source.place) {
         return None;
     }
@@ -157,7 +159,7 @@ fn carried<'a>(range: &Range, source: &Range, target: &Range<'a>) -> Option<Rang
     Some(Range { place: target.place, prefix: format!("{}{rest}", target.prefix) })
 }
 
-fn meet(one: &Range, other: &Range) -> bool {
+fn ranges_overlap(one: &Range, other: &Range) -> bool {
     is_same(one.place, other.place)
         && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
 }

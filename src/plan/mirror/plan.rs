@@ -126,7 +126,7 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     }
     let (mut inputs, mut gone, mut lacks_consent) = (Vec::new(), None, false);
     for site in &desired.sites {
-        match input(desired, observed, site) {
+        match site_input(desired, observed, site) {
             Ok(input) => inputs.push(input),
             Err(finding) if is_dispensable(desired, observed, &site.name) => {
                 plan.findings.push(finding.of_site_given_up());
@@ -139,8 +139,8 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
             }
         }
     }
-    plan.findings.extend(desired.reverted_to.as_ref().map(|old| reverted(desired, old)));
-    let fence = fence(desired, observed, gone, &mut plan.findings);
+    plan.findings.extend(desired.reverted_to.as_ref().map(|old| reverted_finding(desired, old)));
+    let fence = plan_fence(desired, observed, gone, &mut plan.findings);
     let conflict = conflict(&desired.pair, &observed.others);
     let refused = conflict.is_some() || lacks_consent;
     plan.findings.extend(conflict.map(|conflict| MirrorFinding::stalled(conflict.reason, conflict.message)));
@@ -151,27 +151,27 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     let input = inputs.iter().find(|input| input.site.name == active && !input.service.is_empty());
     if let Some(input) = input.filter(|_| is_known) {
         let input = Some(input).filter(|_| !agent.is_some_and(|agent| agent.withdrawn));
-        want(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
+        ensure_object(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
     }
     for site in &desired.sites {
         if observed.clusters.get(&site.name) == Some(&ClusterSeen::NoConsent) {
-            forget(desired, observed, &mut plan, site);
+            empty_secret_copy(desired, observed, &mut plan, site);
         }
     }
     if refused || desired.spec.state == MirrorState::Stopped {
-        stop(desired, observed, &mut plan);
-        return sorted(plan);
+        stop_agent(desired, observed, &mut plan);
+        return sort_findings(plan);
     }
     let (Ok([first, second]), Some(fence)) = (<[Input; 2]>::try_from(inputs), fence) else {
         // The agent would keep its old file, and with it the site that was given up and has withdrawn its consent.
         if observed.clusters.values().any(|seen| *seen == ClusterSeen::NoConsent) {
-            stop(desired, observed, &mut plan);
+            stop_agent(desired, observed, &mut plan);
         }
-        return sorted(plan);
+        return sort_findings(plan);
     };
     run(desired, observed, &mut plan, [first, second], fence);
     agent_findings(desired, observed, &mut plan);
-    sorted(plan)
+    sort_findings(plan)
 }
 
 /// Whether the agent runs without those parts of a site that are missing, so that it gets the decision to give it up.
@@ -189,7 +189,7 @@ fn is_dispensable(desired: &Desired, observed: &Observed, site: &str) -> bool {
     !answers || agent.failover.as_ref().is_some_and(|failover| failover.site == site)
 }
 
-fn reverted(desired: &Desired, old: &str) -> MirrorFinding {
+fn reverted_finding(desired: &Desired, old: &str) -> MirrorFinding {
     let Desired { namespace, name, spec, .. } = desired;
     let message = format!(
         "spec.active is {old} again, as Git had it before a command switched to {0}. That is no request to switch back, so \
@@ -199,7 +199,7 @@ fn reverted(desired: &Desired, old: &str) -> MirrorFinding {
     MirrorFinding::stalled(Reason::ActiveMismatch, message)
 }
 
-fn sorted(mut plan: Plan) -> Plan {
+fn sort_findings(mut plan: Plan) -> Plan {
     plan.findings.sort_by_key(|finding| (!finding.stalled, finding.message.ends_with(GIVEN_UP)));
     plan
 }
@@ -249,12 +249,12 @@ fn client_role(desired: &Desired, site: &MirrorSite) -> Option<String> {
     Some(names::client_certificate(&cluster.name))
 }
 
-fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
+fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
     match (&site.external, &site.cluster_ref) {
         (Some(external), _) => {
             let tls = user_secrets(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
             let auth = user_secrets(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
-            let (credentials, mounts) = mounted("site", &site.name, tls, auth);
+            let (credentials, mounts) = credential_mounts("site", &site.name, tls, auth);
             Ok(Input {
                 site: Site {
                     name: site.name.clone(),
@@ -273,7 +273,7 @@ fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<In
                     .or_else(|| tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name.to_owned())),
             })
         }
-        (None, Some(_)) => of_cluster(desired, site, formed(desired, observed, site)?),
+        (None, Some(_)) => of_cluster(desired, site, bootstrapped_cluster(desired, observed, site)?),
         (None, None) => {
             let message = format!(
                 "The site {} has neither clusterRef nor external in spec.sites. Nothing is copied. Add one of them.",
@@ -284,7 +284,7 @@ fn input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<In
     }
 }
 
-fn formed<'a>(
+fn bootstrapped_cluster<'a>(
     desired: &Desired,
     observed: &'a Observed,
     site: &MirrorSite,
@@ -331,7 +331,7 @@ fn formed<'a>(
 }
 
 fn waits_for_certificate(cluster: &Cluster) -> Option<MirrorFinding> {
-    Some(MirrorFinding::waiting(Reason::ReconcileError, readiness::uncertified(cluster)?))
+    Some(MirrorFinding::waiting(Reason::ReconcileError, readiness::why_no_certificate(cluster)?))
 }
 
 /// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.
@@ -352,7 +352,7 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
         None => None,
         Some((secret, fields)) => {
             let fields = fields.as_ref().ok_or_else(|| {
-                waits_for_certificate(cluster).unwrap_or_else(|| missing(secret, &site.name))
+                waits_for_certificate(cluster).unwrap_or_else(|| missing_secret_finding(secret, &site.name))
             })?;
             check_tls(secret, &site.name, fields)?;
             let copied = names::site_secret(&desired.name, &site.name);
@@ -363,7 +363,7 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
         }
     };
     let tls_secret = secret.as_ref().map(|(name, fields)| (name.as_str(), *fields));
-    let (credentials, mounts) = mounted("site", &site.name, tls_secret, None);
+    let (credentials, mounts) = credential_mounts("site", &site.name, tls_secret, None);
     Ok(Input {
         site: Site {
             name: site.name.clone(),
@@ -389,12 +389,12 @@ fn user_secrets<'a>(
     check: fn(&str, &str, &Fields) -> Result<(), MirrorFinding>,
 ) -> Result<Named<'a>, MirrorFinding> {
     let Some(SecretRef { name }) = reference else { return Ok(None) };
-    let fields = observed.secrets.get(name).ok_or_else(|| missing(name, &site.name))?;
+    let fields = observed.secrets.get(name).ok_or_else(|| missing_secret_finding(name, &site.name))?;
     check(name, &site.name, fields)?;
     Ok(Some((name, fields)))
 }
 
-fn missing(secret: &str, site: &str) -> MirrorFinding {
+fn missing_secret_finding(secret: &str, site: &str) -> MirrorFinding {
     let message = format!(
         "The Secret {secret} of the site {site} does not exist. The operator checks again every few seconds. Create it, \
          or correct its name in spec."
@@ -417,17 +417,17 @@ fn check_tls(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFind
         (true, true, false) => "has a tls.crt without its tls.key",
         (true, false, true) => "has a tls.key without its tls.crt",
     };
-    Err(incomplete(secret, site, problem))
+    Err(incomplete_secret_finding(secret, site, problem))
 }
 
 fn check_auth(secret: &str, site: &str, fields: &Fields) -> Result<(), MirrorFinding> {
     if fields.has("username") && fields.has("password") {
         return Ok(());
     }
-    Err(incomplete(secret, site, "must have username and password"))
+    Err(incomplete_secret_finding(secret, site, "must have username and password"))
 }
 
-fn incomplete(secret: &str, site: &str, problem: &str) -> MirrorFinding {
+fn incomplete_secret_finding(secret: &str, site: &str, problem: &str) -> MirrorFinding {
     let message = format!(
         "The Secret {secret} of the site {site} {problem}. The operator checks again every few seconds. Add what is \
          missing."
@@ -436,7 +436,7 @@ fn incomplete(secret: &str, site: &str, problem: &str) -> MirrorFinding {
 }
 
 /// Paths of the credentials, and the Secrets to mount for them.
-fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles, Vec<Mount>) {
+fn credential_mounts(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles, Vec<Mount>) {
     let mount = |kind: &str, secret: &str| Mount {
         volume: format!("{use_}-{site}-{kind}"),
         secret: secret.to_owned(),
@@ -458,7 +458,7 @@ fn mounted(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles,
 }
 
 /// The fence, and the Secrets to mount for it; `None` if something is missing. The agent runs without the site `gone`.
-fn fence(
+fn plan_fence(
     desired: &Desired,
     observed: &Observed,
     gone: Option<&MirrorSite>,
@@ -504,13 +504,13 @@ fn root_credentials(
         return Err(MirrorFinding::stalled(Reason::InvalidSpec, message));
     }
     let is_formed = matches!(observed.clusters.get(&site.name), Some(ClusterSeen::Formed(_)));
-    if site.cluster_ref.is_some() && !is_formed && root::explicit(desired, site).is_none() {
+    if site.cluster_ref.is_some() && !is_formed && root::explicit_root_access(desired, site).is_none() {
         return Ok(None);
     }
     let Some(access) = root::access(desired, site) else { return Ok(None) };
     let tls = user_secrets(observed, site, access.tls_secret_ref.as_ref(), check_tls)?;
     let auth = user_secrets(observed, site, access.auth_secret_ref.as_ref(), check_auth)?;
-    Ok(Some(mounted("fence", &site.name, tls, auth)))
+    Ok(Some(credential_mounts("fence", &site.name, tls, auth)))
 }
 
 /// Updates the configuration file and the Deployment.
@@ -523,19 +523,21 @@ fn run(
 ) {
     let mut free = true;
     for (name, fields) in inputs.iter().filter_map(|input| input.copy.as_ref()) {
-        free &= want(desired, observed, plan, ObjectKind::Secret, secret_copy(desired, name, fields));
+        free &=
+            ensure_object(desired, observed, plan, ObjectKind::Secret, secret_copy(desired, name, fields));
     }
     let mounts: Vec<Mount> =
         inputs.iter().flat_map(|input| input.mounts.clone()).chain(root_mounts).collect();
-    let config = config(desired, inputs.map(|input| as_root(desired, fence.as_ref(), input.site)), fence);
+    let config =
+        build_agent_config(desired, inputs.map(|input| as_root(desired, fence.as_ref(), input.site)), fence);
     let text = serde_saphyr::to_string(&config).unwrap_or_default();
     let file = config_map(desired, &names::agent(&desired.name), &[(CONFIG_FILE, text)]);
-    free &= want(desired, observed, plan, ObjectKind::ConfigMap, file);
+    free &= ensure_object(desired, observed, plan, ObjectKind::ConfigMap, file);
     if !free {
         // The agent would use a configuration file or a Secret of another application.
-        return stop(desired, observed, plan);
+        return stop_agent(desired, observed, plan);
     }
-    want(desired, observed, plan, ObjectKind::Deployment, deployment(desired, &mounts, 1));
+    ensure_object(desired, observed, plan, ObjectKind::Deployment, deployment(desired, &mounts, 1));
     hand_over(observed, plan, &config);
     plan.fingerprint = Some(config.fingerprint);
 }
@@ -573,7 +575,7 @@ fn as_root(desired: &Desired, fence: Option<&Fence>, site: Site) -> Site {
 }
 
 /// Stops the agent, if there is one.
-fn stop(desired: &Desired, observed: &Observed, plan: &mut Plan) {
+fn stop_agent(desired: &Desired, observed: &Observed, plan: &mut Plan) {
     let key = (ObjectKind::Deployment, names::agent(&desired.name));
     let Some(agent) = observed.children.get(&key).filter(|agent| is_ours(desired, agent)) else { return };
     if agent.pointer("/spec/replicas").and_then(Value::as_i64) == Some(0) {
@@ -585,20 +587,26 @@ fn stop(desired: &Desired, observed: &Observed, plan: &mut Plan) {
 }
 
 /// Empties the copy of a Secret whose EtcdCluster has withdrawn its consent.
-fn forget(desired: &Desired, observed: &Observed, plan: &mut Plan, site: &MirrorSite) {
+fn empty_secret_copy(desired: &Desired, observed: &Observed, plan: &mut Plan, site: &MirrorSite) {
     let copy = secret_copy(desired, &names::site_secret(&desired.name, &site.name), &Fields::default());
     let found = observed.children.get(&(ObjectKind::Secret, name_of(&copy)));
     if found.is_some_and(|found| is_ours(desired, found)) {
-        want(desired, observed, plan, ObjectKind::Secret, copy);
+        ensure_object(desired, observed, plan, ObjectKind::Secret, copy);
     }
 }
 
 /// Plans to create or change an object if necessary. Returns `false` if its name is that of another owner's object.
-fn want(desired: &Desired, observed: &Observed, plan: &mut Plan, kind: ObjectKind, manifest: Value) -> bool {
+fn ensure_object(
+    desired: &Desired,
+    observed: &Observed,
+    plan: &mut Plan,
+    kind: ObjectKind,
+    manifest: Value,
+) -> bool {
     let name = name_of(&manifest);
     let found = observed.children.get(&(kind, name.clone()));
     if let Some(others) = found.filter(|found| !is_ours(desired, found)) {
-        plan.findings.push(taken(desired, kind, &name, others));
+        plan.findings.push(name_taken_finding(desired, kind, &name, others));
         return false;
     }
     if found.is_none_or(|found| !is_as_sealed(&manifest, found)) {
@@ -607,7 +615,7 @@ fn want(desired: &Desired, observed: &Observed, plan: &mut Plan, kind: ObjectKin
     true
 }
 
-fn taken(desired: &Desired, kind: ObjectKind, name: &str, found: &Value) -> MirrorFinding {
+fn name_taken_finding(desired: &Desired, kind: ObjectKind, name: &str, found: &Value) -> MirrorFinding {
     if is_of_namesake(desired, found) {
         let message = format!(
             "The {kind} {name} belongs to a deleted EtcdMirror of the same name. Kubernetes is deleting it, and the \
@@ -636,7 +644,7 @@ fn active_map(desired: &Desired, input: Option<&Input>) -> Value {
 }
 
 /// The agent's configuration file.
-fn config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>) -> AgentConfig {
+fn build_agent_config(desired: &Desired, sites: [Site; 2], fence: Option<Fence>) -> AgentConfig {
     let spec = &desired.spec;
     let positive = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
     let limits = spec.limits.unwrap_or_default();

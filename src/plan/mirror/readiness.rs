@@ -13,13 +13,13 @@ use super::reason::api_reason;
 use crate::tls::credentials::end_of;
 
 /// A certificate that was copied from another Kubernetes cluster is not renewed with its original.
-const WARNING: SignedDuration = SignedDuration::from_hours(30 * 24);
+const EXPIRY_WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// Begins each of the agent's warnings, which are at the end of the message of SwitchoverReady.
 const WARNING_LEAD: &str = "Warning: ";
 
 /// Whether a change of `spec.active` would switch the sites. `ready` is the condition Ready.
-pub(super) fn switchover(
+pub(super) fn switchover_condition(
     desired: &Desired,
     agent: Option<&AgentStatus>,
     ready: Option<&Statement>,
@@ -54,14 +54,14 @@ pub(super) fn switchover(
         let why = format!(
             "Nothing stops the writers for a switchover: set spec.fence, or use --writers-stopped.{revisions}"
         );
-        return checked(readiness, statement(false, Reason::FenceMissing, why));
+        return checked_by_agent(readiness, statement(false, Reason::FenceMissing, why));
     }
     let message = format!("A change of spec.active would switch the sites.{revisions}");
-    checked(readiness, statement(true, Reason::Healthy, message))
+    checked_by_agent(readiness, statement(true, Reason::Healthy, message))
 }
 
 /// The obstacle that the agent has found, or else `otherwise`; followed by the agent's warnings.
-pub(super) fn checked(readiness: &Readiness, otherwise: Statement) -> Statement {
+pub(super) fn checked_by_agent(readiness: &Readiness, otherwise: Statement) -> Statement {
     let mut statement = match &readiness.obstacle {
         Some(obstacle) => Statement {
             status: false,
@@ -78,7 +78,7 @@ pub(super) fn checked(readiness: &Readiness, otherwise: Statement) -> Statement 
 }
 
 /// The warnings in the condition SwitchoverReady, each beginning with "Warning: ".
-pub fn warnings(status: &EtcdMirrorStatus) -> Vec<String> {
+pub fn switchover_warnings(status: &EtcdMirrorStatus) -> Vec<String> {
     let ready = status.conditions.iter().filter(|condition| condition.type_ == SWITCHOVER_READY);
     let texts = ready.flat_map(|ready| ready.message.split(WARNING_LEAD).skip(1));
     texts.map(|text| format!("{WARNING_LEAD}{}", text.trim_end())).collect()
@@ -98,7 +98,9 @@ pub fn failover_gap(name: &str, spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus
 }
 
 /// Why the mirror gets no new certificate for a cluster.
-pub(super) fn uncertified(Cluster { namespace, name, certificate_failure, .. }: &Cluster) -> Option<String> {
+pub(super) fn why_no_certificate(
+    Cluster { namespace, name, certificate_failure, .. }: &Cluster,
+) -> Option<String> {
     let why = certificate_failure.as_ref()?;
     Some(format!(
         "The mirror's certificate for the EtcdCluster {namespace}/{name} cannot be issued or checked: {why}. An agent that \
@@ -107,10 +109,10 @@ pub(super) fn uncertified(Cluster { namespace, name, certificate_failure, .. }: 
 }
 
 /// Whether a certificate for a cluster cannot be issued, or else when the first one in the Secrets of an external site expires.
-pub(super) fn certificates(desired: &Desired, observed: &Observed) -> Option<Statement> {
+pub(super) fn certificates_condition(desired: &Desired, observed: &Observed) -> Option<Statement> {
     let failure = observed.clusters.values().find_map(|seen| {
         let ClusterSeen::Formed(cluster) = seen else { return None };
-        uncertified(cluster)
+        why_no_certificate(cluster)
     });
     if let Some(message) = failure {
         return Some(Statement {
@@ -131,7 +133,7 @@ pub(super) fn certificates(desired: &Desired, observed: &Observed) -> Option<Sta
     let (end, secret) = ends.min()?;
     let renew = "The agent then cannot reach that site. Put the renewed certificate into the Secret.";
     let (reason, message) = match end.duration_since(observed.now) {
-        left if left > WARNING => {
+        left if left > EXPIRY_WARNING_PERIOD => {
             (Reason::Healthy, format!("The client certificates for external sites are valid until {end}."))
         }
         left if left.is_positive() => (

@@ -10,7 +10,7 @@ use super::observed::{ClusterSeen, Observed};
 use crate::names;
 
 /// The site's entry in `fence.root`.
-pub(super) fn explicit<'a>(desired: &'a Desired, site: &MirrorSite) -> Option<&'a RootAccess> {
+pub(super) fn explicit_root_access<'a>(desired: &'a Desired, site: &MirrorSite) -> Option<&'a RootAccess> {
     desired.spec.fence.as_ref()?.root.iter().find(|root| root.site == site.name)
 }
 
@@ -19,7 +19,7 @@ pub fn access(desired: &Desired, site: &MirrorSite) -> Option<RootAccess> {
     if desired.spec.fence.as_ref()?.mode != FenceMode::Roles {
         return None;
     }
-    if let Some(root) = explicit(desired, site) {
+    if let Some(root) = explicit_root_access(desired, site) {
         return Some(root.clone());
     }
     let (tls_secret_ref, auth_secret_ref) = match (&site.external, &site.cluster_ref) {
@@ -39,7 +39,7 @@ pub fn access(desired: &Desired, site: &MirrorSite) -> Option<RootAccess> {
 
 /// Why a site needs the entry in `fence.root` that it lacks, and what to write there.
 pub(super) fn missing_entry(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Option<String> {
-    if explicit(desired, site).is_some() {
+    if explicit_root_access(desired, site).is_some() {
         return None;
     }
     let (why, secret) = match (access(desired, site), observed.clusters.get(&site.name)) {

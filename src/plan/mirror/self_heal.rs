@@ -7,13 +7,13 @@ use kube::ResourceExt;
 use quorate_api::mirror::EtcdMirror;
 use serde_json::Value;
 
-use super::writers::{ACTIVE, COMMAND, entries};
+use super::writers::{ACTIVE, COMMAND, managed_field_entries};
 
 /// Annotation on an EtcdMirror: the `active` that Git had when `mirror switch` overrode it, as `SITE in generation N`.
 pub const GIT_HAS: &str = "quorate.dev/git-has";
 
 /// The annotation's value. The generation tells one override from the next.
-pub fn overridden(active: &str, generation: i64) -> String {
+pub fn override_annotation(active: &str, generation: i64) -> String {
     format!("{active} in generation {generation}")
 }
 
@@ -26,7 +26,7 @@ pub fn git_has(object: &EtcdMirror) -> Option<&str> {
 }
 
 /// The annotation's value, if Git has the site that the command has chosen.
-pub fn committed(object: &EtcdMirror) -> Option<String> {
+pub fn committed_override(object: &EtcdMirror) -> Option<String> {
     let old = git_has(object)?;
     // A client-side apply that changes no field is not recorded as an owner.
     let file = object.annotations().get("kubectl.kubernetes.io/last-applied-configuration");
@@ -48,7 +48,9 @@ pub fn is_reverted(object: &EtcdMirror) -> bool {
 }
 
 fn is_written_by_others(object: &EtcdMirror) -> bool {
-    entries(object).iter().any(|entry| entry.pointer(ACTIVE).is_some() && entry["manager"] != COMMAND)
+    managed_field_entries(object)
+        .iter()
+        .any(|entry| entry.pointer(ACTIVE).is_some() && entry["manager"] != COMMAND)
 }
 
 #[cfg(test)]
@@ -60,7 +62,8 @@ mod tests {
     fn mirror(active: &str, owners: &[&str], status: &Value) -> EtcdMirror {
         let entry = |manager| json!({"manager": manager, "fieldsV1": {"f:spec": {"f:active": {}}}});
         let entries: Vec<Value> = owners.iter().map(entry).collect();
-        let metadata = json!({"annotations": {GIT_HAS: overridden("south", 3)}, "managedFields": entries});
+        let metadata =
+            json!({"annotations": {GIT_HAS: override_annotation("south", 3)}, "managedFields": entries});
         let object = json!({"metadata": metadata, "spec": {"active": active, "sites": []}, "status": status});
         serde_json::from_value(object).unwrap()
     }
@@ -71,12 +74,12 @@ mod tests {
         assert!(is_reverted(&mirror("south", &[git], &switched)));
         assert!(!is_reverted(&mirror("south", &[COMMAND], &switched)), "a user has switched back");
         assert!(!is_reverted(&mirror("south", &[git], &json!({"source": "south"}))), "it cancels the switch");
-        assert_eq!(committed(&mirror("north", &[COMMAND], &switched)), None);
-        assert_eq!(committed(&mirror("south", &[git], &switched)), None);
+        assert_eq!(committed_override(&mirror("north", &[COMMAND], &switched)), None);
+        assert_eq!(committed_override(&mirror("south", &[git], &switched)), None);
         let mut failover = mirror("south", &[git], &switched);
         failover.spec.gives_up = serde_json::from_value(json!({"site": "north", "term": 2})).unwrap();
         assert!(!is_reverted(&failover));
-        let done = committed(&mirror("north", &[COMMAND, git], &switched)).unwrap();
+        let done = committed_override(&mirror("north", &[COMMAND, git], &switched)).unwrap();
         let status = json!({"source": "north", "requestsDone": {"committed": done}});
         assert!(!is_reverted(&mirror("south", &[git], &status)));
     }

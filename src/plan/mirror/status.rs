@@ -49,24 +49,29 @@ pub fn status(
     status.target = Some(desired.other(&source).name.clone());
     status.source = Some(source);
     status.agent = observed.pods.iter().find(|(_, pod)| pod.running).map(|(name, _)| name.clone());
-    if let Some(agent) = answered(observed) {
-        numbers(&mut status, agent, now);
+    if let Some(agent) = any_agent_answer(observed) {
+        fill_numbers(&mut status, agent, now);
     }
     let failover_gap = readiness::failover_gap(&desired.name, &desired.spec, &status);
-    let inputs = StatusInputs { desired, observed, plan, agent: answer(observed, plan), failover_gap };
+    let inputs =
+        StatusInputs { desired, observed, plan, agent: current_agent_answer(observed, plan), failover_gap };
     status.phase = Some(inputs.phase().to_owned());
-    status.ignored = ignored(desired, before, answered(observed));
+    status.ignored = pattern_statuses(desired, before, any_agent_answer(observed));
     let agreed = inputs.agent.and_then(|agent| agent.agreed_term(&desired.spec.active));
     status.agreed_term = agreed.and_then(|term| i64::try_from(term).ok()).or(status.agreed_term);
-    status.requests_done = Some(done(&status, desired, answered(observed)));
-    let statements = statements(before, &inputs);
+    status.requests_done = Some(finished_requests(&status, desired, any_agent_answer(observed)));
+    let statements = all_conditions(before, &inputs);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
     set_summary(&mut status, &statements);
     status
 }
 
 /// The requests that are done. `status` has the active site.
-fn done(status: &EtcdMirrorStatus, desired: &Desired, agent: Option<&AgentStatus>) -> RequestsDone {
+fn finished_requests(
+    status: &EtcdMirrorStatus,
+    desired: &Desired,
+    agent: Option<&AgentStatus>,
+) -> RequestsDone {
     let RequestsDone { verify, resync, writers_stopped, committed } = desired.done.clone();
     let by_agent = agent.map(|agent| agent.done.clone()).unwrap_or_default();
     let is_active = status.term.is_some() && status.source.as_ref() == Some(&desired.spec.active);
@@ -79,12 +84,19 @@ fn done(status: &EtcdMirrorStatus, desired: &Desired, agent: Option<&AgentStatus
 }
 
 /// What each pattern matches. The last count stays until the agent has a new one.
-fn ignored(desired: &Desired, before: &EtcdMirrorStatus, agent: Option<&AgentStatus>) -> Vec<PatternStatus> {
+fn pattern_statuses(
+    desired: &Desired,
+    before: &EtcdMirrorStatus,
+    agent: Option<&AgentStatus>,
+) -> Vec<PatternStatus> {
     let status = |pattern: &String| {
         let earlier = || before.ignored.iter().find(|earlier| earlier.pattern == *pattern)?.keys;
         PatternStatus {
             pattern: pattern.clone(),
-            keys: agent.and_then(|agent| agent.ignored.get(pattern).copied()).map(count).or_else(earlier),
+            keys: agent
+                .and_then(|agent| agent.ignored.get(pattern).copied())
+                .map(to_status_count)
+                .or_else(earlier),
             warning: pattern_warning(pattern),
         }
     };
@@ -139,17 +151,17 @@ pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timesta
 }
 
 /// The agent's answer, whichever configuration file it uses.
-fn answered(observed: &Observed) -> Option<&AgentStatus> {
+fn any_agent_answer(observed: &Observed) -> Option<&AgentStatus> {
     observed.answer.as_ref()?.as_ref().ok()
 }
 
 /// The agent's answer, if it uses the current configuration file.
-fn answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a AgentStatus> {
-    answered(observed).filter(|agent| plan.fingerprint.as_ref() == Some(&agent.fingerprint))
+fn current_agent_answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a AgentStatus> {
+    any_agent_answer(observed).filter(|agent| plan.fingerprint.as_ref() == Some(&agent.fingerprint))
 }
 
-pub(super) fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
-    if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != count(term))) {
+pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
+    if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != to_status_count(term))) {
         // They were of the other site.
         (status.checkpoint, status.revision_gap) = (None, None);
     }
@@ -159,8 +171,8 @@ pub(super) fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: T
     status.failover = agent.failover.as_ref().map(gives_up);
     status.term = agent.term.and_then(|term| i64::try_from(term).ok()).or(status.term);
     status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
-    status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(age) });
-    status.synced = synced(agent).or_else(|| status.synced.take());
+    status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(format_age) });
+    status.synced = last_sync_time(agent).or_else(|| status.synced.take());
     if target_differs(agent) {
         // The target has no state of the source, and earlier numbers were of another target or of other keys.
         (status.checkpoint, status.lag, status.synced) = (None, None, None);
@@ -168,22 +180,22 @@ pub(super) fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: T
     if let Some(resync) = &agent.last_resync {
         status.last_resync = Some(ResyncStatus {
             reason: resync.reason.clone(),
-            puts: count(resync.puts),
-            deletes: count(resync.deletes),
+            puts: to_status_count(resync.puts),
+            deletes: to_status_count(resync.deletes),
             time: resync.time.to_string(),
         });
     }
     status.plan = agent.plan.as_ref().map(|plan| PlanStatus {
         hash: plan.hash.clone(),
-        adds: count(plan.adds),
-        overwrites: count(plan.overwrites),
-        deletes: count(plan.deletes),
+        adds: to_status_count(plan.adds),
+        overwrites: to_status_count(plan.overwrites),
+        deletes: to_status_count(plan.deletes),
     });
     if let Some(verification) = &agent.verification {
-        status.verification = Some(verified(verification));
+        status.verification = Some(verification_status(verification));
     }
     if let Some(switch) = &agent.switch {
-        status.switch = Some(switched(status.switch.take(), switch, agent.started_at));
+        status.switch = Some(switchover_status(status.switch.take(), switch, agent.started_at));
     }
     // A switch that the other agent of a pair has reversed since is no longer the last one.
     status.switch.take_if(|switch| {
@@ -204,7 +216,7 @@ pub(super) fn numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: T
 fn gives_up(failover: &quorate_report::mirror::config::GivesUp) -> GivesUp {
     GivesUp {
         site: failover.site.clone(),
-        term: count(failover.term),
+        term: to_status_count(failover.term),
         attempt: i32::try_from(failover.attempt).ok().filter(|attempt| *attempt > 1),
         unfinished_scan: failover.unfinished_scan,
     }
@@ -214,12 +226,12 @@ fn target_differs(agent: &AgentStatus) -> bool {
     agent.problem.as_ref().is_some_and(|problem| problem.reason == ProblemReason::TargetDiffers)
 }
 
-pub(super) fn count(number: u64) -> i64 {
+pub(super) fn to_status_count(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 /// Formats seconds like Go's durations. A very short lag is `0s`, so that an idle mirror causes no writes.
-fn age(seconds: f64) -> String {
+fn format_age(seconds: f64) -> String {
     if seconds < NO_LAG_SECONDS {
         return "0s".to_owned();
     }
@@ -232,7 +244,7 @@ fn age(seconds: f64) -> String {
     }
 }
 
-fn synced(agent: &AgentStatus) -> Option<String> {
+fn last_sync_time(agent: &AgentStatus) -> Option<String> {
     if let Some(scan) = agent.scan {
         let done = scan.done.min(scan.total).saturating_mul(100).checked_div(scan.total).unwrap_or(0);
         return Some(format!("{done} %"));
@@ -240,20 +252,24 @@ fn synced(agent: &AgentStatus) -> Option<String> {
     agent.keys.map(|keys| counted(keys, "key"))
 }
 
-fn verified(verification: &Verification) -> VerificationStatus {
+fn verification_status(verification: &Verification) -> VerificationStatus {
     VerificationStatus {
         time: verification.time.to_string(),
         revision: verification.revision,
-        keys: count(verification.keys),
-        missing: count(verification.missing),
-        extra: count(verification.extra),
-        different: count(verification.different),
+        keys: to_status_count(verification.keys),
+        missing: to_status_count(verification.missing),
+        extra: to_status_count(verification.extra),
+        different: to_status_count(verification.different),
     }
 }
 
 /// The status of a switch. If an agent ended during the switch, its steps are kept before those of the agent that
 /// continues it.
-fn switched(before: Option<SwitchStatus>, switch: &Switch, started: Option<Timestamp>) -> SwitchStatus {
+fn switchover_status(
+    before: Option<SwitchStatus>,
+    switch: &Switch,
+    started: Option<Timestamp>,
+) -> SwitchStatus {
     let same = |before: &SwitchStatus| {
         before.finished_at.is_none() && before.from == switch.from && before.to == switch.to
     };
@@ -430,40 +446,40 @@ pub(super) fn new_statement(type_: &'static str, status: bool, reason: Reason, m
     Statement { type_, status, reason, message }
 }
 
-fn statements(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
+fn all_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
     let mut statements = Vec::new();
     match inputs.desired.spec.state {
         // A paused or stopped mirror has no condition Ready, so that tools do not wait for it without end.
         MirrorState::Paused | MirrorState::Stopped => {}
-        MirrorState::Running => statements.push(ready(inputs)),
+        MirrorState::Running => statements.push(ready_condition(inputs)),
     }
     statements.extend(initial_sync(before, inputs));
     statements.extend(in_sync(inputs));
-    statements.extend(reachable(before, inputs));
-    statements.extend(comparison(before, inputs));
-    statements.extend(history(inputs));
+    statements.extend(reachable_conditions(before, inputs));
+    statements.extend(comparison_condition(before, inputs));
+    statements.extend(history_condition(inputs));
     let ready = statements.iter().find(|statement| statement.type_ == READY);
-    statements.push(readiness::switchover(inputs.desired, inputs.agent, ready));
-    statements.extend(readiness::certificates(inputs.desired, inputs.observed));
-    statements.extend(progress(inputs, &statements));
+    statements.push(readiness::switchover_condition(inputs.desired, inputs.agent, ready));
+    statements.extend(readiness::certificates_condition(inputs.desired, inputs.observed));
+    statements.extend(progress_condition(inputs, &statements));
     statements
 }
 
-fn ready(inputs: &StatusInputs) -> Statement {
+fn ready_condition(inputs: &StatusInputs) -> Statement {
     if let Some((reason, message)) = inputs.standing() {
         return new_statement(READY, false, reason, message);
     }
     let Some(agent) = inputs.agent else {
         return new_statement(READY, false, Reason::AgentStarting, "The agent is starting.".to_owned());
     };
-    match activity(agent.phase) {
+    match agent_activity(agent.phase) {
         Some((reason, message)) => new_statement(READY, false, reason, message.to_owned()),
-        None => streaming(inputs),
+        None => streaming_condition(inputs),
     }
 }
 
 /// What an agent without a problem does instead of streaming.
-pub(super) fn activity(phase: AgentPhase) -> Option<(Reason, &'static str)> {
+pub(super) fn agent_activity(phase: AgentPhase) -> Option<(Reason, &'static str)> {
     Some(match phase {
         AgentPhase::Starting | AgentPhase::Stopped => {
             (Reason::AgentStarting, "The agent is reading its records in etcd.")
@@ -479,7 +495,7 @@ pub(super) fn activity(phase: AgentPhase) -> Option<(Reason, &'static str)> {
 }
 
 /// The message has no changing numbers, which would cause a write for every change.
-fn streaming(inputs: &StatusInputs) -> Statement {
+fn streaming_condition(inputs: &StatusInputs) -> Statement {
     let objective = inputs.objective();
     if inputs.in_time() == Some(false) {
         let message = format!(
@@ -509,11 +525,11 @@ fn initial_sync(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Stat
                 agent.phase,
                 AgentPhase::InitialSync | AgentPhase::Streaming | AgentPhase::Resyncing
             );
-            kept(before, INITIAL_SYNC_COMPLETE).filter(|_| !reads).or_else(|| {
+            previous_condition(before, INITIAL_SYNC_COMPLETE).filter(|_| !reads).or_else(|| {
                 Some(new_statement(INITIAL_SYNC_COMPLETE, false, Reason::InitialSync, message.to_owned()))
             })
         }
-        None => kept(before, INITIAL_SYNC_COMPLETE),
+        None => previous_condition(before, INITIAL_SYNC_COMPLETE),
     }
 }
 
@@ -526,11 +542,11 @@ fn in_sync(inputs: &StatusInputs) -> Option<Statement> {
     })
 }
 
-fn reachable(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
+fn reachable_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement> {
     let Some(agent) = inputs.agent.filter(|agent| !agent.sites.is_empty()) else {
         return [SOURCE_REACHABLE, TARGET_REACHABLE]
             .into_iter()
-            .filter_map(|type_| kept(before, type_))
+            .filter_map(|type_| previous_condition(before, type_))
             .collect();
     };
     let source = agent.active.as_ref().unwrap_or(&inputs.desired.spec.active);
@@ -557,14 +573,14 @@ fn reachable(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<Statement>
     sides
 }
 
-fn comparison(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
-    let Some(agent) = inputs.agent else { return kept(before, VERIFIED) };
+fn comparison_condition(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statement> {
+    let Some(agent) = inputs.agent else { return previous_condition(before, VERIFIED) };
     if agent.observes {
         // The agent that copies compares.
         return None;
     }
     let Some(last) = &agent.verification else {
-        return kept(before, VERIFIED).or_else(|| {
+        return previous_condition(before, VERIFIED).or_else(|| {
             let message = format!(
                 "The sites have not been compared yet. To do so: kubectl quorate mirror verify {}.",
                 inputs.desired.name
@@ -592,7 +608,7 @@ fn comparison(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Statem
     })
 }
 
-fn history(inputs: &StatusInputs) -> Option<Statement> {
+fn history_condition(inputs: &StatusInputs) -> Option<Statement> {
     let margin = inputs.agent?.history_margin?;
     (margin < SAFE_HISTORY).then(|| {
         let message = "More than half of the source's history behind the checkpoint is compacted: after the next \
@@ -603,7 +619,7 @@ fn history(inputs: &StatusInputs) -> Option<Statement> {
 }
 
 /// At most one of Paused, Stalled and Reconciling, each only while it is true, as kstatus expects.
-fn progress(inputs: &StatusInputs, statements: &[Statement]) -> Option<Statement> {
+fn progress_condition(inputs: &StatusInputs, statements: &[Statement]) -> Option<Statement> {
     if let Some((reason, message)) = inputs.stalled() {
         return Some(new_statement(STALLED, true, reason, message));
     }
@@ -623,7 +639,7 @@ fn progress(inputs: &StatusInputs, statements: &[Statement]) -> Option<Statement
 }
 
 /// The earlier condition, while nothing newer is known.
-fn kept(before: &EtcdMirrorStatus, type_: &'static str) -> Option<Statement> {
+fn previous_condition(before: &EtcdMirrorStatus, type_: &'static str) -> Option<Statement> {
     let condition = before.conditions.iter().find(|condition| condition.type_ == type_)?;
     Some(new_statement(
         type_,
@@ -635,12 +651,12 @@ fn kept(before: &EtcdMirrorStatus, type_: &'static str) -> Option<Statement> {
 
 /// Sets the summary, and its first word as the reason.
 pub(super) fn set_summary(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
-    let (reason, summary) = condition::headline(worst(statements));
+    let (reason, summary) = condition::headline(worst_condition(statements));
     (status.reason, status.summary) = (Some(reason), Some(summary));
 }
 
 /// The most serious statement, if there is a problem.
-fn worst(statements: &[Statement]) -> Option<&Statement> {
+fn worst_condition(statements: &[Statement]) -> Option<&Statement> {
     let of = |type_: &str| statements.iter().find(|statement| statement.type_ == type_);
     of(STALLED)
         .or_else(|| of(PAUSED))

@@ -49,7 +49,7 @@ pub fn is_left_over(object: &EtcdMirror) -> bool {
     if !manual || is_in_users_file(object) {
         return false;
     }
-    let entries = entries(object);
+    let entries = managed_field_entries(object);
     let mut owners = entries.iter().filter(|entry| entry.pointer(FENCE).is_some()).peekable();
     let is_lost = |entry: &Value| {
         let manager = entry["manager"].as_str().unwrap_or_default();
@@ -73,11 +73,11 @@ fn is_of_this_switch(object: &EtcdMirror) -> bool {
     let status = object.status.clone().unwrap_or_default();
     let is_active = status.source.as_ref() == Some(&object.spec.active);
     let is_used = is_active || status.requests_done.is_some_and(|done| done.writers_stopped);
-    !is_used && entries(object).iter().any(both)
+    !is_used && managed_field_entries(object).iter().any(both)
 }
 
 /// The records of which client wrote which fields.
-pub(super) fn entries(object: &EtcdMirror) -> Vec<Value> {
+pub(super) fn managed_field_entries(object: &EtcdMirror) -> Vec<Value> {
     let entries = object.managed_fields().iter().map(serde_json::to_value);
     entries.filter_map(Result::ok).collect()
 }

@@ -22,7 +22,7 @@ pub struct AliasState {
 }
 
 /// Whether a Service selects the Pods of a StatefulSet.
-pub fn selects(service: &Service, set: &StatefulSet) -> bool {
+pub fn selects_stateful_set(service: &Service, set: &StatefulSet) -> bool {
     let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     let labels = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref()?.labels.as_ref());
     selector.zip(labels).is_some_and(|(selector, labels): (&BTreeMap<_, _>, _)| {

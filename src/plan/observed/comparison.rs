@@ -18,15 +18,15 @@ use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Comparison, Hashes, KeyHash, compare};
 
 /// Interval of the comparisons, for each GiB of data that has been begun.
-const PAUSE: SignedDuration = SignedDuration::from_hours(1);
+const INTERVAL_PER_GIB: SignedDuration = SignedDuration::from_hours(1);
 /// The first pause while etcd reports that data differ, or after a voter was restarted. A voter that was just restarted
 /// is not asked for this time either, because a user who restarts the members one after another continues with the next
 /// one then.
 const SHORT_PAUSE: SignedDuration = SignedDuration::from_secs(10);
 /// A member that has not returned a hash after this time may still be reading its database.
-const LATE: SignedDuration = SignedDuration::from_mins(1);
+const LATE_HASH_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 /// Number of rounds after which the pause no longer grows.
-const MOST_ROUNDS: u32 = 10;
+const MAX_ROUNDS: u32 = 10;
 
 /// Since when the etcd process of each voter has been running.
 pub type Starts = BTreeMap<MemberId, Option<Timestamp>>;
@@ -109,7 +109,7 @@ impl Comparisons {
     /// The time between two routine rounds.
     pub fn interval(&self, voters: &Voters) -> SignedDuration {
         let gibibytes = i32::try_from(voters.bytes.div_ceil(1 << 30).max(1)).unwrap_or(i32::MAX);
-        self.interval.unwrap_or(PAUSE.saturating_mul(gibibytes))
+        self.interval.unwrap_or(INTERVAL_PER_GIB.saturating_mul(gibibytes))
     }
 
     /// Postpones the next routine round until one interval after this time. No other round is postponed.
@@ -211,8 +211,8 @@ impl Comparisons {
             }
         }
         self.failures = if has_result { 0 } else { self.failures.saturating_add(1) };
-        let is_late = hash.is_none() && now.duration_since(asked.at).abs() >= LATE;
-        self.rounds = if is_late { MOST_ROUNDS } else { self.rounds.saturating_add(1) };
+        let is_late = hash.is_none() && now.duration_since(asked.at).abs() >= LATE_HASH_THRESHOLD;
+        self.rounds = if is_late { MAX_ROUNDS } else { self.rounds.saturating_add(1) };
         (self.round, self.ended) = (None, Some(now));
         (self.asked_for_minor, self.late) = (voters.changes_minor, is_late);
     }
@@ -257,7 +257,7 @@ impl Comparisons {
             return false;
         }
         let back_off = |rounds: u32| {
-            SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MOST_ROUNDS)).min(PAUSE)
+            SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MAX_ROUNDS)).min(INTERVAL_PER_GIB)
         };
         let interval = self.interval(voters);
         let is_routine = of_today.is_some() && !restarted && !voters.urgent;

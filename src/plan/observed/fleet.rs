@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use super::ZONE;
 
 /// The first Kubernetes version whose kubelets mount images by default.
-const KUBELET: (u32, u32) = (1, 35);
+const FIRST_KUBELET_WITH_IMAGE_VOLUMES: (u32, u32) = (1, 35);
 /// Container runtimes that can mount images, with the first version.
 const RUNTIMES: [(&str, (u32, u32)); 2] = [("containerd", (2, 1)), ("cri-o", (1, 31))];
 
@@ -41,13 +41,15 @@ fn mounts_images(info: &NodeSystemInfo) -> bool {
     let runtime = info.container_runtime_version.split_once("://");
     let known = runtime.and_then(|(name, version)| {
         let (_, first) = RUNTIMES.iter().find(|(known, _)| *known == name)?;
-        Some(minor(version)? >= *first)
+        Some(parse_minor_version(version)? >= *first)
     });
-    minor(&info.kubelet_version).is_some_and(|version| version >= KUBELET) && known == Some(true)
+    parse_minor_version(&info.kubelet_version)
+        .is_some_and(|version| version >= FIRST_KUBELET_WITH_IMAGE_VOLUMES)
+        && known == Some(true)
 }
 
 /// Major and minor version: `(1, 35)` for `v1.35.2-gke.100`.
-fn minor(version: &str) -> Option<(u32, u32)> {
+fn parse_minor_version(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.trim_start_matches('v').split(['.', '-', '+']);
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }

@@ -20,9 +20,9 @@ pub const STARTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// Time in which a Pod without data becomes ready.
 pub const READY: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 /// Time after the end of its grace period at which a deleted Pod should be gone.
-const OVERDUE: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
+const DELETION_OVERDUE_AFTER: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 /// The kubelet reports the end of a container within this time after the next one's start. Failing probes take longer.
-const REPORTED: jiff::SignedDuration = jiff::SignedDuration::from_secs(3);
+const KUBELET_REPORT_DELAY: jiff::SignedDuration = jiff::SignedDuration::from_secs(3);
 
 /// A Pod with the name of a member.
 #[expect(clippy::struct_excessive_bools, reason = "properties that do not depend on each other")]
@@ -177,15 +177,16 @@ impl MemberPod {
         self.unschedulable.as_deref().is_some_and(|why| why.contains("Insufficient "))
     }
 
-    /// Whether the Pod is being deleted and should be gone by now. A running kubelet ends a Pod within `OVERDUE`
+    /// Whether the Pod is being deleted and should be gone by now. A running kubelet ends a Pod within `DELETION_OVERDUE_AFTER`
     /// after the grace period.
     pub fn is_overdue(&self, now: jiff::Timestamp) -> bool {
-        self.ends_by.is_some_and(|at| now.duration_since(at) > OVERDUE)
+        self.ends_by.is_some_and(|at| now.duration_since(at) > DELETION_OVERDUE_AFTER)
     }
 
     /// Whether the running etcd has served. One that has, and is silent now, is busy or lacks its peers: it may still vote.
     pub fn has_served(&self) -> bool {
-        let was_ready = |(changed, started): (jiff::Timestamp, _)| changed.duration_since(started) > REPORTED;
+        let was_ready =
+            |(changed, started): (jiff::Timestamp, _)| changed.duration_since(started) > KUBELET_REPORT_DELAY;
         self.ready || self.ready_changed.zip(self.running_since).is_some_and(was_ready)
     }
 

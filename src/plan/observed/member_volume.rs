@@ -117,7 +117,7 @@ impl Volume {
                 .as_ref()
                 .and_then(|spec| Some(spec.resources.as_ref()?.requests.as_ref()?.get("storage")?.0.clone()))
                 .unwrap_or_default(),
-            capacity: capacity(claim),
+            capacity: capacity_bytes(claim),
             resize_pending: resize_pending(claim)
                 .and_then(|condition| Some(condition.last_transition_time.as_ref()?.0)),
             metadata: annotation(names::METADATA).map(str::to_owned),
@@ -202,7 +202,7 @@ fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
 }
 
 /// The size of a volume in bytes. Some file systems grow only when the next Pod starts; such a volume counts as grown.
-fn capacity(claim: &PersistentVolumeClaim) -> Option<u64> {
+fn capacity_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
     let status = claim.status.as_ref().filter(|_| resize_pending(claim).is_none())?;
     parse_bytes(&status.capacity.as_ref()?.get("storage")?.0).ok()
 }

@@ -32,7 +32,7 @@ pub fn translated(by: &str, log: &str, pods: &BTreeMap<String, MemberPod>) -> Op
     log.lines().rev().filter(|line| line.contains(MISMATCH)).find_map(|line| {
         let line: Value = serde_json::from_str(line).ok()?;
         let (seen, names) = line.get("error")?.as_str()?.split_once(MISMATCH)?;
-        let (seen, name) = (quoted(seen)?, quoted(names)?);
+        let (seen, name) = (first_quoted_text(seen)?, first_quoted_text(names)?);
         let peer = name.split('.').next()?;
         let is = pods.get(peer)?.ip.clone()?;
         let is_known = pods.values().any(|pod| pod.ip.as_deref() == Some(seen));
@@ -42,7 +42,7 @@ pub fn translated(by: &str, log: &str, pods: &BTreeMap<String, MemberPod>) -> Op
 }
 
 /// The first text in quotation marks.
-fn quoted(text: &str) -> Option<&str> {
+fn first_quoted_text(text: &str) -> Option<&str> {
     text.split('"').nth(1)
 }
 

@@ -63,14 +63,14 @@ pub fn own_keys(object: &ObjectMeta) -> OwnKeys {
 }
 
 /// Drops all fields of an entry that [`own_keys`] does not read.
-pub fn trim(entry: &mut ManagedFieldsEntry) {
+pub fn trim_managed_fields(entry: &mut ManagedFieldsEntry) {
     let [labels, annotations, data] = Section::ALL.map(|section| section.fields(entry));
     let fields = json!({"f:metadata": {"f:labels": labels, "f:annotations": annotations}, "f:data": data});
     entry.fields_v1 = Some(FieldsV1(fields));
 }
 
 /// A merge patch that removes these keys, if the object still has this resourceVersion. `None` if there are none.
-pub(crate) fn removal(name: &str, resource_version: &str, keys: &OwnKeys) -> Option<Value> {
+pub(crate) fn removal_patch(name: &str, resource_version: &str, keys: &OwnKeys) -> Option<Value> {
     let nulls = |wanted: Section| {
         let keys = keys.iter().filter(|(section, _)| *section == wanted);
         let nulls: Map<String, Value> = keys.map(|(_, key)| (key.clone(), Value::Null)).collect();
@@ -106,7 +106,7 @@ mod tests {
                 json!({"manager": manager, "operation": operation, "fieldsV1": fields}),
             )
             .unwrap();
-            trim(&mut entry);
+            trim_managed_fields(&mut entry);
             entry
         };
         let entries = vec![
@@ -117,7 +117,7 @@ mod tests {
         let keys = own_keys(&ObjectMeta { managed_fields: Some(entries), ..ObjectMeta::default() });
         let annotations = json!({"a/created": null, "applied": null});
         let patch = json!({"metadata": {"name": "main", "resourceVersion": "7", "annotations": annotations}});
-        assert_eq!(removal("main", "7", &keys), Some(patch));
-        assert_eq!(removal("main", "7", &OwnKeys::new()), None);
+        assert_eq!(removal_patch("main", "7", &keys), Some(patch));
+        assert_eq!(removal_patch("main", "7", &OwnKeys::new()), None);
     }
 }

@@ -22,10 +22,10 @@ use crate::names;
 
 /// A new Pod may be reported as unschedulable while its volume is being created. That is reported to the user only
 /// after this time.
-const SCHEDULING: jiff::SignedDuration = jiff::SignedDuration::from_secs(4);
+const SCHEDULING_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_secs(4);
 /// A container that has ended within this time may be in a restart loop: the kubelet waits at most 5 min between
 /// restarts.
-const RECENTLY: jiff::SignedDuration = jiff::SignedDuration::from_mins(6);
+const RESTART_LOOP_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(6);
 
 impl MemberPod {
     pub fn of(pod: &Pod, now: jiff::Timestamp) -> Self {
@@ -38,7 +38,10 @@ impl MemberPod {
         let unschedulable = condition("PodScheduled")
             .filter(|condition| condition.status == "False")
             .filter(|condition| {
-                condition.last_transition_time.as_ref().is_some_and(|since| since.0 + SCHEDULING < now)
+                condition
+                    .last_transition_time
+                    .as_ref()
+                    .is_some_and(|since| since.0 + SCHEDULING_GRACE_PERIOD < now)
             })
             .map(|condition| condition.message.unwrap_or_default());
         let scheduled = condition("PodScheduled").and_then(|condition| condition.last_transition_time);
@@ -75,7 +78,7 @@ impl MemberPod {
                 .get(names::DISCONNECT)
                 .and_then(|note| serde_json::from_str(note).ok()),
             disconnected_at: etcd.and_then(disconnected_at),
-            catch_up_entries: kept_entries(&command(pod)),
+            catch_up_entries: kept_entries(&etcd_command(pod)),
             phase: status.phase.clone().unwrap_or_default(),
             ip: status.pod_ip.clone(),
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
@@ -90,7 +93,7 @@ impl MemberPod {
                 .annotations()
                 .get(names::RESOURCES)
                 .and_then(|resources| serde_json::from_str(resources).ok()),
-            unrecorded: unrecorded(pod),
+            unrecorded: unrecorded_resources(pod),
             requests: etcd_of(pod)
                 .and_then(|etcd| etcd.resources.as_ref()?.requests.clone())
                 .unwrap_or_default(),
@@ -107,16 +110,16 @@ impl MemberPod {
             guard_image: guard_image(pod),
             created: pod.creation_timestamp().map(|at| at.0),
             certificates: pod.annotations().get(names::CERTIFICATES).cloned(),
-            checks_revocations: command(pod)
+            checks_revocations: etcd_command(pod)
                 .iter()
                 .any(|argument| argument.starts_with(quorate_etcd::flags::REVOCATION_LIST)),
             revoked: pod.annotations().get(names::REVOKED).cloned(),
-            checked: is_checked(&command(pod)),
-            defragments: is_defragmented(&command(pod)),
-            quota: quota(&command(pod)),
+            checked: is_checked(&etcd_command(pod)),
+            defragments: is_defragmented(&etcd_command(pod)),
+            quota: quota(&etcd_command(pod)),
             initial: initial_cluster(pod),
-            peer_ports: PeerPorts::of(&command(pod)),
-            release: release(pod),
+            peer_ports: PeerPorts::of(&etcd_command(pod)),
+            release: version_in_image_tag(pod),
             voter_label: pod.labels().get(names::ROLE).is_some_and(|role| role == names::VOTER),
             in_budget: pod.labels().contains_key(names::IN_BUDGET),
             running: etcd.is_some_and(is_running),
@@ -129,13 +132,13 @@ impl MemberPod {
             disrupted: !is_evicted
                 && condition("DisruptionTarget").is_some_and(|condition| condition.status == "True"),
             evicted: status.message.clone().filter(|_| is_evicted),
-            waiting: waiting(&status.init_container_statuses.clone().unwrap_or_default())
-                .or_else(|| waiting(&containers)),
-            stuck: is_stuck.then(|| stuck(&pod.name_any())),
+            waiting: waiting_reason(&status.init_container_statuses.clone().unwrap_or_default())
+                .or_else(|| waiting_reason(&containers)),
+            stuck: is_stuck.then(|| describe_stuck_container(&pod.name_any())),
             lacks_guard: has_lost_guard(pod) || etcd.is_some_and(|etcd| lacks_guard(pod, etcd)),
-            ended_recently: etcd
-                .and_then(last_end)
-                .is_some_and(|end| end.finished_at.as_ref().is_some_and(|at| now < at.0 + RECENTLY)),
+            ended_recently: etcd.and_then(last_end).is_some_and(|end| {
+                end.finished_at.as_ref().is_some_and(|at| now < at.0 + RESTART_LOOP_PERIOD)
+            }),
             starts_from: pod.annotations().get(names::START_FROM).cloned(),
             lacks_backup: status.init_container_statuses.iter().flatten().find_map(lacks_backup),
             restored_from: status.init_container_statuses.iter().flatten().find_map(restored_from),
@@ -181,7 +184,7 @@ fn guard_image(pod: &Pod) -> Option<String> {
 /// Whether the Pod runs the guard from an image that it does not mount. An apiserver without the feature gate ImageVolume drops such
 /// a volume silently (`dropImageVolumes` in pkg/api/pod/util.go).
 fn has_lost_guard(pod: &Pod) -> bool {
-    command(pod).first().is_some_and(|program| program.starts_with(IMAGE_FOLDER))
+    etcd_command(pod).first().is_some_and(|program| program.starts_with(IMAGE_FOLDER))
         && guard_image(pod).is_none()
 }
 
@@ -199,13 +202,13 @@ fn init_requests(pod: &Pod) -> BTreeMap<String, Quantity> {
 }
 
 /// Command line of the etcd container.
-pub(super) fn command(pod: &Pod) -> Vec<String> {
+pub(super) fn etcd_command(pod: &Pod) -> Vec<String> {
     etcd_of(pod).and_then(|etcd| etcd.command.clone()).unwrap_or_default()
 }
 
 /// The etcd version in the image's tag: `3.6.16` for `registry.example/etcd:v3.6.16`; `None` if the image is given by
 /// digest.
-fn release(pod: &Pod) -> Option<String> {
+fn version_in_image_tag(pod: &Pod) -> Option<String> {
     let image = etcd_of(pod)?.image.as_deref().filter(|image| !image.contains('@'))?;
     let (_, tag) = image.rsplit_once(':')?;
     // The prefix and the suffix of a tag may contain digits, too.
@@ -219,7 +222,7 @@ fn release(pod: &Pod) -> Option<String> {
 
 /// The URLs in `--initial-cluster=a=https://…,b=https://…`.
 fn initial_cluster(pod: &Pod) -> BTreeSet<String> {
-    command(pod)
+    etcd_command(pod)
         .iter()
         .find_map(|argument| argument.strip_prefix("--initial-cluster="))
         .into_iter()
@@ -238,7 +241,7 @@ fn restored_from(container: &ContainerStatus) -> Option<RestoredFrom> {
     serde_json::from_str(end.message.as_deref()?).ok()
 }
 
-fn unrecorded(pod: &Pod) -> Option<ResourceRequirements> {
+fn unrecorded_resources(pod: &Pod) -> Option<ResourceRequirements> {
     let before: i64 = pod.annotations().get(names::RESIZE_AFTER)?.parse().ok()?;
     let etcd = etcd_of(pod).filter(|_| pod.metadata.generation > Some(before))?;
     Some(etcd.resources.clone().unwrap_or_default())
@@ -248,7 +251,7 @@ fn is_running(container: &ContainerStatus) -> bool {
     container.state.as_ref().is_some_and(|state| state.running.is_some())
 }
 
-fn waiting(containers: &[ContainerStatus]) -> Option<String> {
+fn waiting_reason(containers: &[ContainerStatus]) -> Option<String> {
     containers.iter().find_map(|container| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
         let reason = waiting.reason.clone()?;
@@ -311,7 +314,7 @@ fn is_behind_its_spec(pod: &Pod, etcd: Option<&ContainerStatus>) -> Option<bool>
     Some(["cpu", "memory"].iter().any(|name| has.get(*name) != wanted.get(*name)))
 }
 
-fn stuck(name: &str) -> String {
+fn describe_stuck_container(name: &str) -> String {
     format!(
         "no container of the Pod {name} has started in {} minutes: it waits for a volume, a Secret or an image (kubectl describe pod {name})",
         STARTING.as_mins()

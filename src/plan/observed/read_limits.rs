@@ -8,11 +8,11 @@ use quorate_etcd::flags::largest_request;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::vitals::PodLimits;
 
-use super::pod_reader::{command, etcd_of};
+use super::pod_reader::{etcd_command, etcd_of};
 
 pub fn read_limits<'a>(members: impl IntoIterator<Item = &'a Pod>) -> ReadLimits {
     members.into_iter().fold(ReadLimits::default(), |limits, pod| {
-        limits.with_member(memory_limit(pod), largest_request(&command(pod)))
+        limits.with_member(memory_limit(pod), largest_request(&etcd_command(pod)))
     })
 }
 

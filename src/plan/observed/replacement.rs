@@ -88,7 +88,7 @@ impl Replacement {
             deleting: object.metadata.deletion_timestamp.is_some(),
             cause: ReplacementCause::of(object),
             why: object.annotations().get(names::WHY).cloned(),
-            repair: repair(object),
+            repair: read_repair(object),
             spec: object.spec.clone(),
             status: object.status.clone().unwrap_or_default(),
         }
@@ -114,7 +114,7 @@ impl Replacement {
     }
 }
 
-fn repair(object: &EtcdMemberReplacement) -> Option<Repair> {
+fn read_repair(object: &EtcdMemberReplacement) -> Option<Repair> {
     let annotation = |name: &str| object.annotations().get(name).cloned();
     Some(Repair {
         cause: annotation(names::CAUSE)?,

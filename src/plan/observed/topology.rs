@@ -64,8 +64,8 @@ fn most_crowded<'a>(
         let decisive = members.len() > 1 && healthy.len() - members.len() < quorum(voters);
         decisive.then_some(Shared { what, place, members })
     };
-    let zones = || by_place(healthy, |name| zone(observed, name));
-    decisive("node", by_place(healthy, |name| node(observed, name)))
+    let zones = || by_place(healthy, |name| zone_of(observed, name));
+    decisive("node", by_place(healthy, |name| node_of(observed, name)))
         .or_else(|| zones_count.then(|| decisive("zone", zones()))?)
 }
 
@@ -92,21 +92,21 @@ pub fn full(inputs: Inputs, leaver: &str) -> Places {
         full.map(|(place, _)| place.to_owned()).collect()
     };
     let by_zone = shared_by_all(inputs).is_some_and(|shared| shared.what == "zone");
-    let zones = by_zone.then(|| by_place(&staying, |name| zone(observed, name)));
+    let zones = by_zone.then(|| by_place(&staying, |name| zone_of(observed, name)));
     if desired.spec.placement.spread == Spread::Required {
         // With `spread: Required` a node takes only one member.
-        let taken = names.iter().filter_map(|name| node(observed, name)).map(str::to_owned);
+        let taken = names.iter().filter_map(|name| node_of(observed, name)).map(str::to_owned);
         return Places { nodes: taken.collect(), zones: full(zones.flatten()) };
     }
-    Places { nodes: full(by_place(&staying, |name| node(observed, name))), zones: full(zones.flatten()) }
+    Places { nodes: full(by_place(&staying, |name| node_of(observed, name))), zones: full(zones.flatten()) }
 }
 
-fn node<'a>(observed: &'a Observed, member: &str) -> Option<&'a str> {
+fn node_of<'a>(observed: &'a Observed, member: &str) -> Option<&'a str> {
     observed.pods.get(member)?.node.as_deref()
 }
 
-fn zone<'a>(observed: &'a Observed, member: &str) -> Option<&'a str> {
-    observed.zones.get(node(observed, member)?).map(String::as_str)
+fn zone_of<'a>(observed: &'a Observed, member: &str) -> Option<&'a str> {
+    observed.zones.get(node_of(observed, member)?).map(String::as_str)
 }
 
 /// Groups members by their node or zone; `None` if one of them is unknown.

@@ -27,7 +27,7 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::next_pod::Missing;
 
 /// The members may take so long to stop.
-const STOPPING: SignedDuration = SignedDuration::from_mins(10);
+const STOP_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// A Pod that has a node and has not started after this time waits for something.
 const POD_START: SignedDuration = SignedDuration::from_secs(20);
@@ -110,7 +110,7 @@ pub fn next(restore: &EtcdRestore, observed: &Observed, installation: &Installat
             Phase::Checked,
             format!(
                 "The backup can be restored. {}. Nothing was changed, because spec.givesUp is not set.",
-                described(backup)
+                describe_backup(backup)
             ),
         ),
         (_, Some(source)) => {
@@ -120,7 +120,7 @@ pub fn next(restore: &EtcdRestore, observed: &Observed, installation: &Installat
             "The status of {} is older than the state of its Pods. The check begins when the operator has updated it.",
             task.cluster
         )),
-        (_, None) => check(restore, observed, own, installation, now)
+        (_, None) => check_backup(restore, observed, own, installation, now)
             .unwrap_or_else(|why| ends(Phase::Rejected, format!("{why}. Nothing was changed"))),
     }
 }
@@ -137,7 +137,7 @@ struct Source {
     name: String,
     /// What it holds.
     contents: String,
-    /// From this time on the members have [`STOPPING`].
+    /// From this time on the members have [`STOP_TIMEOUT`].
     since: Option<Timestamp>,
 }
 
@@ -158,7 +158,7 @@ impl Source {
         Some(Self {
             from: StartFrom { file, revision, gives_up, ..in_store(backup.store.clone(), &restore.spec) },
             name: "the backup".to_owned(),
-            contents: described(backup),
+            contents: describe_backup(backup),
             since: backup.checked.parse().ok(),
         })
     }
@@ -176,7 +176,7 @@ fn awaits_status(restore: &EtcdRestore, observed: &Observed, now: Timestamp) -> 
     let needed = quorum(status.members.iter().filter(|member| !member.joining).count());
     let is_contradicted =
         (claims_quorum(status) && pods.running < needed) || (is_unreachable(status) && pods.ready < needed);
-    is_contradicted && restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) <= STOPPING)
+    is_contradicted && restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) <= STOP_TIMEOUT)
 }
 
 /// Under an alarm a cluster with quorum is not Ready.
@@ -189,7 +189,7 @@ fn is_unreachable(status: &EtcdClusterStatus) -> bool {
 }
 
 /// The cluster, if it has the data that are discarded and no other restore.
-fn target<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
+fn target_cluster<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
     let (name, given) = (&restore.spec.cluster_ref.name, &restore.spec.gives_up);
     let cluster = observed.cluster.as_ref().filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
     let cluster = cluster.ok_or_else(|| {
@@ -236,7 +236,7 @@ fn check_survivor(
 ) -> Result<Next, String> {
     let name = cluster.name_any();
     // The cluster may have had quorum since, and newer writes on other volumes.
-    if restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) > STOPPING) {
+    if restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) > STOP_TIMEOUT) {
         return Err("The survivor was chosen more than ten minutes ago, and may be out of date".to_owned());
     }
     if restore.spec.gives_up.is_empty() {
@@ -263,7 +263,7 @@ fn in_store(store: BackupStore, spec: &EtcdRestoreSpec) -> StartFrom {
 }
 
 /// The state that the spec asks for.
-fn source(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartFrom, String> {
+fn requested_state(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartFrom, String> {
     let from = &spec.from;
     let missing =
         |kind: &str, name: &str| format!("There is no {kind} {name} in this namespace. Correct spec.from");
@@ -296,7 +296,7 @@ fn source(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartFrom, Stri
 
 /// The store of the backup, once the objects that name it are observed.
 pub fn store_of(restore: &EtcdRestore, observed: &Observed) -> Option<BackupStore> {
-    source(&restore.spec, observed).ok()?.store
+    requested_state(&restore.spec, observed).ok()?.store
 }
 
 /// Whether the store may still lack writes from before the creation of the EtcdRestore, which asks for `latest`.
@@ -329,14 +329,14 @@ fn is_point_in_time(from: &RestoreFrom) -> bool {
 }
 
 /// Until the backup has passed the check.
-fn check(
+fn check_backup(
     restore: &EtcdRestore,
     observed: &Observed,
     own: Option<&RestoreTestPod>,
     installation: &Installation,
     now: Timestamp,
 ) -> Result<Next, String> {
-    let (task, asked, cluster) = (restore.task(), &restore.spec.from, target(restore, observed)?);
+    let (task, asked, cluster) = (restore.task(), &restore.spec.from, target_cluster(restore, observed)?);
     let (name, pod) = (&task.cluster, pod_name(&task));
     if cluster.spec.handover.is_some() {
         return Err(format!("{name} has a handover. Finish it, and remove spec.handover"));
@@ -359,7 +359,7 @@ fn check(
     if let Some(member) = &asked.survivor {
         return check_survivor(restore, observed, cluster, member, now);
     }
-    let from = source(&restore.spec, observed)?;
+    let from = requested_state(&restore.spec, observed)?;
     let store = from.store.clone().unwrap_or_default();
     let Some(own) = own else {
         let revision = restore.annotations().get(names::AWAIT_REVISION).and_then(|text| text.parse().ok());
@@ -367,7 +367,7 @@ fn check(
             let message = "The check begins when the last writes have reached the store.";
             return Ok(Next::Report(Phase::Checking, message.to_owned()));
         }
-        let pods = restore_test::pods(&task, &pod, cluster, installation, &from)
+        let pods = restore_test::test_pod_manifests(&task, &pod, cluster, installation, &from)
             .ok_or_else(|| format!("The spec of {name} is invalid. Correct it as its status says"))?;
         return Ok(Next::Check(match revision {
             Some(revision) => pods.map(|pod| awaiting_revision(&pod, revision)),
@@ -390,16 +390,16 @@ fn check(
     if own.pod.starts_from != Some(mark(&from)) || (own.pod.disrupted && own.pod.ended()) {
         return Ok(Next::EndCheck(own.pod.uid.clone()));
     }
-    let Some(shown) = restore_test::shown(own, now) else { return Ok(tries) };
+    let Some(shown) = restore_test::test_result(own, now) else { return Ok(tries) };
     if let Some(why) = shown.problem {
         let why = match observed.missing.as_slice() {
             [] => why,
             missing => format!("{}, and {why}", describe_missing(missing)),
         };
-        return Err(unusable(&from, &why));
+        return Err(describe_unusable_backup(&from, &why));
     }
     if let Some(report) = own.fetch_report() {
-        return Ok(Next::Pin(checked(report, store, now)));
+        return Ok(Next::Pin(checked_backup(report, store, now)));
     }
     let unknown = format!("The log of the Pod {pod} does not say which backup was checked");
     match &observed.log {
@@ -409,24 +409,24 @@ fn check(
         }
         Some(Ok(log)) => {
             let fetched = Fetched::read(log, is_point_in_time(asked)).ok_or(unknown)?;
-            Ok(Next::Pin(checked(fetched.into(), store, now)))
+            Ok(Next::Pin(checked_backup(fetched.into(), store, now)))
         }
     }
 }
 
 /// What a backup holds, without a stop at the end.
-fn described(backup: &CheckedBackup) -> String {
+fn describe_backup(backup: &CheckedBackup) -> String {
     let sentences = [&backup.contents].into_iter().chain(&backup.notes);
     sentences.map(|sentence| sentence.trim_end_matches('.')).collect::<Vec<_>>().join(". ")
 }
 
-fn unusable(from: &StartFrom, why: &str) -> String {
+fn describe_unusable_backup(from: &StartFrom, why: &str) -> String {
     let what =
         from.survivor.as_ref().map_or_else(|| "backup".to_owned(), |member| format!("volume {member}"));
     format!("The {what} cannot be restored: {}", why.trim_end_matches('.'))
 }
 
-fn checked(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBackup {
+fn checked_backup(report: FetchReport, store: BackupStore, now: Timestamp) -> CheckedBackup {
     let FetchReport { file, revision, contents, notes, .. } = report;
     let contents = contents.trim_end_matches('.').to_owned();
     CheckedBackup { store, file, revision, contents, notes, checked: format!("{now:.0}") }
@@ -450,8 +450,9 @@ fn carry_out(
             from: source.from.clone(),
         })
     };
-    let restoring =
-        |cluster| progress(cluster, Phase::Restoring, format!("{name} restarts from {}.", source.name));
+    let restoring = |cluster| {
+        report_progress(cluster, Phase::Restoring, format!("{name} restarts from {}.", source.name))
+    };
     let has_begun = |cluster: &&EtcdCluster| {
         let record = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
         cluster.cluster_id() != Some(given.as_str()) && record.is_some_and(|record| record.uid == uid)
@@ -468,23 +469,24 @@ fn carry_out(
             ),
             None if observed.order.is_none() => order(RestoreStage::Start),
             // Also if the order has failed: only the next ID shows which data the cluster has.
-            Some(_) | None => stall(cluster, source).unwrap_or_else(|| restoring(cluster)),
+            Some(_) | None => find_stall(cluster, source).unwrap_or_else(|| restoring(cluster)),
         });
     }
-    let cluster = target(restore, observed)?;
+    let cluster = target_cluster(restore, observed)?;
     let (runs, members) = (!observed.members.is_empty(), observed.members.join(", "));
-    let is_late = source.since.is_some_and(|at| now.duration_since(at) > STOPPING);
+    let is_late = source.since.is_some_and(|at| now.duration_since(at) > STOP_TIMEOUT);
     match (stage, runs) {
-        (Some(RestoreStage::Failed(why)), _) => {
-            Err(format!("{}. {name} continues with its former data", unusable(&source.from, why)))
-        }
+        (Some(RestoreStage::Failed(why)), _) => Err(format!(
+            "{}. {name} continues with its former data",
+            describe_unusable_backup(&source.from, why)
+        )),
         (_, true) if is_late => Err(format!(
             "The Pods {members} are still there ten minutes after the check. {name} continues with its former data. Check these Pods and their nodes"
         )),
         // A delayed reconcile may have started a member again.
         (None, _) | (Some(RestoreStage::Start), true) => Ok(order(RestoreStage::Stop)),
         (Some(RestoreStage::Stop), true) => {
-            Ok(progress(cluster, Phase::Stopping, format!("The members of {name} stop: {members}.")))
+            Ok(report_progress(cluster, Phase::Stopping, format!("The members of {name} stop: {members}.")))
         }
         (Some(RestoreStage::Stop), false) => Ok(order(RestoreStage::Start)),
         (Some(RestoreStage::Start), false) => Ok(restoring(cluster)),
@@ -492,14 +494,14 @@ fn carry_out(
 }
 
 /// What a user has to solve in a cluster that has begun anew.
-fn stall(cluster: &EtcdCluster, source: &Source) -> Option<Next> {
+fn find_stall(cluster: &EtcdCluster, source: &Source) -> Option<Next> {
     let stalled = cluster.status.as_ref()?.conditions.iter().find(|one| one.type_ == STALLED)?;
     let message = format!("{} does not start from {}. {}", cluster.name_any(), source.name, stalled.message);
     Some(Next::Stall(Reason::parse(&stalled.reason)?, message))
 }
 
 /// Reports the phase, and what holds the cluster up. That is not `Stalled`, since it may be the very trouble that the restore ends.
-fn progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
+fn report_progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let waits = |reason: Reason| reason == Reason::ReconcileError || WAITS.contains(&reason);
     let obstacle = conditions.find(|one| {

@@ -9,7 +9,7 @@ use quorate_api::backup::BackupStore;
 
 use crate::backup::manifests::LONGEST_SECONDS;
 use crate::manifests::backup_store::{StoreAccess, access, gather};
-use crate::manifests::base::{self, PodManifest, SMALL, container, resources};
+use crate::manifests::base::{self, PodManifest, SMALL, resource_requirements, restricted_container};
 use crate::manifests::guard::PROGRAM;
 use crate::manifests::restore::{SURVIVOR, read_only};
 
@@ -28,13 +28,13 @@ impl Model<'_> {
     pub fn inspection(&self, member: &str, node: Option<&str>, seconds: i64) -> [Pod; 2] {
         let own = self.resources();
         let limits = own.as_ref().and_then(|own| own.limits.clone());
-        [Some(ResourceRequirements { limits, ..resources(&SMALL, &[]) }), own].map(|resources| {
+        [Some(ResourceRequirements { limits, ..resource_requirements(&SMALL, &[]) }), own].map(|resources| {
             let (volume, mount) = read_only(member);
             let container = Container {
                 command: Some([PROGRAM, "inspect", SURVIVOR].map(str::to_owned).into()),
                 resources,
                 volume_mounts: Some(vec![mount]),
-                ..container("inspect", &self.image)
+                ..restricted_container("inspect", &self.image)
             };
             let mut pod = self.pod(format!("{member}-inspect-"), seconds, container, vec![volume]);
             pod.spec.node_name = node.map(str::to_owned);
@@ -55,7 +55,7 @@ impl Model<'_> {
             args: Some(command.into_iter().chain(arguments).collect()),
             resources: self.resources(),
             volume_mounts: Some(mounts),
-            ..container("receive", &self.image)
+            ..restricted_container("receive", &self.image)
         };
         let name = format!("{}-upload-", self.cluster.name_any());
         let mut pod = self.pod(name, LONGEST_SECONDS.into(), container, volumes);

@@ -129,7 +129,7 @@ impl Voter {
 }
 
 /// The rows of the table of what was found.
-pub fn evidence(members: &[Voter]) -> Vec<[String; 6]> {
+pub fn evidence_rows(members: &[Voter]) -> Vec<[String; 6]> {
     let heading = ["MEMBER", "NODE", "TERM", "LAST INDEX", "UNCOMMITTED", "STATE"].map(str::to_owned);
     let row = |member: &Voter| {
         let numbers =
@@ -144,7 +144,7 @@ pub fn evidence(members: &[Voter]) -> Vec<[String; 6]> {
 
 /// The plan for the cluster `name`, or why there is none. `chosen` is the user's own choice of the source.
 pub fn plan<'a>(name: &str, all: &'a [Voter], chosen: Option<&str>) -> Result<RecoveryPlan<'a>, String> {
-    let alive = names(all, Voter::is_alive);
+    let alive = member_names(all, Voter::is_alive);
     if alive.len() >= quorum(all.len()) {
         return Err(format!(
             "a majority of {name} could still live ({}), so nothing was changed. Bring it back, and no write is lost: `kubectl quorate status {name}` says what it lacks. {DEAD_NODES}",
@@ -162,7 +162,7 @@ pub fn plan<'a>(name: &str, all: &'a [Voter], chosen: Option<&str>) -> Result<Re
             "no usable data of {name} were found. Restore a backup with `kubectl quorate restore {name}`, or try a volume that was not read with --survivor"
         ),
     })?;
-    Ok(RecoveryPlan { source, lost: names(all, |member| !member.is_alive()), all })
+    Ok(RecoveryPlan { source, lost: member_names(all, |member| !member.is_alive()), all })
 }
 
 /// The plan for a single member beside one foreign voter, which counts as lost. Each acknowledged write needed both, so the member has
@@ -176,7 +176,7 @@ pub fn without_foreign_voter<'a>(all: &'a [Voter], foreign: &'a [ForeignMember])
     })
 }
 
-fn names(all: &[Voter], wanted: impl Fn(&Voter) -> bool) -> Vec<&str> {
+fn member_names(all: &[Voter], wanted: impl Fn(&Voter) -> bool) -> Vec<&str> {
     all.iter().filter(|member| wanted(member)).map(|member| member.status.name.as_str()).collect()
 }
 
@@ -204,7 +204,7 @@ impl RecoveryPlan<'_> {
                 "Missing   any write that {source} has lost from its log and lacks in its database\n"
             );
         }
-        let newer = names(self.all, |member| member.position() > self.source.position());
+        let newer = member_names(self.all, |member| member.position() > self.source.position());
         if !newer.is_empty() {
             text += &format!("Newer     {} had newer data than {source}\n", newer.join(", "));
         }
@@ -216,8 +216,9 @@ impl RecoveryPlan<'_> {
                 if is_newer { "is NEWER than the source's last healthy state" } else { "is the last one" };
             text += &format!("Backup    {file} of {time} {age}: see `kubectl quorate restore {name}`\n");
         }
-        let unsure =
-            names(self.all, |one| matches!(one.volume, VolumeEvidence::Unread(_)) && one.pod.node.is_some());
+        let unsure = member_names(self.all, |one| {
+            matches!(one.volume, VolumeEvidence::Unread(_)) && one.pod.node.is_some()
+        });
         if !unsure.is_empty() {
             text += &format!("Nodes     all Pods must end first, also {}. {DEAD_NODES}\n", unsure.join(", "));
         }
@@ -265,7 +266,7 @@ mod tests {
         let best = plan("main", &all, None).unwrap();
         assert_eq!(best.source.status.name, "main-0");
         assert_eq!(best.lost, ["main-2", "main-3", "main-4"]);
-        assert_eq!(evidence(&all)[1][..5], ["main-0", "-", "3", "50", "3"]);
+        assert_eq!(evidence_rows(&all)[1][..5], ["main-0", "-", "3", "50", "3"]);
         let own = plan("main", &all, Some("main-1")).unwrap().message("main", None);
         assert!(own.contains("main-0 had newer data than main-1"), "{own}");
         assert!(plan("main", &all, Some("main-2")).is_err());

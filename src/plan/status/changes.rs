@@ -14,10 +14,11 @@ pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
         status
     };
     still(before) != still(after)
-        || moved(before.revision, after.revision, 0)
+        || differs_noticeably(before.revision, after.revision, 0)
         || before.members.iter().zip(&after.members).any(|(before, after)| {
             // The index also rises without a write of a client.
-            moved(before.raft_index, after.raft_index, 100) || moved(before.db_size, after.db_size, 0)
+            differs_noticeably(before.raft_index, after.raft_index, 100)
+                || differs_noticeably(before.db_size, after.db_size, 0)
         })
 }
 
@@ -51,7 +52,7 @@ pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bo
 }
 
 /// Whether a number has changed by more than a tenth of itself, and of `least`.
-fn moved(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
+fn differs_noticeably(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
     match (before, after) {
         (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(least),
         (before, after) => before != after,

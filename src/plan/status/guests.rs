@@ -7,7 +7,7 @@ use super::summary::Summary;
 use crate::observed::record::Record;
 
 /// The record, with what was known of each guest before.
-pub(crate) fn recorded(before: Option<&HandoverStatus>, record: &Record) -> Option<HandoverStatus> {
+pub(crate) fn handover_record(before: Option<&HandoverStatus>, record: &Record) -> Option<HandoverStatus> {
     let guests = record.guests.iter().map(|(id, url)| {
         let mut known = before.iter().flat_map(|before| &before.guests);
         let known = known.find(|guest| guest.member_id == id.to_string()).cloned().unwrap_or_default();
@@ -26,7 +26,7 @@ pub(crate) fn recorded(before: Option<&HandoverStatus>, record: &Record) -> Opti
 }
 
 /// Adds what the guests have answered.
-pub(crate) fn report(summary: &Summary, status: &mut HandoverStatus) {
+pub(crate) fn add_guest_answers(summary: &Summary, status: &mut HandoverStatus) {
     let roster = &summary.cluster.roster;
     let is_named = summary.inputs.desired.goal() == Some(Goal::Take)
         && summary.handover_stage().is_some_and(|stage| stage.reason == Reason::WaitingForGuest);

@@ -6,28 +6,28 @@ use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::condition::{ALL_MEMBERS_HEALTHY, READY, STALLED, Statement};
 use quorate_api::reason::Reason;
 
-use super::conditions::worst;
+use super::conditions::worst_condition;
 use super::summary::Summary;
 use crate::facts::replacement::Running;
 use crate::facts::restore;
-use crate::facts::scaling::leaving;
+use crate::facts::scaling::next_leaving_voters;
 use crate::mode::Mode;
 
 /// A member that does not serve after this time is down, not restarting.
-const RESTART: SignedDuration = SignedDuration::from_mins(5);
+const MAX_RESTART_DURATION: SignedDuration = SignedDuration::from_mins(5);
 
 /// The most serious statement, in the words of the operation that explains it.
-pub(super) fn headline(
+pub(super) fn choose_headline(
     before: &EtcdClusterStatus,
     summary: &Summary,
     statements: &[Statement],
 ) -> Option<Statement> {
-    let worst = worst(statements)?;
+    let worst = worst_condition(statements)?;
     if worst.type_ == STALLED || summary.beside_guests().is_some() {
         return Some(worst.clone());
     }
-    let (reason, message) = restore(summary, worst.reason)
-        .or_else(|| replacement(summary, worst))
+    let (reason, message) = restore_headline(summary, worst.reason)
+        .or_else(|| replacement_headline(summary, worst))
         .or_else(|| first_start(before, summary, worst.reason))
         .or_else(|| planned_absence(summary, worst.reason))
         .or_else(|| member_trouble(summary, worst, statements))
@@ -38,7 +38,7 @@ pub(super) fn headline(
 type Headline = Option<(Reason, String)>;
 
 /// The voters that do not serve.
-fn absent<'a>(summary: &'a Summary) -> Vec<&'a str> {
+fn voters_not_serving<'a>(summary: &'a Summary) -> Vec<&'a str> {
     let joining = &summary.inputs.observed.record.joining;
     let serves = |name: &str| summary.healthy.iter().any(|(healthy, _)| *healthy == name);
     summary
@@ -49,7 +49,7 @@ fn absent<'a>(summary: &'a Summary) -> Vec<&'a str> {
         .collect()
 }
 
-fn restore(summary: &Summary, mechanism: Reason) -> Headline {
+fn restore_headline(summary: &Summary, mechanism: Reason) -> Headline {
     let observed = summary.inputs.observed;
     let subject = match restore::ordered_by(summary.inputs.desired) {
         Some(name) => format!("The EtcdRestore {name}"),
@@ -72,12 +72,12 @@ fn restore(summary: &Summary, mechanism: Reason) -> Headline {
     Some((Reason::RestoreRunning, format!("{subject} replaces the data: {stage}.")))
 }
 
-fn replacement(summary: &Summary, worst: &Statement) -> Headline {
+fn replacement_headline(summary: &Summary, worst: &Statement) -> Headline {
     let Running { object, name, .. } = Running::of(summary.inputs.observed)?;
     let mechanisms = [Reason::Replacing, Reason::Scaling, Reason::Recovering, Reason::MemberDown];
     if worst.type_ == READY
         || !mechanisms.contains(&worst.reason)
-        || absent(summary).iter().any(|absent| *absent != name)
+        || voters_not_serving(summary).iter().any(|absent| *absent != name)
     {
         return None;
     }
@@ -110,7 +110,7 @@ fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason)
     let goes_on = [Reason::Bootstrapping, Reason::RestoreRunning].contains(&operation)
         && before.observed_generation == Some(desired.generation)
         && has_formed
-        && (grows || (mechanism == Reason::Recovering && absent(summary).is_empty()));
+        && (grows || (mechanism == Reason::Recovering && voters_not_serving(summary).is_empty()));
     let message = if grows {
         let (voters, wanted) = (summary.voters, desired.replicas);
         with_obstacle(
@@ -126,16 +126,18 @@ fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason)
 /// The only voter that does not serve was stopped by the operator, to leave or to restart.
 fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
     let observed = summary.inputs.observed;
-    let &[name] = absent(summary).as_slice() else { return None };
+    let &[name] = voters_not_serving(summary).as_slice() else { return None };
     if ![Reason::Recovering, Reason::MemberDown].contains(&mechanism) {
         return None;
     }
-    let leaves = summary.cluster.roster.iter().flat_map(leaving).any(|member| member.name == name);
+    let leaves =
+        summary.cluster.roster.iter().flat_map(next_leaving_voters).any(|member| member.name == name);
     if leaves && summary.voters > summary.inputs.desired.replicas {
         return Some((Reason::Scaling, format!("{name} leaves.")));
     }
     let restarts = observed.pods.get(name).is_none_or(|pod| {
-        let is_new = pod.created.is_some_and(|created| observed.now.duration_since(created) < RESTART);
+        let is_new =
+            pod.created.is_some_and(|created| observed.now.duration_since(created) < MAX_RESTART_DURATION);
         let waits =
             observed.roll_out.iter().flat_map(|roll_out| &roll_out.waiting).any(|waiting| waiting == name);
         pod.deleting || (is_new && !waits && !pod.ended_recently)
@@ -144,7 +146,7 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
         .record
         .unhealthy_since
         .get(name)
-        .is_none_or(|since| observed.now.duration_since(*since) < RESTART);
+        .is_none_or(|since| observed.now.duration_since(*since) < MAX_RESTART_DURATION);
     let rolls_out = observed.roll_out.is_some()
         && summary.first_of(&[Reason::RollOutPending, Reason::RollOutStopped]).is_none();
     (rolls_out && restarts && is_recent).then(|| (Reason::RollingOut, format!("{name} restarts.")))

@@ -7,16 +7,16 @@ use super::summary::{Summary, WARNINGS};
 use crate::facts::illness;
 use crate::observed::Observed;
 
-pub(crate) fn members(recorded: &EtcdClusterStatus, summary: &Summary) -> Vec<MemberStatus> {
+pub(crate) fn member_statuses(recorded: &EtcdClusterStatus, summary: &Summary) -> Vec<MemberStatus> {
     let last_version =
         |name: &String| recorded.members.iter().find(|member| member.name == *name)?.version.clone();
-    let of = |name: &String| member(summary, name, last_version(name));
+    let of = |name: &String| member_status(summary, name, last_version(name));
     summary.names.iter().map(of).collect()
 }
 
 /// The etcd version that a member runs, or has run last. Its data have that version, so a change back to it is allowed
 /// (`api/rules.rs`). A member that has never run, such as one whose image does not exist, has none.
-fn release(observed: &Observed, name: &str, before: Option<String>) -> Option<String> {
+fn member_version(observed: &Observed, name: &str, before: Option<String>) -> Option<String> {
     match (observed.survey.get(name), observed.pods.get(name)) {
         (Some(Ok(answer)), _) => Some(answer.version.clone()),
         (_, Some(pod)) if pod.has_opened_data() => pod.release.clone(),
@@ -24,7 +24,7 @@ fn release(observed: &Observed, name: &str, before: Option<String>) -> Option<St
     }
 }
 
-pub(crate) fn member(summary: &Summary, name: &str, ran: Option<String>) -> MemberStatus {
+pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) -> MemberStatus {
     let observed = summary.inputs.observed;
     let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
     let healthy = summary.healthy.iter().any(|(healthy, _)| *healthy == name);
@@ -35,9 +35,10 @@ pub(crate) fn member(summary: &Summary, name: &str, ran: Option<String>) -> Memb
         Some(answer) if answer.leader == Some(answer.member_id) => "leader",
         Some(_) => "follower",
     };
-    let illness = illness::of(observed, name).filter(|_| summary.stopped.is_none());
-    let probation =
-        summary.first_of(&[Reason::MemberIll]).filter(|_| illness::avoided(summary.inputs) == Some(name));
+    let illness = illness::illness_of(observed, name).filter(|_| summary.stopped.is_none());
+    let probation = summary
+        .first_of(&[Reason::MemberIll])
+        .filter(|_| illness::avoided_member(summary.inputs) == Some(name));
     let mark = observed.record.high_water.get(name);
     let since = observed.record.unhealthy_since.get(name).unwrap_or(&observed.now);
     let health = match finding {
@@ -71,7 +72,7 @@ pub(crate) fn member(summary: &Summary, name: &str, ran: Option<String>) -> Memb
             .or(probation)
             .map(|finding| finding.message.clone()),
         node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
-        version: release(observed, name, ran),
+        version: member_version(observed, name, ran),
         db_size: answer.map(|answer| answer.db_size_bytes),
         last_defragmentation: observed.record.defragmented.get(name).map(ToString::to_string),
         raft_term: mark.and_then(|(term, _)| i64::try_from(*term).ok()),

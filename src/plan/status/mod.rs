@@ -23,8 +23,8 @@ use quorate_api::reason::Reason;
 use quorate_etcd::survey::Alarm;
 
 pub use self::changes::{differs, only_reports};
-use self::conditions::{set_summary, statements};
-use self::members::members;
+use self::conditions::{all_conditions, set_summary};
+use self::members::member_statuses;
 use self::roll_out::roll_out;
 use self::summary::{Summary, statement_of};
 use crate::actions::finding::Finding;
@@ -47,12 +47,12 @@ pub fn status(
     let summary = Summary::of(Inputs { desired, observed }, findings);
     let mut status = recorded(before, desired, &observed.record);
     status.observed_generation = Some(desired.generation);
-    let members = members(&status, &summary);
+    let members = member_statuses(&status, &summary);
     let leader = members.iter().find(|member| member.role == "leader");
     status.leader = leader.map(|member| member.name.clone());
     status.raft_term = leader.and_then(|member| member.raft_term);
     status.revision = summary.answers().map(|answer| answer.revision).max().or(before.revision);
-    status.db = db(summary.inputs, &members).or_else(|| before.db.clone());
+    status.db = describe_database_size(summary.inputs, &members).or_else(|| before.db.clone());
     status.member_quota =
         of_members(observed).and_then(|bytes| i64::try_from(bytes.min(desired.quota_bytes)).ok());
     status.alarms = observed
@@ -71,22 +71,22 @@ pub fn status(
     });
     status.members = members;
     if let Some(handover) = &mut status.handover {
-        guests::report(&summary, handover);
+        guests::add_guest_answers(&summary, handover);
         let leads = handover.guests.iter().find(|guest| guest.role == "leader");
         status.leader = status.leader.or(leads.map(|guest| guest.name.clone()));
         status.raft_term = observed.serving().filter_map(|answer| i64::try_from(answer.raft_term).ok()).max();
     }
-    status.reserved_names = aliases::reserved(summary.inputs).into_iter().collect();
-    status.repairs = repairs::counted(status.repairs, observed);
+    status.reserved_names = aliases::reserved_hostnames(summary.inputs).into_iter().collect();
+    status.repairs = repairs::count_new_repairs(status.repairs, observed);
     status.roll_out = roll_out(&summary);
-    status.proven_settings = last_good::recorded(summary.inputs);
-    status.authority = authority(before, observed);
+    status.proven_settings = last_good::settings_to_record(summary.inputs);
+    status.authority = ca_status(before, observed);
     status.auth = observed.credentials.auth.map(Auth::word).map(str::to_owned).or(status.auth);
     status.fenced_by = observed.credentials.fenced_by.clone().unwrap_or(status.fenced_by);
     note_source(&mut status, observed);
-    let statements = statements(before, &summary, now);
+    let statements = all_conditions(before, &summary, now);
     status.conditions = condition::set(&before.conditions, &statements, desired.generation, now);
-    set_summary(&mut status, headline::headline(before, &summary, &statements).as_ref());
+    set_summary(&mut status, headline::choose_headline(before, &summary, &statements).as_ref());
     status
 }
 
@@ -128,7 +128,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status.slow_member.clone_from(&record.slow);
     status.dispute.clone_from(&record.dispute);
     status.removal_check.clone_from(&record.removal_check);
-    status.handover = guests::recorded(before.handover.as_ref(), record);
+    status.handover = guests::handover_record(before.handover.as_ref(), record);
     status.foreign_members.clone_from(&record.foreign);
     status.plain_peer_port = record.plain_peer_port.or(desired.wanted_plain_port());
     status.aliases = record.aliases.iter().cloned().collect();
@@ -195,7 +195,7 @@ pub fn invalid(
 }
 
 /// State of the CAs for the status. It stays as it is if they cannot be read.
-pub(crate) fn authority(before: &EtcdClusterStatus, observed: &Observed) -> Option<AuthorityStatus> {
+pub(crate) fn ca_status(before: &EtcdClusterStatus, observed: &Observed) -> Option<AuthorityStatus> {
     let SecretState::Usable(authority) = &observed.credentials.authority else {
         return before.authority.clone();
     };
@@ -212,7 +212,7 @@ pub(crate) fn authority(before: &EtcdClusterStatus, observed: &Observed) -> Opti
 }
 
 /// The size of the largest database, and the quota that the members have.
-fn db(inputs: Inputs, members: &[MemberStatus]) -> Option<String> {
+fn describe_database_size(inputs: Inputs, members: &[MemberStatus]) -> Option<String> {
     let largest = members.iter().filter_map(|member| member.db_size).max()?;
     let bytes = u64::try_from(largest).unwrap_or_default();
     Some(

@@ -11,7 +11,10 @@ use crate::observed::replacement::Replacement;
 
 /// Adds the repairs that are newer than the last counted one. The counts are in the status, so that they outlast both the operator
 /// and the EtcdMemberReplacements.
-pub(crate) fn counted(mut status: Option<RepairsStatus>, observed: &Observed) -> Option<RepairsStatus> {
+pub(crate) fn count_new_repairs(
+    mut status: Option<RepairsStatus>,
+    observed: &Observed,
+) -> Option<RepairsStatus> {
     let order = |repair: &Repair| (repair.time.parse::<Timestamp>().ok(), repair.replacement.clone());
     // A repair is complete without a start if a user's replacement has removed the member first.
     let happened = |one: &&Replacement| one.has_started() || one.phase() == Phase::Complete;

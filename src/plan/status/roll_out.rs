@@ -13,7 +13,7 @@ pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
     let Inputs { desired, observed } = summary.inputs;
     let waits = |name: &&String| {
         let pod = observed.pods.get(*name);
-        pod.is_some_and(|pod| restart_cause::cause(summary.inputs, name, pod).is_some())
+        pod.is_some_and(|pod| restart_cause::find_restart_cause(summary.inputs, name, pod).is_some())
     };
     let waiting: Vec<String> = observed.record.members.keys().filter(waits).cloned().collect();
     let target = settings::hash(desired);
@@ -33,12 +33,12 @@ pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
         || backup.is_some()
         || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
         || just_ended;
-    let failed = last_good::failed(summary.inputs);
+    let failed = last_good::failed_template_hash(summary.inputs);
     goes_on.then_some(RollOutStatus {
         waiting,
         target,
         failed,
-        passed: canary::passed(summary.inputs),
+        passed: canary::verified_template_hash(summary.inputs),
         raft_index,
         backup,
     })

@@ -14,7 +14,7 @@ use crate::mode::Work;
 use crate::observed::{Inputs, member_pod};
 
 /// Number of refused writes whose messages are in a condition.
-const MOST_REFUSALS: usize = 3;
+const MAX_REFUSALS: usize = 3;
 
 /// The reasons for a member that serves, but should be looked after.
 pub(super) const WARNINGS: [Reason; 2] = [Reason::MemberSlow, Reason::MemoryLow];
@@ -141,7 +141,7 @@ impl<'a> Summary<'a> {
     /// While foreign members vote: whether one more voter may fail even if they all have, and the numbers as a sentence.
     pub(super) fn beside_foreign_voters(&self) -> Option<(bool, String)> {
         let Inputs { desired, observed } = self.inputs;
-        let foreign = foreign::voters(&observed.record).count();
+        let foreign = foreign::foreign_voters(&observed.record).count();
         let voters = foreign::all_voters(&observed.record, &desired.name);
         let healthy = self.healthy.len() + self.cluster.roster.as_ref().map_or(0, Roster::healthy_guests);
         (foreign > 0).then(|| {
@@ -170,8 +170,8 @@ impl<'a> Summary<'a> {
     /// All of their messages, because each problem needs its own solution.
     pub(super) fn all_refusals(&self) -> String {
         let messages = || self.refusals().map(|finding| finding.message.as_str());
-        let shown = messages().take(MOST_REFUSALS).collect::<Vec<_>>().join(" ");
-        match messages().skip(MOST_REFUSALS).count() {
+        let shown = messages().take(MAX_REFUSALS).collect::<Vec<_>>().join(" ");
+        match messages().skip(MAX_REFUSALS).count() {
             0 => shown,
             more => format!("{shown} Other refused writes: {more}."),
         }
@@ -216,7 +216,7 @@ pub(crate) fn statement_of(type_: &'static str, status: bool, reason: Reason, me
 }
 
 /// A condition with the reason and the message of a finding.
-pub(super) fn citing(type_: &'static str, status: bool, finding: &Finding) -> Statement {
+pub(super) fn condition_from_finding(type_: &'static str, status: bool, finding: &Finding) -> Statement {
     statement_of(type_, status, finding.reason, finding.message.clone())
 }
 

@@ -9,7 +9,7 @@ use quorate_etcd::version::Minor;
 use crate::actions::{MemberChange, Plan, Step};
 use crate::facts::roster::{Member, Roster, Unwanted};
 
-pub(crate) fn change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: impl Display) {
+pub(crate) fn plan_membership_change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: impl Display) {
     // Only the leader can move the leadership, even if its Pod is being deleted.
     let leads = |member: &&Member| Some(member.id) == roster.leader && member.answer.is_some();
     let leader = roster.voters.iter().find(leads);

@@ -18,8 +18,9 @@ pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     let mut replacement = Running::of(observed).filter(|replacement| !replacement.has_volume(observed));
     for serial in (first..).take(joiners.lacking) {
         let name = names::member(&desired.name, serial);
-        let special =
-            replacement.take().map_or_else(volumes::Special::default, |replacement| special(&replacement));
+        let special = replacement
+            .take()
+            .map_or_else(volumes::Special::default, |replacement| volume_overrides(&replacement));
         plan.ensure.push(Ensure::Create {
             kind: ObjectKind::PersistentVolumeClaim,
             manifest: volumes::volume(desired, &name, 0, &special),
@@ -27,7 +28,7 @@ pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     }
 }
 
-fn special<'a>(replacement: &Running<'a>) -> volumes::Special<'a> {
+fn volume_overrides<'a>(replacement: &Running<'a>) -> volumes::Special<'a> {
     let spec = &replacement.object.spec;
     volumes::Special {
         replaces: Some(replacement.id),
@@ -41,13 +42,13 @@ fn special<'a>(replacement: &Running<'a>) -> volumes::Special<'a> {
 }
 
 /// Time within which a running learner answers.
-const SILENT: jiff::SignedDuration = jiff::SignedDuration::from_secs(2);
+const LEARNER_ANSWER_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_secs(2);
 
 /// Whether a learner has been running for a while, but does not answer. It may need one more log entry
 /// ([`Call::Nudge`]).
 pub(crate) fn is_silent(observed: &Observed, learner: &Member) -> bool {
     let since = learner.pod.filter(|pod| !pod.deleting).and_then(|pod| pod.running_since);
-    learner.answer.is_none() && since.is_some_and(|since| since + SILENT <= observed.now)
+    learner.answer.is_none() && since.is_some_and(|since| since + LEARNER_ANSWER_TIMEOUT <= observed.now)
 }
 
 /// Whether the PodDisruptionBudget selects the Pods of these learners, so that none is evicted after its first vote

@@ -2,11 +2,11 @@
 
 use quorate_etcd::membership::Call;
 
-use super::change::{ChangeCause, Departure, change};
+use super::change::{ChangeCause, Departure, plan_membership_change};
 use crate::actions::deletion::PodDeletion;
 use crate::actions::{Plan, Step};
 use crate::desired::Desired;
-use crate::facts::owned::owns;
+use crate::facts::owned::owns_pod;
 use crate::facts::replacement::{How, Running};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::Disruption;
@@ -17,7 +17,7 @@ use crate::observed::member_volume::Intent;
 
 /// Removes voters from the list. Before that their labels are removed, and the leadership moves to another member. If
 /// the volume is used again, its Pod is stopped before, too.
-pub(crate) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) {
+pub(crate) fn remove_voters(roster: &Roster, leaving: &[&Member], why: Departure, plan: &mut Plan) {
     // A leader that still answers can move the leadership, such as when only its kubelet has stopped reporting.
     let leader_is_lost =
         leaving.iter().any(|member| member.answer.is_none() && Some(member.id) == roster.leader);
@@ -27,7 +27,7 @@ pub(crate) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: 
     {
         return;
     }
-    if safety::allows(roster, Disruption::Removal(leaving)).is_err() {
+    if safety::check_disruption(roster, Disruption::Removal(leaving)).is_err() {
         return;
     }
     // The budget must protect enough of the remaining voters before the list gets shorter. If the leaving member is
@@ -43,7 +43,12 @@ pub(crate) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: 
         if let Some((id, successor)) =
             stay.map(|member| (member.id, &member.name)).into_iter().chain(guests).next()
         {
-            change(roster, plan, vec![Call::MoveLeader(id)], ChangeCause::LeaderLeaves { successor, why });
+            plan_membership_change(
+                roster,
+                plan,
+                vec![Call::MoveLeader(id)],
+                ChangeCause::LeaderLeaves { successor, why },
+            );
         }
         return;
     }
@@ -54,7 +59,7 @@ pub(crate) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: 
         return;
     }
     let calls = leaving.iter().map(|member| Call::Remove(member.id)).collect();
-    change(roster, plan, calls, why);
+    plan_membership_change(roster, plan, calls, why);
 }
 
 /// Whether the Pod of a member must end before the member is removed, because its volume is wiped for a new member. The
@@ -67,7 +72,7 @@ pub(crate) fn leave(roster: &Roster, leaving: &[&Member], why: Departure, plan: 
 fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
     let observed = roster.inputs.observed;
     let wiped = Running::of(observed).is_some_and(|it| it.id == member.id && it.how == How::SameVolume);
-    if !wiped || safety::allows(roster, Disruption::Absence(member)).is_err() {
+    if !wiped || safety::check_disruption(roster, Disruption::Absence(member)).is_err() {
         return false;
     }
     let marked = member.intent() == Some(Intent::Wipe(member.id));
@@ -75,24 +80,24 @@ fn still_uses_its_volume(roster: &Roster, member: &Member, plan: &mut Plan) -> b
     if let Some(pod) = own_pod(roster.inputs.desired, member) {
         plan.step.get_or_insert(Step::DeletePod(pod.precondition(&member.name, PodDeletion::VolumeReused)));
     }
-    let others_are_well = safety::allows(roster, Disruption::OnlyFailure(member)).is_ok();
+    let others_are_well = safety::check_disruption(roster, Disruption::OnlyFailure(member)).is_ok();
     !marked || member.pod.is_some_and(|pod| !(others_are_well && pod.has_ended_for_good()))
 }
 
 /// Time in which the etcd of a deleted Pod sends its clients away, if its kubelet runs.
-const DRAINING: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
+const DRAIN_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
 
 /// Whether a leaving voter may still have clients. It is stopped for that, as for a restart; when it takes no new connection, it has
 /// told them to reconnect.
 fn still_has_clients(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
     let Some(pod) = member.pod.filter(|_| member.answer.is_some()) else { return false };
     // With its Pod it would lose its volume, and could not come back if another voter failed just then.
-    let is_needed = safety::allows(roster, Disruption::Absence(member)).is_err();
+    let is_needed = safety::check_disruption(roster, Disruption::Absence(member)).is_err();
     if is_needed || !pod.deleting && member.volume.is_none_or(|volume| volume.deleting) {
         return false;
     }
     if let Some(deleted_at) = pod.deleted_at {
-        return roster.inputs.observed.now.duration_since(deleted_at) < DRAINING;
+        return roster.inputs.observed.now.duration_since(deleted_at) < DRAIN_TIMEOUT;
     }
     if roster.all_healthy() && safety::have_settled(roster, Some(member)) {
         let pod = pod.precondition(&member.name, PodDeletion::Leaves);
@@ -103,7 +108,7 @@ fn still_has_clients(roster: &Roster, member: &Member, plan: &mut Plan) -> bool 
 
 /// The member's Pod, unless it is being deleted. A Pod with its name may also belong to another owner.
 fn own_pod<'a>(desired: &Desired, member: &Member<'a>) -> Option<&'a MemberPod> {
-    let is_own = |pod: &&MemberPod| owns(desired, pod) && !pod.deleting;
+    let is_own = |pod: &&MemberPod| owns_pod(desired, pod) && !pod.deleting;
     member.pod.filter(is_own)
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn taken_names(inputs: Inputs<'_>) -> impl Iterator<Item = Finding> {
 }
 
 /// Plans to create or change an object if necessary, unless its name belongs to another owner.
-pub(crate) fn want(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut Plan) {
+pub(crate) fn ensure_object(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut Plan) {
     let name = manifest.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let key = (kind, name.to_owned());
     if observed.taken.contains_key(&key) {

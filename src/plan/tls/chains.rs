@@ -67,7 +67,7 @@ impl Chain {
 }
 
 /// The chains of all certificates that can be read. `users_ca` is the Secret of `spec.tls.caSecretRef`, with its name.
-pub fn chains(
+pub fn read_chains(
     supplied: &[UserCertificates],
     secrets: &[Option<Secret>],
     users_ca: Option<(&str, &Secret)>,
@@ -97,7 +97,7 @@ pub fn chains(
         Some(Chain {
             use_,
             secret: name.to_owned(),
-            leaf_expires: timestamp(leaf.validity().not_after),
+            leaf_expires: to_timestamp(leaf.validity().not_after),
             verifier,
             ca_secret: ca_name.to_owned(),
             anchors,
@@ -108,12 +108,12 @@ pub fn chains(
 }
 
 /// The CAs that members read in a Secret; `None` if there are none.
-pub(super) fn bundle(use_: Use, secret: &Secret) -> Option<Bundle> {
+pub(super) fn read_bundle(use_: Use, secret: &Secret) -> Option<Bundle> {
     let blocks = use_.chain(secret, "ca.crt").ok()?;
     let mut bundle = Bundle::new();
     for ca in parse_all(&blocks) {
         let latest = bundle.entry(id_of(&ca)).or_insert(Timestamp::MIN);
-        *latest = timestamp(ca.validity().not_after).max(*latest);
+        *latest = to_timestamp(ca.validity().not_after).max(*latest);
     }
     if bundle.is_empty() { None } else { Some(bundle) }
 }
@@ -134,8 +134,8 @@ fn find_anchors(
             .collect();
         anchors.extend(accepting.iter().map(|ca| Anchor {
             id: id_of(ca),
-            begins: timestamp(ca.validity().not_before),
-            expires: timestamp(ca.validity().not_after),
+            begins: to_timestamp(ca.validity().not_before),
+            expires: to_timestamp(ca.validity().not_after),
             intermediate_expires,
         }));
         let issuers = unused.iter().enumerate().filter(|(_, ca)| can_sign(ca) && has_issued(ca, current));
@@ -144,7 +144,7 @@ fn find_anchors(
             return (anchors, !is_known);
         };
         current = unused.swap_remove(index);
-        intermediate_expires = intermediate_expires.min(timestamp(current.validity().not_after));
+        intermediate_expires = intermediate_expires.min(to_timestamp(current.validity().not_after));
     }
 }
 
@@ -182,6 +182,6 @@ fn parse_all<'a>(blocks: &'a [CertificateDer<'static>]) -> Vec<X509Certificate<'
 }
 
 /// A certificate without an end has the last second of the year 9999, which is beyond [`Timestamp::MAX`].
-fn timestamp(time: ASN1Time) -> Timestamp {
+fn to_timestamp(time: ASN1Time) -> Timestamp {
     Timestamp::from_second(time.timestamp().min(Timestamp::MAX.as_second())).unwrap_or(Timestamp::MIN)
 }

@@ -9,7 +9,7 @@ use super::credentials::{
     CertificateAuthority, ClientCa, KeyPairPem, check_signature, have_same_key, needs_no_renewal,
     signed_until, signing_ca,
 };
-use super::pem::{each_certificate, field, with_certificate};
+use super::pem::{each_certificate, text_field, with_certificate};
 
 /// The fields of a Secret with a client certificate.
 pub const CERTIFICATE: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
@@ -39,9 +39,9 @@ impl ClientCa {
         if ends <= now {
             return Err(format!("tls.crt has expired at {ends}"));
         }
-        let trusted = server.and_then(|server| field(server, "ca.crt").ok()).unwrap_or_default();
+        let trusted = server.and_then(|server| text_field(server, "ca.crt").ok()).unwrap_or_default();
         let mut chain = String::new();
-        for one in each_certificate(&field(ca, "tls.crt")?) {
+        for one in each_certificate(&text_field(ca, "tls.crt")?) {
             let is_trusted = each_certificate(&trusted).any(|root| have_same_key(&one, &root));
             chain += if is_trusted { "" } else { &one };
             if is_trusted || each_certificate(&trusted).any(|root| check_signature(&one, &root).is_ok()) {
@@ -81,7 +81,7 @@ pub fn certificate_fields(field: impl Fn(&str) -> Option<String>) -> Fields {
 }
 
 /// The organizational unit of a certificate, which names its holder where the common name does not.
-pub fn unit(certificate: &str) -> Option<String> {
+pub fn organizational_unit(certificate: &str) -> Option<String> {
     let read = with_certificate(certificate, |certificate| {
         let unit = certificate.subject().iter_organizational_unit().next();
         Ok(unit.and_then(|unit| unit.as_str().ok()).map(str::to_owned))

@@ -13,7 +13,7 @@ use quorate_etcd::address::ClientIdentity;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-use super::pem::{each_certificate, field, first_block, trust, with_certificate, wrong_encoding};
+use super::pem::{each_certificate, first_block, text_field, trust, with_certificate, wrong_encoding};
 use super::pem_file::PemFile;
 use crate::desired::Desired;
 use crate::names;
@@ -329,8 +329,8 @@ pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<
 /// The CA in a user's Secret, and when it expires. The CAs above it are left out, because members must not trust them.
 pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), String> {
     let read = || {
-        let (chain, key) = (field(secret, "tls.crt")?, field(secret, "tls.key")?);
-        if let Some(why) = unreadable(&chain, &key) {
+        let (chain, key) = (text_field(secret, "tls.crt")?, text_field(secret, "tls.key")?);
+        if let Some(why) = why_unreadable(&chain, &key) {
             return Err(why);
         }
         let pair = KeyPairPem { certificate: each_certificate(&chain).next().unwrap_or_default(), key };
@@ -342,7 +342,7 @@ pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), Str
 }
 
 /// Why the text of a CA's files cannot be read.
-fn unreadable(chain: &str, key: &str) -> Option<String> {
+fn why_unreadable(chain: &str, key: &str) -> Option<String> {
     const CONVERT: &str = "convert it with openssl pkcs8 -topk8 -nocrypt -in tls.key -out new.key";
     let key_file = PemFile::parse(key);
     Some(if chain.trim().is_empty() {
@@ -391,33 +391,34 @@ pub(crate) fn have_same_key(one: &str, other: &str) -> bool {
 }
 
 fn read_authority(secret: &Secret) -> Result<CertificateAuthority, String> {
-    let stage = match field(secret, "stage").ok().as_deref() {
+    let stage = match text_field(secret, "stage").ok().as_deref() {
         None => RotationStage::Settled,
         Some("retiring") => RotationStage::Retiring,
         Some("overlap") => {
-            let since = field(secret, "since")?;
+            let since = text_field(secret, "since")?;
             RotationStage::Overlap(since.parse().map_err(|_| format!("since {since} is not a time"))?)
         }
         Some(other) => return Err(format!("the stage {other} is unknown")),
     };
-    let (client, client_ends) = signer(secret, "client", stage)?;
-    let (peer, peer_ends) = signer(secret, "peer", stage)?;
+    let (client, client_ends) = read_signer(secret, "client", stage)?;
+    let (peer, peer_ends) = read_signer(secret, "peer", stage)?;
     Ok(CertificateAuthority {
         may_cross: may_cross(&client.pair.certificate) && may_cross(&peer.pair.certificate),
         client,
         peer,
         stage,
-        handled_request: field(secret, "handled-request").ok(),
+        handled_request: text_field(secret, "handled-request").ok(),
         ends: client_ends.min(peer_ends),
         resource_version: secret.metadata.resource_version.clone().unwrap_or_default(),
     })
 }
 
 /// Reads the authority for `client` or `peer`, and the time at which it expires.
-fn signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Signer, Timestamp), String> {
+fn read_signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Signer, Timestamp), String> {
     let pair = |which: &str| -> Result<(KeyPairPem, Timestamp), String> {
         let (certificate, key) = (format!("{use_}-ca{which}.crt"), format!("{use_}-ca{which}.key"));
-        let pair = KeyPairPem { certificate: field(secret, &certificate)?, key: field(secret, &key)? };
+        let pair =
+            KeyPairPem { certificate: text_field(secret, &certificate)?, key: text_field(secret, &key)? };
         let end = check_pair(&pair, &certificate)?;
         Ok((pair, end))
     };
@@ -425,7 +426,7 @@ fn signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Signer, 
     let old = match stage {
         RotationStage::Settled => None,
         RotationStage::Overlap(_) | RotationStage::Retiring => {
-            let cross = field(secret, &format!("{use_}-ca-cross.crt"))?;
+            let cross = text_field(secret, &format!("{use_}-ca-cross.crt"))?;
             let (old, _) = pair("-old")?;
             check_signature(&cross, &old.certificate).map_err(|why| format!("{use_}-ca-cross.crt {why}"))?;
             Some((old, cross))
@@ -452,12 +453,13 @@ pub fn leaf(
     now: Timestamp,
 ) -> LeafState {
     let checked = leaf.pairs(authority).into_iter().map(|(certificate, key, signer)| {
-        let pair = KeyPairPem { certificate: field(secret, certificate)?, key: field(secret, key)? };
+        let pair =
+            KeyPairPem { certificate: text_field(secret, certificate)?, key: text_field(secret, key)? };
         signed_until(&pair, certificate, &signer.pair)
     });
     let ends: Result<Vec<Timestamp>, String> = checked.collect();
     let trust_differs =
-        leaf.trust(authority).into_iter().any(|(name, pem)| field(secret, name).as_ref() != Ok(&pem));
+        leaf.trust(authority).into_iter().any(|(name, pem)| text_field(secret, name).as_ref() != Ok(&pem));
     match ends {
         Err(why) => LeafState::Renew(why),
         Ok(_) if trust_differs => LeafState::Renew("the trusted CAs have changed".to_owned()),
@@ -483,7 +485,7 @@ pub(super) fn needs_no_renewal(ends: Timestamp, ca_ends: Timestamp, needed_until
 
 /// The reason to renew a valid certificate of a member, if it lacks a name that clients use.
 pub fn lacking_name(secret: &Secret, names: &[String]) -> Option<String> {
-    let certificate = field(secret, "server.crt").ok()?;
+    let certificate = text_field(secret, "server.crt").ok()?;
     let lacking = with_certificate(&certificate, |certificate| {
         let extension = certificate.subject_alternative_name().ok().flatten();
         let has = |name: &String| {
@@ -508,7 +510,7 @@ pub fn is_of(leaf: &Leaf, secret: &Secret, authority: &CertificateAuthority) -> 
     leaf.pairs(authority).into_iter().all(|(certificate, _, signer)| {
         let old = signer.old.as_ref().map(|(old, _)| old);
         let signers = std::iter::once(&signer.pair).chain(old);
-        field(secret, certificate).is_ok_and(|certificate| {
+        text_field(secret, certificate).is_ok_and(|certificate| {
             signers.into_iter().any(|signer| check_signature(&certificate, &signer.certificate).is_ok())
         })
     })
@@ -516,8 +518,8 @@ pub fn is_of(leaf: &Leaf, secret: &Secret, authority: &CertificateAuthority) -> 
 
 /// Reads the content of a member's Secret; `None` if it is invalid.
 pub fn stored(secret: &Secret) -> Option<MemberSecret> {
-    let certificate = field(secret, "server.crt").ok()?;
-    let version = version(std::iter::once(secret));
+    let certificate = text_field(secret, "server.crt").ok()?;
+    let version = content_hash(std::iter::once(secret));
     let begin = with_certificate(&certificate, |certificate| {
         Timestamp::from_second(certificate.validity().not_before.timestamp())
             .map_err(|error| error.to_string())
@@ -531,11 +533,11 @@ pub fn stored(secret: &Secret) -> Option<MemberSecret> {
 
 /// Content of the user's own Secrets for members. It is not known when they were changed, so `now` is used.
 pub fn brought_version<'a>(secrets: impl Iterator<Item = &'a Secret>, now: Timestamp) -> MemberSecret {
-    MemberSecret { server: Vec::new(), version: version(secrets), issued: now }
+    MemberSecret { server: Vec::new(), version: content_hash(secrets), issued: now }
 }
 
 /// Hash of the content of Secrets.
-fn version<'a>(secrets: impl Iterator<Item = &'a Secret>) -> String {
+fn content_hash<'a>(secrets: impl Iterator<Item = &'a Secret>) -> String {
     let mut hash = Sha256::new();
     for (name, value) in secrets.flat_map(|secret| secret.data.iter().flatten()) {
         hash.update(name);
@@ -560,8 +562,8 @@ pub fn operator_identity(secret: Option<&Secret>) -> Option<ClientIdentity> {
     let secret = secret?;
     Some(ClientIdentity {
         authority: trust(secret)?.into_bytes(),
-        certificate: field(secret, "tls.crt").ok()?.into_bytes(),
-        key: field(secret, "tls.key").ok()?.into_bytes(),
+        certificate: text_field(secret, "tls.crt").ok()?.into_bytes(),
+        key: text_field(secret, "tls.key").ok()?.into_bytes(),
     })
 }
 

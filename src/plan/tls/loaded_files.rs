@@ -15,7 +15,7 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::chains::{Bundle, Chain, bundle, digest_of_bytes};
+use super::chains::{Bundle, Chain, digest_of_bytes, read_bundle};
 use super::user_certificates::Use;
 use crate::names;
 
@@ -52,7 +52,7 @@ pub struct Files {
 impl Files {
     /// The CAs in the user's Secrets `server` and `peer`.
     pub fn with_cas(server: &Secret, peer: &Secret) -> Option<Self> {
-        let (client_cas, peer_cas) = (bundle(Use::Server, server)?, bundle(Use::Peer, peer)?);
+        let (client_cas, peer_cas) = (read_bundle(Use::Server, server)?, read_bundle(Use::Peer, peer)?);
         Some(Self { client_cas, peer_cas, token_key: None })
     }
 

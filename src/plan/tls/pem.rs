@@ -8,7 +8,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::pem_file::{Block, PemFile, Reader};
 
 /// A field of a Secret as text.
-pub(crate) fn field(secret: &Secret, name: &str) -> Result<String, String> {
+pub(crate) fn text_field(secret: &Secret, name: &str) -> Result<String, String> {
     let bytes =
         secret.data.as_ref().and_then(|data| data.get(name)).ok_or_else(|| format!("{name} is missing"))?;
     String::from_utf8(bytes.0.clone()).map_err(|_| format!("{name} is not text"))

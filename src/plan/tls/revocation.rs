@@ -29,7 +29,7 @@ pub const LIST: &str = "client.crl";
 /// Its key for the ledger.
 pub const ISSUED: &str = "issued.json";
 /// A ConfigMap has at most 1 MiB.
-const MOST_BYTES: usize = 900_000;
+const MAX_BYTES: usize = 900_000;
 /// What one certificate takes in the ledger and the list, besides the name of its holder.
 const ENTRY_BYTES: usize = 240;
 
@@ -95,7 +95,9 @@ impl Ledger {
     /// Adds a certificate, unless it is known. If there is no room, the namespace with the most certificates loses its oldest, so that no
     /// namespace can push out those of another.
     pub fn record(&mut self, holder: &Holder, certificate: &str) {
-        let Some((serial, expires)) = serial(certificate).zip(end_of(certificate).ok()) else { return };
+        let Some((serial, expires)) = serial_number(certificate).zip(end_of(certificate).ok()) else {
+            return;
+        };
         if self.0.contains_key(&serial) {
             return;
         }
@@ -108,7 +110,7 @@ impl Ledger {
                 revoked: None,
             },
         );
-        while self.0.values().map(|issued| ENTRY_BYTES + issued.holder.name.len()).sum::<usize>() > MOST_BYTES
+        while self.0.values().map(|issued| ENTRY_BYTES + issued.holder.name.len()).sum::<usize>() > MAX_BYTES
         {
             let mut counts = BTreeMap::<&str, usize>::new();
             for issued in self.0.values() {
@@ -156,7 +158,7 @@ impl Ledger {
     }
 
     pub fn is_revoked(&self, certificate: &str) -> bool {
-        serial(certificate).and_then(|serial| self.0.get(&serial)?.revoked).is_some()
+        serial_number(certificate).and_then(|serial| self.0.get(&serial)?.revoked).is_some()
     }
 
     /// The name in etcd that a user needs instead of its own, if a revoked certificate has that.
@@ -218,6 +220,6 @@ fn without_leading_zeros(serial: &[u8]) -> Vec<u8> {
     serial.iter().copied().skip_while(|byte| *byte == 0).collect()
 }
 
-fn serial(certificate: &str) -> Option<String> {
+fn serial_number(certificate: &str) -> Option<String> {
     with_certificate(certificate, |certificate| Ok(certificate.raw_serial_as_string().replace(':', ""))).ok()
 }

@@ -27,7 +27,7 @@ use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certi
 use x509_parser::public_key::PublicKey;
 
 use super::credentials::{SecretProblem, common_name};
-use super::pem::{field, is_plain, wrong_encoding};
+use super::pem::{is_plain, text_field, wrong_encoding};
 use super::pem_file::{Block, PemFile, Reader};
 use crate::desired::Desired;
 use crate::names;
@@ -98,9 +98,9 @@ pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertifi
 }
 
 /// etcd's HTTP gateway passes requests on with the server certificate. One without a login runs as the user of that common name.
-pub fn bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
+pub fn describe_gateway_bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
     let secret = &desired.secrets().filter(|_| desired.spec.auth.enabled)?.server;
-    let name = common_name(&field(server?, "tls.crt").ok()?)?;
+    let name = common_name(&text_field(server?, "tls.crt").ok()?)?;
     (name == "root" || name == names::client_certificate(&desired.name) || name.contains('/')).then(|| {
         format!(
             "The server certificate in {secret} has the common name {name}, so a client of the HTTP gateway can act as that user without a login. Issue it with another common name, or with none."
@@ -129,7 +129,7 @@ pub fn file_warning(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -
 
 /// Whether a Secret has all fields that are mounted.
 pub fn is_complete(secret: &Secret) -> bool {
-    ["tls.crt", "tls.key", "ca.crt"].iter().all(|name| field(secret, name).is_ok())
+    ["tls.crt", "tls.key", "ca.crt"].iter().all(|name| text_field(secret, name).is_ok())
 }
 
 /// Finds the problems that prevent members from serving, now or soon.
@@ -141,14 +141,14 @@ pub fn problems(
 ) -> Vec<SecretProblem> {
     let mut found = Vec::new();
     for (one, secret) in supplied.iter().zip(secrets) {
-        let (what, ends) = match secret.as_ref().map(|secret| check(one, secret)) {
+        let (what, ends) = match secret.as_ref().map(|secret| check_secret(one, secret)) {
             None => ("does not exist".to_owned(), None),
             Some(Err(what)) => {
                 let named = |secret| wrong_encoding(secret, &["tls.crt", "tls.key", "ca.crt"]);
                 (secret.as_ref().and_then(named).unwrap_or(what), None)
             }
             Some(Ok(end)) if end <= now => (format!("tls.crt ended at {end}"), Some(end)),
-            Some(Ok(end)) => match refusal(one, one.use_.verifier(), supplied, secrets, now) {
+            Some(Ok(end)) => match why_refused(one, one.use_.verifier(), supplied, secrets, now) {
                 Some(why) if one.is_needed_by_members() => (why, None),
                 Some(_) | None if end <= now + renew_before => (format!("tls.crt ends at {end}"), Some(end)),
                 Some(_) | None => continue,
@@ -177,7 +177,7 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
             continue; // `problems` reports it.
         };
         let names = names_of(&certificate);
-        let lacking = one.hints.iter().filter(|(name, _)| !names.iter().any(|own| covers(own, name)));
+        let lacking = one.hints.iter().filter(|(name, _)| !names.iter().any(|own| name_matches(own, name)));
         found.extend(lacking.map(|(name, use_)| {
             format!("The certificate in {} lacks the DNS name {name}, {use_}.", one.secret)
         }));
@@ -194,7 +194,7 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
                 one.secret
             ));
         }
-        let refused_by = |verifier| refusal(one, verifier, supplied, secrets, now);
+        let refused_by = |verifier| why_refused(one, verifier, supplied, secrets, now);
         if !one.is_needed_by_members()
             && let Some(why) = refused_by(one.use_.verifier())
         {
@@ -248,16 +248,16 @@ impl Use {
 
     /// The certificates in a field. Other PEM blocks are ignored.
     pub(super) fn chain(self, secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-        PemFile::parse(&field(secret, name)?)
+        PemFile::parse(&text_field(secret, name)?)
             .certificates(self.reader())
             .ok_or_else(|| format!("{name} is not PEM"))
     }
 }
 
 /// Checks a Secret on its own. Returns when its certificate expires.
-fn check(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
+fn check_secret(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
     let use_ = supplied.use_;
-    let (leafs, key) = (use_.chain(secret, "tls.crt")?, field(secret, "tls.key")?);
+    let (leafs, key) = (use_.chain(secret, "tls.crt")?, text_field(secret, "tls.key")?);
     let leaf = leafs.first().ok_or("tls.crt is not a certificate in PEM")?;
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;
@@ -276,7 +276,7 @@ fn check_only_certificates(secret: &Secret) -> Result<(), String> {
     let is_plain_certificate = |block: &Block| {
         block.label().ends_with("CERTIFICATE") && block.decode().is_some_and(|der| is_plain(&der))
     };
-    if !PemFile::parse(&field(secret, "ca.crt")?).blocks(Reader::Etcd).iter().all(is_plain_certificate) {
+    if !PemFile::parse(&text_field(secret, "ca.crt")?).blocks(Reader::Etcd).iter().all(is_plain_certificate) {
         return Err("ca.crt has a block that is not a plain certificate, such as a key or a TRUSTED CERTIFICATE. Keep only blocks of the type CERTIFICATE".to_owned());
     }
     Ok(())
@@ -369,7 +369,8 @@ fn missing_usage(use_: Use, certificate: &X509Certificate) -> Option<&'static st
 
 fn check_names(supplied: &UserCertificates, certificate: &X509Certificate) -> Result<(), String> {
     let names = names_of(certificate);
-    if let Some(missing) = supplied.names.iter().find(|name| !names.iter().any(|own| covers(own, name))) {
+    if let Some(missing) = supplied.names.iter().find(|name| !names.iter().any(|own| name_matches(own, name)))
+    {
         return Err(format!("lacks the DNS name {missing}"));
     }
     if let Some(reverse) = &supplied.reverse
@@ -403,14 +404,14 @@ fn names_of(certificate: &X509Certificate) -> Vec<String> {
 }
 
 /// Whether a name in a certificate matches `name`: either exactly, or as a wildcard for the first label.
-fn covers(own: &str, name: &str) -> bool {
+fn name_matches(own: &str, name: &str) -> bool {
     let rest = name.split_once('.').map(|(_, rest)| rest);
     own == name || own.strip_prefix("*.").is_some_and(|own| Some(own) == rest)
 }
 
 /// Why the programs that receive a certificate will refuse it. An expired certificate and an invalid Secret are
 /// reported elsewhere.
-fn refusal(
+fn why_refused(
     one: &UserCertificates,
     verifier: Use,
     supplied: &[UserCertificates],

@@ -2,7 +2,7 @@
 //! same function finds the rest.
 
 use quorate_etcd::users::{
-    AuthChange, AuthStore, Credential, Fences, Grant, MARKER, PermissionKind, Range, marked,
+    AuthChange, AuthStore, Credential, Fences, Grant, MARKER, PermissionKind, Range, marked_names,
 };
 
 /// A user that should exist.
@@ -18,19 +18,19 @@ pub struct Wanted {
 pub struct Taken;
 
 /// The users that Quorate has made.
-pub fn owned(store: &AuthStore) -> impl Iterator<Item = &str> {
-    marked(&store.roles)
+pub fn owned_users(store: &AuthStore) -> impl Iterator<Item = &str> {
+    marked_names(&store.roles)
 }
 
-/// Removes one of [`owned`]. Its access ends with the first request.
-pub fn removal(store: &AuthStore, name: &str) -> Vec<AuthChange> {
+/// Removes one of [`owned_users`]. Its access ends with the first request.
+pub fn changes_to_remove(store: &AuthStore, name: &str) -> Vec<AuthChange> {
     let user = store.users.contains(name).then(|| AuthChange::DeleteUser(name.to_owned()));
     let role = store.roles.contains(name).then(|| AuthChange::DeleteRole(name.to_owned()));
     user.into_iter().chain(role).chain([AuthChange::DeleteRole(format!("{MARKER}{name}"))]).collect()
 }
 
 /// Adds a user, or repairs all but its credential.
-pub fn update(
+pub fn changes_to_update(
     store: &AuthStore,
     name: &str,
     wanted: &Wanted,
@@ -50,7 +50,7 @@ pub fn update(
     if !has_role {
         changes.push(AuthChange::AddRole(own()));
     }
-    changes.extend(permissions(
+    changes.extend(permission_changes(
         name,
         store.grants_of.get(name).map_or(&[], Vec::as_slice),
         &wanted.grants,
@@ -89,7 +89,7 @@ pub fn read_only(grant: &Grant) -> Grant {
 }
 
 /// New permissions are granted before old ones are revoked, so that keys in both stay usable.
-fn permissions(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fences) -> Vec<AuthChange> {
+fn permission_changes(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fences) -> Vec<AuthChange> {
     let mut stays: Vec<Grant> = found.to_vec();
     let (mut grants, mut revocations) = (Vec::new(), Vec::new());
     let revoke = |range: &Range| AuthChange::Revoke(role.to_owned(), range.clone());

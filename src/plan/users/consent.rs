@@ -16,9 +16,9 @@ use crate::names::CLEAN_UP;
 /// Quorate's own keys in etcd.
 const OWN_KEYS: &str = "/__quorate/";
 /// Users of one cluster. etcd rebuilds the permissions of all of them at each change.
-pub const MOST_USERS: usize = 1000;
+pub const MAX_USERS: usize = 1000;
 /// Prefixes that a message names.
-const MOST_SHOWN: usize = 4;
+const MAX_NAMED_PREFIXES: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Verdict {
@@ -32,7 +32,7 @@ pub struct Verdict {
 pub enum Refusal {
     #[error("The EtcdCluster {} in {} allows no users from the namespace {namespace}. Ask its owner to add that to spec.access.namespaces, or to give it the labels of one of spec.access.namespaceSelectors.", .cluster.1, .cluster.0)]
     Namespace { namespace: String, cluster: (String, String) },
-    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. {}", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), advice(.consent))]
+    #[error("spec.permissions[{index}] is not granted: the EtcdCluster {} in {} does not allow the namespace {} {:?} on {:?}. {}", .cluster.1, .cluster.0, .consent.name, .permission.access, .permission.start(), describe_consent(.consent))]
     Outside { index: usize, permission: Permission, consent: Box<NamespaceAccess>, cluster: (String, String) },
     #[error("spec.permissions[{index}] is granted only for reading: the EtcdCluster {} in {} lets this namespace only read these keys. Set its access to Read, or ask the owner to extend spec.access.", .cluster.1, .cluster.0)]
     ReadOnly { index: usize, cluster: (String, String) },
@@ -45,7 +45,7 @@ pub enum Refusal {
     )]
     Overlap { index: usize, other: usize },
     #[error(
-        "The cluster of spec.clusterRef has {MOST_USERS} EtcdUsers, which is the limit. Delete another one, or use another cluster."
+        "The cluster of spec.clusterRef has {MAX_USERS} EtcdUsers, which is the limit. Delete another one, or use another cluster."
     )]
     TooMany,
     #[error(
@@ -62,13 +62,13 @@ pub enum Refusal {
     CleansUp { budget: String, until: Timestamp },
 }
 
-fn advice(consent: &NamespaceAccess) -> String {
+fn describe_consent(consent: &NamespaceAccess) -> String {
     let lists = [("write", &consent.prefixes), ("read", &consent.read_only_prefixes)];
     let allowed: Vec<_> = lists
         .into_iter()
         .filter(|(_, prefixes)| !prefixes.is_empty())
         .map(|(verb, prefixes)| {
-            format!("{verb} below {:?}", prefixes.iter().take(MOST_SHOWN).collect::<Vec<_>>())
+            format!("{verb} below {:?}", prefixes.iter().take(MAX_NAMED_PREFIXES).collect::<Vec<_>>())
         })
         .collect();
     if allowed.is_empty() {
@@ -106,9 +106,9 @@ pub fn consents(
     access.namespaces.iter().cloned().chain(selected).collect()
 }
 
-/// The verdict for each user. Beyond the limit of a namespace, and beyond [`MOST_USERS`], the newest ones are refused.
+/// The verdict for each user. Beyond the limit of a namespace, and beyond [`MAX_USERS`], the newest ones are refused.
 pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: &[EtcdUser]) -> Vec<Verdict> {
-    let mut verdicts: Vec<Verdict> = users.iter().map(|user| judge(consents, user)).collect();
+    let mut verdicts: Vec<Verdict> = users.iter().map(|user| judge_user(consents, user)).collect();
     let mut granted: Vec<_> =
         users.iter().zip(&mut verdicts).filter(|(_, verdict)| !verdict.grants.is_empty()).collect();
     // Those that exist come first, so that none loses its place.
@@ -123,7 +123,7 @@ pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: 
             consents.iter().find(|consent| consent.name == namespace).and_then(|consent| consent.max_users);
         let count = counts.entry(namespace).or_default();
         let refusal = most.filter(|most| *count >= *most).map(Refusal::TooManyInNamespace);
-        match refusal.or((all >= MOST_USERS).then_some(Refusal::TooMany)) {
+        match refusal.or((all >= MAX_USERS).then_some(Refusal::TooMany)) {
             None => (all, *count) = (all + 1, *count + 1),
             refusal => *verdict = Verdict { grants: Vec::new(), refusal },
         }
@@ -131,7 +131,7 @@ pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: 
     verdicts
 }
 
-fn judge(consents: &[NamespaceAccess], user: &EtcdUser) -> Verdict {
+fn judge_user(consents: &[NamespaceAccess], user: &EtcdUser) -> Verdict {
     if user.metadata.deletion_timestamp.is_some() {
         return Verdict::default();
     }
@@ -145,7 +145,7 @@ fn judge(consents: &[NamespaceAccess], user: &EtcdUser) -> Verdict {
             allowed_prefixes(consent, asked).any(|prefix| asked.start().starts_with(prefix))
         };
         let reading = Permission { access: Access::Read, ..permission.clone() };
-        let refusal = if range(permission).overlaps(&Range::prefix(OWN_KEYS)) {
+        let refusal = if key_range(permission).overlaps(&Range::prefix(OWN_KEYS)) {
             Refusal::OwnKeys(index)
         } else if is_allowed(permission) {
             allowed.push((index, permission.clone()));
@@ -180,13 +180,13 @@ fn judge(consents: &[NamespaceAccess], user: &EtcdUser) -> Verdict {
             } else {
                 PermissionKind::ReadWrite
             };
-            verdict.grants.push(Grant { kind, range: range(permission) });
+            verdict.grants.push(Grant { kind, range: key_range(permission) });
         }
     }
     verdict
 }
 
-fn range(permission: &Permission) -> Range {
+fn key_range(permission: &Permission) -> Range {
     if permission.prefix.is_some() {
         Range::prefix(permission.start())
     } else {

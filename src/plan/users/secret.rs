@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use crate::desired::Desired;
 use crate::manifests::common::{digest, labels, owner};
 use crate::names;
-use crate::tls::client_ca::{self, CERTIFICATE, Fields, unit};
+use crate::tls::client_ca::{self, CERTIFICATE, Fields, organizational_unit};
 use crate::tls::credentials::{self, ClientCa};
-use crate::tls::pem::field;
+use crate::tls::pem::text_field;
 
 const PASSWORD: &str = "password";
 const GATEWAY: &str = "gatewayPort";
@@ -31,12 +31,12 @@ pub fn is_of(user: &EtcdUser, secret: &Secret) -> bool {
 
 /// The password, if etcd can take it.
 pub fn password(secret: &Secret) -> Option<String> {
-    field(secret, PASSWORD).ok().filter(|password| PASSWORD_BYTES.contains(&password.len()))
+    text_field(secret, PASSWORD).ok().filter(|password| PASSWORD_BYTES.contains(&password.len()))
 }
 
 /// The fields of the certificate in a Secret.
 pub fn certificate_fields(secret: &Secret) -> Fields {
-    client_ca::certificate_fields(|name| field(secret, name).ok())
+    client_ca::certificate_fields(|name| text_field(secret, name).ok())
 }
 
 /// Whether the certificate in these fields need not be issued again.
@@ -53,7 +53,7 @@ pub fn is_current(
 
 fn is_own(user: &EtcdUser, certificate: &str) -> bool {
     credentials::common_name(certificate) == common_name(user)
-        && (!user.spec.password || unit(certificate) == Some(user.etcd_name()))
+        && (!user.spec.password || organizational_unit(certificate) == Some(user.etcd_name()))
 }
 
 /// Whether the Secret has a password exactly if the user asks for one.
@@ -75,16 +75,16 @@ pub fn of_former_ca(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timest
 
 /// Whether the user asks for a revocation that its Secret has not seen.
 pub fn is_asked_to_end(user: &EtcdUser, secret: &Secret) -> bool {
-    request(user).is_some_and(|request| secret.annotations().get(names::REVOKE) != Some(&request))
+    revocation_request(user).is_some_and(|request| secret.annotations().get(names::REVOKE) != Some(&request))
 }
 
-fn request(user: &EtcdUser) -> Option<String> {
+fn revocation_request(user: &EtcdUser) -> Option<String> {
     user.annotations().get(names::REVOKE).map(|request| digest(request))
 }
 
 /// The certificate in a Secret.
-pub fn certificate(secret: &Secret) -> Option<String> {
-    field(secret, "tls.crt").ok()
+pub fn stored_certificate(secret: &Secret) -> Option<String> {
+    text_field(secret, "tls.crt").ok()
 }
 
 /// With auth, etcd's HTTP gateway refuses a certificate that has one.
@@ -93,7 +93,7 @@ pub fn common_name(user: &EtcdUser) -> Option<String> {
 }
 
 /// All fields of the Secret.
-pub fn fields(user: &EtcdUser, desired: &Desired, certificate: Fields, password: Option<&str>) -> Fields {
+pub fn all_fields(user: &EtcdUser, desired: &Desired, certificate: Fields, password: Option<&str>) -> Fields {
     let host = format!("{}.{}.svc", desired.name, desired.namespace);
     let connection = [
         ("endpoints", url(true, &host, CLIENT_PORT)),
@@ -115,7 +115,7 @@ pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> 
         "labels": labels("etcd", (names::USER, &name), (names::USER_UID, &uid)),
         "ownerReferences": owner::<EtcdUser>(&name, &uid),
     });
-    if let Some(request) = request(user) {
+    if let Some(request) = revocation_request(user) {
         metadata.as_object_mut()?.insert("annotations".to_owned(), json!({names::REVOKE: request}));
     }
     let Some(secret) = observed else {
@@ -123,8 +123,9 @@ pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> 
             json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": fields}),
         );
     };
-    let is_outdated =
-        |name: &&str| !fields.contains_key(*name) && field(secret, name).is_ok() && has_written(secret, name);
+    let is_outdated = |name: &&str| {
+        !fields.contains_key(*name) && text_field(secret, name).is_ok() && has_written(secret, name)
+    };
     let removed: serde_json::Map<String, Value> = CERTIFICATE
         .into_iter()
         .chain([PASSWORD, GATEWAY])
@@ -133,7 +134,7 @@ pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> 
         .collect();
     let is_current = removed.is_empty()
         && !is_asked_to_end(user, secret)
-        && fields.iter().all(|(name, value)| field(secret, name).as_ref() == Ok(value))
+        && fields.iter().all(|(name, value)| text_field(secret, name).as_ref() == Ok(value))
         && secret.owner_references().iter().any(|owner| owner.uid == uid);
     metadata.as_object_mut()?.insert("resourceVersion".to_owned(), secret.resource_version().into());
     (!is_current).then(|| json!({"metadata": metadata, "data": removed, "stringData": fields}))

@@ -200,7 +200,7 @@ pub fn status(
         }
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
-    let ((mut reason, mut type_), mut message) = state(user, refusal, etcd, secret);
+    let ((mut reason, mut type_), mut message) = reason_and_message(user, refusal, etcd, secret);
     if let Some(doubt) = doubt.filter(|_| type_ == READY) {
         ((reason, message), type_) = (doubt, RECONCILING);
     }
@@ -229,7 +229,7 @@ pub fn status(
 }
 
 /// The reason, the condition that is true, and the message.
-fn state(
+fn reason_and_message(
     user: &EtcdUser,
     refusal: Option<&Refusal>,
     etcd: &InEtcd,

@@ -19,15 +19,15 @@ use super::consent::{Refusal, Verdict};
 use crate::names;
 
 /// Shortest pause between two measurements, and the bytes that are read in a second on average.
-const USUAL: (Duration, u64) = (Duration::from_mins(1), 1 << 20);
+const USUAL_PACE: (Duration, u64) = (Duration::from_mins(1), 1 << 20);
 /// The same while a budget may have been reached, or a user cleans up.
-const URGENT: (Duration, u64) = (Duration::from_secs(5), 32 << 20);
+const URGENT_PACE: (Duration, u64) = (Duration::from_secs(5), 32 << 20);
 /// How long a user may write after [`names::CLEAN_UP`].
 const CLEAN_UP: SignedDuration = SignedDuration::from_mins(10);
 /// Leases whose keys are counted.
-const MOST_LEASES: usize = 100_000;
+const MAX_LEASES: usize = 100_000;
 /// Smaller changes of a size are not worth a status.
-const NOTICEABLE: u64 = 16 << 10;
+const MIN_REPORTED_CHANGE_BYTES: u64 = 16 << 10;
 /// With so many keys on a lease, a put of a user with auth takes milliseconds in etcd's apply loop.
 pub const MANY_LEASED: u64 = 1000;
 
@@ -62,13 +62,13 @@ pub struct Meter {
 }
 
 impl Ranges {
-    /// The verdicts are those before [`restrict`].
+    /// The verdicts are those before [`restrict_over_budget`].
     pub fn of(consents: &[NamespaceAccess], users: &[EtcdUser], verdicts: &[Verdict]) -> Self {
         let mut ranges = Self::default();
         for (user, verdict) in users.iter().zip(verdicts).filter(|(_, verdict)| !verdict.grants.is_empty()) {
             let written = verdict.grants.iter().filter(|grant| grant.kind != PermissionKind::Read);
             ranges.users.insert(user.user_name(), written.map(|grant| grant.range.clone()).collect());
-            if let Some((consent, budget)) = budget(consents, user) {
+            if let Some((consent, budget)) = budget_of(consents, user) {
                 let prefixes =
                     || (consent.prefixes.iter().map(|prefix| Range::prefix(prefix)).collect(), budget);
                 ranges.namespaces.entry(consent.name.clone()).or_insert_with(prefixes);
@@ -102,19 +102,19 @@ impl Ranges {
     }
 }
 
-fn budget<'a>(consents: &'a [NamespaceAccess], user: &EtcdUser) -> Option<(&'a NamespaceAccess, u64)> {
+fn budget_of<'a>(consents: &'a [NamespaceAccess], user: &EtcdUser) -> Option<(&'a NamespaceAccess, u64)> {
     let consent = consents.iter().find(|consent| Some(&consent.name) == user.metadata.namespace.as_ref())?;
     Some((consent, parse_bytes(consent.budget.as_ref()?).ok()?))
 }
 
 /// The first key after a range of one key or of a prefix.
-fn end(range: &Range) -> Vec<u8> {
+fn range_end(range: &Range) -> Vec<u8> {
     if range.end.is_empty() { [range.key.as_slice(), &[0]].concat() } else { range.end.clone() }
 }
 
 impl Meter {
     pub fn new(ranges: Ranges) -> Self {
-        let bounds = ranges.all().flat_map(|range| [range.key.clone(), end(range)]);
+        let bounds = ranges.all().flat_map(|range| [range.key.clone(), range_end(range)]);
         let parts = bounds.map(|bound| (bound, Size::default())).collect();
         Self { usage: Usage { ranges, parts }, leases: HashMap::new() }
     }
@@ -125,7 +125,7 @@ impl Meter {
             return;
         };
         part.bytes += u64::try_from(key.len() + value_bytes).unwrap_or_default();
-        if lease != 0 && (self.leases.len() < MOST_LEASES || self.leases.contains_key(&lease)) {
+        if lease != 0 && (self.leases.len() < MAX_LEASES || self.leases.contains_key(&lease)) {
             let keys = self.leases.entry(lease).or_default();
             *keys += 1;
             part.leased = part.leased.max(*keys);
@@ -142,7 +142,7 @@ impl Usage {
     fn size(&self, ranges: &[Range]) -> Size {
         let mut parts = BTreeMap::new();
         for (range, end) in
-            ranges.iter().map(|range| (range, end(range))).filter(|(range, end)| range.key < *end)
+            ranges.iter().map(|range| (range, range_end(range))).filter(|(range, end)| range.key < *end)
         {
             parts.extend(self.parts.range::<Vec<u8>, _>((Included(&range.key), Excluded(&end))));
         }
@@ -192,7 +192,7 @@ impl Usage {
     /// The pause after this measurement, while clients write. `growth` is that of etcd's database since.
     pub fn pause(&self, growth: u64, is_wanted: bool) -> Duration {
         let may_be_reached = self.room().any(|(_, room)| room.is_some_and(|room| growth > room));
-        let (least, rate) = if is_wanted || may_be_reached { URGENT } else { USUAL };
+        let (least, rate) = if is_wanted || may_be_reached { URGENT_PACE } else { USUAL_PACE };
         least.max(Duration::from_secs(self.parts.values().map(|part| part.bytes).sum::<u64>() / rate))
     }
 }
@@ -204,12 +204,12 @@ fn is_over(bytes: u64, budget: u64, was_over: bool) -> bool {
 
 /// Whether a size in a status should be replaced.
 pub(super) fn is_other_size(reported: u64, now: u64) -> bool {
-    reported.abs_diff(now) > if reported == 0 { 0 } else { NOTICEABLE.max(reported / 10) }
+    reported.abs_diff(now) > if reported == 0 { 0 } else { MIN_REPORTED_CHANGE_BYTES.max(reported / 10) }
 }
 
 /// Takes the permission to write from the users of each namespace that exceeds its budget. Until a namespace is measured, the statuses
 /// of its users tell. Returns when the first of them that cleans up must stop.
-pub fn restrict(
+pub fn restrict_over_budget(
     consents: &[NamespaceAccess],
     (users, verdicts): (&[EtcdUser], &mut [Verdict]),
     usage: &Usage,
@@ -221,7 +221,7 @@ pub fn restrict(
     let reported: BTreeSet<String> = users.iter().filter(was_over).filter_map(EtcdUser::namespace).collect();
     let mut ends = Vec::new();
     for (user, verdict) in users.iter().zip(verdicts) {
-        let Some((consent, most)) = budget(consents, user) else { continue };
+        let Some((consent, most)) = budget_of(consents, user) else { continue };
         let was_over = reported.contains(&consent.name);
         let is_over =
             usage.of_namespace(&consent.name).map_or(was_over, |bytes| is_over(bytes, most, was_over));

@@ -32,7 +32,7 @@ impl Release {
         // What etcd does counts, also if another client has asked for it, or an earlier status was lost.
         // etcd 3.5 does not tell; if only such members answer, the downgrade is over.
         let going_on = going_down(observed)
-            .unwrap_or_else(|| self.downgrade.filter(|_| running(observed).next().is_none()));
+            .unwrap_or_else(|| self.downgrade.filter(|_| running_versions(observed).next().is_none()));
         let (now, downgrade) = match &self.next {
             Some(next) if can_open(observed, next.version.minor) => (next.clone(), going_on),
             Some(next) => (self.now.clone(), Some(next.version.minor)),
@@ -45,11 +45,11 @@ impl Release {
     /// the first time, or another client has ended the downgrade.
     fn too_new(&self, observed: &Observed) -> Option<VersionChoice> {
         let minor = self.now.version.minor;
-        let lowest = running(observed).map(|(version, _, name)| (version, name)).min();
+        let lowest = running_versions(observed).map(|(version, _, name)| (version, name)).min();
         let (version, name) = lowest.or_else(|| ended_in_bootstrap(observed).min())?;
         // During the first start the data may get that format at any moment.
         let is_newer = observed.record.cluster_id.is_none()
-            || running(observed).any(|(_, format, _)| format.is_some_and(|format| format > minor));
+            || running_versions(observed).any(|(_, format, _)| format.is_some_and(|format| format > minor));
         let image = observed.pods.get(name).and_then(|pod| pod.image.as_deref());
         let digest = image.and_then(|image| Some(image.split_once('@')?.1.to_owned()));
         let requested = version.minor.text().to_owned();
@@ -65,7 +65,7 @@ impl Release {
     pub fn must_be_updated(&self, observed: &Observed, name: &str) -> bool {
         self.next.is_some()
             && self.now.version.can_go_down()
-            && running(observed).any(|(version, _, of)| of == name && !version.can_go_down())
+            && running_versions(observed).any(|(version, _, of)| of == name && !version.can_go_down())
     }
 }
 
@@ -85,7 +85,7 @@ pub fn of_joiner(inputs: Inputs) -> Option<Desired> {
 
 /// The versions that the members run, with the formats of their data, and the members' names. Until the cluster is on record, all
 /// answers count.
-fn running(observed: &Observed) -> impl Iterator<Item = (Version, Option<Minor>, &String)> {
+fn running_versions(observed: &Observed) -> impl Iterator<Item = (Version, Option<Minor>, &String)> {
     let first = observed.survey.iter().filter(|_| observed.record.cluster_id.is_none());
     let first = first.filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
     let answers = observed.known_answers().chain(first);
@@ -101,7 +101,7 @@ fn ended_in_bootstrap(observed: &Observed) -> impl Iterator<Item = (Version, &St
 
 /// Whether all members that answer run a version whose data can be stored in an older format.
 pub fn can_go_down(observed: &Observed) -> bool {
-    running(observed).all(|(version, ..)| version.can_go_down())
+    running_versions(observed).all(|(version, ..)| version.can_go_down())
 }
 
 /// The lower minor version for which etcd keeps the data now, if any; `None` if no member tells.
@@ -118,17 +118,18 @@ pub fn going_down(observed: &Observed) -> Option<Option<Minor>> {
 /// It can while a member runs it, or has run it last and is down: the format changes only when the leader knows that all members
 /// run a higher version. So an upgrade that does not get through can be taken back.
 pub fn can_open(observed: &Observed, minor: Minor) -> bool {
-    let Some(lowest) = running(observed).map(|(runs, ..)| runs.minor).min() else {
+    let Some(lowest) = running_versions(observed).map(|(runs, ..)| runs.minor).min() else {
         return observed.record.versions.values().any(|version| version.minor <= minor);
     };
-    let is_in_format = running(observed).all(|(_, format, _)| format.is_some_and(|format| format <= minor));
+    let is_in_format =
+        running_versions(observed).all(|(_, format, _)| format.is_some_and(|format| format <= minor));
     // One that only the operator cannot reach may run a higher version by now.
     let is_down = |name: &String| {
         observed.pods.get(name).is_none_or(|pod| !pod.running)
-            && !running(observed).any(|(.., of)| of == name)
+            && !running_versions(observed).any(|(.., of)| of == name)
     };
     let mut down = observed.record.versions.iter().filter(|(name, _)| is_down(name));
     let is_prepared = going_down(observed) == Some(Some(minor))
-        && running(observed).count() == observed.record.members.len();
+        && running_versions(observed).count() == observed.record.members.len();
     lowest <= minor || (is_in_format && (is_prepared || down.any(|(_, ran)| ran.minor <= minor)))
 }

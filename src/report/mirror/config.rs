@@ -344,12 +344,12 @@ impl AgentConfig {
         for site in &mut asked.sites {
             site.endpoints.clear();
         }
-        Self { fingerprint: digest(&asked), ..self }
+        Self { fingerprint: config_digest(&asked), ..self }
     }
 
     /// Hash of everything, including the endpoints: it changes with every change of the file.
     pub fn digest(&self) -> String {
-        digest(self)
+        config_digest(self)
     }
 }
 
@@ -375,7 +375,7 @@ fn glob_mistake(pattern: &str) -> Option<String> {
         format!(r".*\.{ending} for the keys with this ending")
     } else if pattern.starts_with('*')
         || pattern.contains("/*")
-        || tokens(pattern).windows(2).any(repeats_a_letter)
+        || split_into_tokens(pattern).windows(2).any(repeats_a_letter)
     {
         ".* for any text".to_owned()
     } else {
@@ -393,7 +393,7 @@ fn byte_mistake(pattern: &str) -> Option<String> {
     if pattern.split("(?").skip(1).any(sets_unicode) {
         return None;
     }
-    let tokens = tokens(pattern);
+    let tokens = split_into_tokens(pattern);
     let problem = tokens.iter().enumerate().find_map(|(index, token)| match *token {
         class if class.starts_with('[') && !class.is_ascii() => {
             Some(format!("{class} cannot contain a character such as ü: write (?u:{class})"))
@@ -411,7 +411,7 @@ fn byte_mistake(pattern: &str) -> Option<String> {
 }
 
 /// Splits a pattern into escapes such as `\w`, classes such as `[a-z]`, and single characters.
-fn tokens(pattern: &str) -> Vec<&str> {
+fn split_into_tokens(pattern: &str) -> Vec<&str> {
     let (mut tokens, mut start, mut is_escaped, mut in_class) = (Vec::new(), 0, false, false);
     for (at, character) in pattern.char_indices() {
         match character {
@@ -430,7 +430,7 @@ fn tokens(pattern: &str) -> Vec<&str> {
     tokens
 }
 
-fn digest(config: &AgentConfig) -> String {
+fn config_digest(config: &AgentConfig) -> String {
     // serde_json fails only for maps whose keys are not strings; there are none.
     let text = serde_json::to_string(config).unwrap_or_default();
     let hash = Sha256::digest(text.as_bytes());

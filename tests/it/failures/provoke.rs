@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use quorate_guard::config::OwnName;
-use quorate_guard::lines::{Lines, pump};
+use quorate_guard::lines::{Lines, copy_lines};
 use quorate_guard::refusal::REFUSED;
 use quorate_guard::report::Report;
 use quorate_guard::resolve::{self, Patience, look_up};
@@ -55,9 +55,9 @@ pub(super) fn run_unguarded(member: &Member) -> String {
     let lines = Arc::new(Mutex::new(Lines::default()));
     let (stdout, stderr) = (etcd.0.stdout.take().unwrap(), etcd.0.stderr.take().unwrap());
     let noted = Arc::clone(&lines);
-    let reader = thread::spawn(move || pump(stdout, |_| (), &noted));
+    let reader = thread::spawn(move || copy_lines(stdout, |_| (), &noted));
     let noted = Arc::clone(&lines);
-    let other = thread::spawn(move || pump(stderr, |_| (), &noted));
+    let other = thread::spawn(move || copy_lines(stderr, |_| (), &noted));
     let mut status = None;
     wait_until("etcd ends by itself", || {
         status = etcd.0.try_wait().unwrap();
@@ -77,7 +77,7 @@ pub(super) fn unresolved() -> String {
     let patience = Patience { limit: Duration::from_millis(500), shortest: pause, longest: pause };
     let name = OwnName { address: "main-0.invalid".to_owned(), pod_ip: "127.0.0.1".parse().unwrap() };
     let (sender, events) = mpsc::channel();
-    let refusal = resolve::wait(&name, patience, &events, &sender, look_up).unwrap_err();
+    let refusal = resolve::wait_for_name(&name, patience, &events, &sender, look_up).unwrap_err();
     Report { exit: Some(i32::from(REFUSED)), ..Report::default() }.with_refusal(&refusal).render()
 }
 

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use quorate_client::members::Dialled;
 use quorate_client::users::Admin;
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::hash::{CompactionHashes, Comparison, Depth, Participants, WithCredentials, groups};
+use quorate_etcd::hash::{CompactionHashes, Comparison, Depth, Participants, WithCredentials, group_by_hash};
 use quorate_etcd::membership::Members as _;
 use quorate_etcd::metrics::{Metrics, SENT};
 use quorate_etcd::progress::Progress;
@@ -212,7 +212,7 @@ async fn a_failed_reading_continues_and_keeps_what_it_has_found() {
     };
     assert_eq!(tokio::join!(compare(), interrupt).0.unwrap_err(), "m2 does not answer in time");
     proxy.hold(false);
-    assert_eq!(groups(&compare().await.unwrap().hashes).len(), 2);
+    assert_eq!(group_by_hash(&compare().await.unwrap().hashes).len(), 2);
     assert!(proxy.traffic().to_client < 2_500_000, "{:?}", proxy.traffic());
     etcd.put("/balance", "EUR-2000").await;
     assert!(!compare().await.unwrap().differs(), "a complete comparison leaves nothing behind");
@@ -231,7 +231,7 @@ async fn a_distant_member_is_compared_although_compactions_are_faster() {
     let (guests, revision) = (members.clone().into_iter().map(guest).collect(), etcd.head().await);
     let comparisons = async {
         let hashes = client.compare_keys(guests, revision, Progress::default()).await.unwrap().unwrap();
-        assert_eq!((hashes.len(), groups(&hashes).len()), (3, 1));
+        assert_eq!((hashes.len(), group_by_hash(&hashes).len()), (3, 1));
         assert!(!client.compare(members, None, Depth::Keys).await.unwrap().differs());
     };
     let compactions = async {

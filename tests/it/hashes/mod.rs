@@ -15,7 +15,7 @@ use quorate_client::survey::{hashes, survey};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, Login};
 use quorate_etcd::hash::{
-    Comparison, Depth, Hashes, KeyHash, Participant, Participants, Subject, compare, groups,
+    Comparison, Depth, Hashes, KeyHash, Participant, Participants, Subject, compare, group_by_hash,
 };
 use quorate_etcd::membership::Members as _;
 use quorate_etcd::read_limits::ReadLimits;
@@ -115,7 +115,7 @@ async fn found(etcd: &Etcd, depth: Depth) -> Result<(Subject, String), String> {
         parts.sort();
         parts.join(separator)
     };
-    let groups = groups(&compared.hashes).into_iter();
+    let groups = group_by_hash(&compared.hashes).into_iter();
     let groups =
         groups.map(|group| sorted(group.iter().map(|id| members[id].address.name.clone()).collect(), " "));
     Ok((compared.subject, sorted(groups.collect(), " | ")))

@@ -497,7 +497,7 @@ async fn the_opening_of_a_site_excludes_a_switch_and_ends_with_its_return() {
 
     take_over(7).await;
     for (later_term, opens) in [(6, true), (8, false)] {
-        loss::retire(&sites.old, &sites.id, later_term).await.unwrap();
+        loss::retire_site(&sites.old, &sites.id, later_term).await.unwrap();
         assert_eq!(loss::begin_opening(&sites.old, &sites.id).await.unwrap(), opens);
     }
     let reversal = Reversal { from: Some(7), term: 8, to: "b", begins: Scan::new(0), sessions: Vec::new() };

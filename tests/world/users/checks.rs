@@ -26,7 +26,7 @@ fn common_name(pem: &str) -> Option<String> {
 }
 
 fn revocations(world: &World) -> &Value {
-    world.api.get("ConfigMap", &names::revocations(CLUSTER)).unwrap_or(&Value::Null)
+    world.api.get("ConfigMap", &names::revocations_config_map(CLUSTER)).unwrap_or(&Value::Null)
 }
 
 /// `null` if the certificate is not in the ledger.

@@ -20,11 +20,13 @@ use quorate_plan::versions::defects::KnownDefects;
 use quorate_report::grouped;
 
 use super::backups::Backups;
-use super::summary::{HEALTHY, OUTDATED, State, Summary, Voters, all_members, find, summarize, votes};
-use crate::style::{Cell, Ink, Style, columns, printable, table};
+use super::summary::{
+    HEALTHY, OUTDATED, State, Summary, Voters, all_members, find_condition, is_voter, summarize,
+};
+use crate::style::{Cell, Ink, Style, display_width, format_table, strip_control_characters};
 
 /// Width of the labels.
-const LABEL: usize = 10;
+const LABEL_WIDTH: usize = 10;
 
 /// What other objects say about a cluster, as far as this user may read them.
 #[derive(Default)]
@@ -35,48 +37,52 @@ pub(super) struct Related {
 }
 
 /// Details of one cluster. Lines without data are left out.
-pub(super) fn details(cluster: &EtcdCluster, related: &Related, style: &Style) -> String {
+pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &Style) -> String {
     let (summary, backups) = (summarize(cluster), related.backups.as_ref());
-    let mut text = header(cluster, &summary, style);
+    let mut text = render_header(cluster, &summary, style);
     text.push('\n');
     let unknown = EtcdClusterStatus::default();
     let status = cluster.status.as_ref().unwrap_or(&unknown);
     let defects = KnownDefects::of(&cluster.spec, status);
     let lines = [
-        ("Quorum", quorum(status, style)),
-        ("Leader", leader(status, backups)),
-        ("DB", db(status, style)),
+        ("Quorum", quorum_line(status, style)),
+        ("Leader", leader_line(status, backups)),
+        ("DB", database_line(status, style)),
         ("Backup", backups.map(|backups| backups.line.clone())),
-        ("Started", status.restored_from.as_ref().map(|from| printable(&from.to_string()))),
-        ("Alarms", alarms(status, style)),
-        ("Fence", fence(status)),
+        ("Started", status.restored_from.as_ref().map(|from| strip_control_characters(&from.to_string()))),
+        ("Alarms", alarms_line(status, style)),
+        ("Fence", fence_line(status)),
         ("Repair", last_repair(status, style)),
-        ("Spec", spec(cluster, status)),
-        ("Handover", handover(cluster, status)),
-        ("Defect", defects.as_ref().map(|known| defect(known, cluster, style))),
+        ("Spec", spec_line(cluster, status)),
+        ("Handover", handover_line(cluster, status)),
+        ("Defect", defects.as_ref().map(|known| describe_defect(known, cluster, style))),
     ];
     for (label, line) in lines {
         if let Some(line) = line {
-            let line = if line.contains('\n') { line } else { style.wrap(&line, LABEL) };
-            text.push_str(&labelled(label, &line));
+            let line = if line.contains('\n') { line } else { style.wrap(&line, LABEL_WIDTH) };
+            text.push_str(&labelled_line(label, &line));
         }
     }
     if !status.members.is_empty() || status.handover.is_some() {
         text.push('\n');
-        text.push_str(&members(status, style));
+        text.push_str(&members_table(status, style));
     }
     text.push('\n');
-    let of_fence = related.orphaned_fences.first().map(|id| unfence(cluster, id));
+    let of_fence = related.orphaned_fences.first().map(|id| unfence_command(cluster, id));
     let of_backups = backups.and_then(|backups| backups.problem.clone());
-    let mut problems = of_backups.into_iter().chain(of_fence).filter(|_| abnormal(status).is_empty());
+    let mut problems =
+        of_backups.into_iter().chain(of_fence).filter(|_| abnormal_conditions(status).is_empty());
     text.push_str(&match problems.next() {
-        Some(problem) => labelled("What now", &style.wrap(&problem, LABEL)),
-        None if defects.is_some() && summary.state == State::Healthy && abnormal(status).is_empty() => {
-            labelled("What now", "Upgrade etcd, as shown above.")
+        Some(problem) => labelled_line("What now", &style.wrap(&problem, LABEL_WIDTH)),
+        None if defects.is_some()
+            && summary.state == State::Healthy
+            && abnormal_conditions(status).is_empty() =>
+        {
+            labelled_line("What now", "Upgrade etcd, as shown above.")
         }
-        None => advice(cluster, status, &summary, style),
+        None => render_advice(cluster, status, &summary, style),
     });
-    text.extend(problems.map(|problem| labelled("Also", &style.wrap(&problem, LABEL))));
+    text.extend(problems.map(|problem| labelled_line("Also", &style.wrap(&problem, LABEL_WIDTH))));
     text
 }
 
@@ -84,24 +90,24 @@ fn defect_ink(known: &KnownDefects) -> Ink {
     if known.affects_users { Ink::Bad } else { Ink::Warning }
 }
 
-fn defect(known: &KnownDefects, cluster: &EtcdCluster, style: &Style) -> String {
+fn describe_defect(known: &KnownDefects, cluster: &EtcdCluster, style: &Style) -> String {
     let (remedy, command) = known.remedy(cluster);
     let mut lines = vec![
-        style.paint(&style.wrap(&known.problem(), LABEL), defect_ink(known)),
-        style.wrap(&remedy, LABEL),
+        style.paint(&style.wrap(&known.problem(), LABEL_WIDTH), defect_ink(known)),
+        style.wrap(&remedy, LABEL_WIDTH),
     ];
     // It is not wrapped, so that it can be copied.
     lines.extend(command);
-    lines.join(&format!("\n{:LABEL$}", ""))
+    lines.join(&format!("\n{:LABEL_WIDTH$}", ""))
 }
 
 /// One row per cluster.
-pub(super) fn overview(clusters: &[&EtcdCluster], with_namespace: bool, style: &Style) -> String {
+pub(super) fn render_overview(clusters: &[&EtcdCluster], with_namespace: bool, style: &Style) -> String {
     let mut titles = vec!["NAMESPACE", "NAME", "STATE", "MEMBERS", "LEADER", "VERSION", "DB", "AGE", "WHAT"];
     if !with_namespace {
         titles.remove(0);
     }
-    let mut rows: Vec<Vec<Cell>> = vec![headings(&titles, style)];
+    let mut rows: Vec<Vec<Cell>> = vec![heading_cells(&titles, style)];
     for cluster in clusters {
         let mut row = overview_row(cluster, &summarize(cluster), style);
         if with_namespace {
@@ -109,11 +115,11 @@ pub(super) fn overview(clusters: &[&EtcdCluster], with_namespace: bool, style: &
         }
         rows.push(row);
     }
-    table(&rows, style)
+    format_table(&rows, style)
 }
 
 /// One line about a changed cluster. It has no time, so that repeated lines can be recognised.
-pub(super) fn line(cluster: &EtcdCluster) -> String {
+pub(super) fn render_change_line(cluster: &EtcdCluster) -> String {
     let summary = summarize(cluster);
     let text = format!(
         "{}/{} {} - {}",
@@ -123,14 +129,14 @@ pub(super) fn line(cluster: &EtcdCluster) -> String {
         summary.phrase
     );
     let Some(status) = &cluster.status else { return text };
-    match (headline(status), abnormal(status).first()) {
-        (Some((_, summary)), _) => format!("{text}. {}", printable(summary)),
-        (None, Some(worst)) => format!("{text}. {}", sentence(worst)),
+    match (operation_headline(status), abnormal_conditions(status).first()) {
+        (Some((_, summary)), _) => format!("{text}. {}", strip_control_characters(summary)),
+        (None, Some(worst)) => format!("{text}. {}", condition_sentence(worst)),
         (None, None) => text,
     }
 }
 
-fn ink(state: State) -> Ink {
+fn ink_for_state(state: State) -> Ink {
     match state {
         State::Stalled | State::Unavailable => Ink::Bad,
         State::Deleting
@@ -150,16 +156,16 @@ fn ink(state: State) -> Ink {
     }
 }
 
-fn headings(titles: &[&str], style: &Style) -> Vec<Cell> {
+fn heading_cells(titles: &[&str], style: &Style) -> Vec<Cell> {
     let ink = if style.color { Ink::Faint } else { Ink::Plain };
     titles.iter().map(|title| ((*title).to_owned(), ink)).collect()
 }
 
-fn labelled(label: &str, line: &str) -> String {
-    format!("{label:LABEL$}{line}\n")
+fn labelled_line(label: &str, line: &str) -> String {
+    format!("{label:LABEL_WIDTH$}{line}\n")
 }
 
-fn version(cluster: &EtcdCluster) -> String {
+fn format_version(cluster: &EtcdCluster) -> String {
     let resolved = cluster.status.as_ref().and_then(|status| status.version.as_ref());
     resolved.map_or_else(
         || cluster.spec.version.clone(),
@@ -167,35 +173,38 @@ fn version(cluster: &EtcdCluster) -> String {
     )
 }
 
-fn age(cluster: &EtcdCluster, style: &Style) -> Option<String> {
+fn format_age(cluster: &EtcdCluster, style: &Style) -> Option<String> {
     cluster.metadata.creation_timestamp.as_ref().map(|created| style.since(created.0))
 }
 
-fn header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> String {
+fn render_header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> String {
     let name = style.paint(&cluster.name_any(), Ink::Heading);
-    let mut parts = vec![format!("{name} ({})", cluster.namespace().unwrap_or_default()), version(cluster)];
+    let mut parts =
+        vec![format!("{name} ({})", cluster.namespace().unwrap_or_default()), format_version(cluster)];
     if let Some(id) = cluster.cluster_id() {
         parts.push(format!("cluster {id}"));
     }
-    parts.extend(age(cluster, style));
+    parts.extend(format_age(cluster, style));
     let state = format!("{} {}", style.symbol("●", "*"), summary.state.word());
-    let (before, after) =
-        (parts.join("  "), format!("{} - {}", style.paint(&state, ink(summary.state)), summary.phrase));
-    if style.width.is_some_and(|width| columns(&before) + 2 + columns(&after) > width) {
+    let (before, after) = (
+        parts.join("  "),
+        format!("{} - {}", style.paint(&state, ink_for_state(summary.state)), summary.phrase),
+    );
+    if style.width.is_some_and(|width| display_width(&before) + 2 + display_width(&after) > width) {
         format!("{before}\n{}", style.wrap(&after, 0))
     } else {
         format!("{before}  {after}")
     }
 }
 
-fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
+fn quorum_line(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let voters = Voters::of(status)?;
     let boxes: Vec<String> = all_members(status).iter().map(|member| member_box(member, style)).collect();
     let can_lose = match voters.tolerance() {
         Some(count) => format!("can lose {count}"),
         None => format!("{} short", voters.quorum() - voters.healthy),
     };
-    let learners = match status.members.iter().filter(|member| !votes(member)).count() {
+    let learners = match status.members.iter().filter(|member| !is_voter(member)).count() {
         0 => String::new(),
         1 => ", 1 learner".to_owned(),
         count => format!(", {count} learners"),
@@ -233,14 +242,14 @@ fn quorum(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
 fn member_box(member: &MemberStatus, style: &Style) -> String {
     let healthy = member.health == HEALTHY;
     let ink = if is_on_its_way(member) { Ink::Warning } else { Ink::Bad };
-    match (!votes(member), healthy) {
+    match (!is_voter(member), healthy) {
         (true, _) => style.paint(style.symbol("◇", "+"), Ink::Warning),
         (false, true) => style.paint(style.symbol("■", "#"), Ink::Good),
         (false, false) => style.paint(style.symbol("□", "."), ink),
     }
 }
 
-fn leader(status: &EtcdClusterStatus, backups: Option<&Backups>) -> Option<String> {
+fn leader_line(status: &EtcdClusterStatus, backups: Option<&Backups>) -> Option<String> {
     let EtcdClusterStatus { leader, raft_term, .. } = status;
     // The status is not written for each revision.
     let saved = backups
@@ -261,12 +270,12 @@ fn leader(status: &EtcdClusterStatus, backups: Option<&Backups>) -> Option<Strin
     (!parts.is_empty()).then(|| parts.join("      "))
 }
 
-fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
+fn database_line(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let text = status.db.as_ref()?;
     let Some((DbUsage { used, quota }, percent)) =
         DbUsage::parse(text).and_then(|usage| Some((usage, usage.percent()?)))
     else {
-        return Some(printable(text));
+        return Some(strip_control_characters(text));
     };
     let ink = match percent {
         0..80 => Ink::Good,
@@ -276,18 +285,18 @@ fn db(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     Some(format!("{}  {used} of {quota} quota ({percent} %)", style.bar(percent, ink)))
 }
 
-fn alarms(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
-    let text = printable(&status.alarms.join(", "));
+fn alarms_line(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
+    let text = strip_control_characters(&status.alarms.join(", "));
     (!text.is_empty()).then(|| style.paint(&text, Ink::Bad))
 }
 
-fn fence(status: &EtcdClusterStatus) -> Option<String> {
-    let ids = printable(&status.fenced_by.join(", "));
+fn fence_line(status: &EtcdClusterStatus) -> Option<String> {
+    let ids = strip_control_characters(&status.fenced_by.join(", "));
     (!ids.is_empty()).then(|| format!("applications cannot write mirrored keys (mirror ID {ids})"))
 }
 
-fn unfence(cluster: &EtcdCluster, id: &str) -> String {
-    printable(&format!(
+fn unfence_command(cluster: &EtcdCluster, id: &str) -> String {
+    strip_control_characters(&format!(
         "No EtcdMirror of the fence is found. Unless a mirror elsewhere copies into this cluster, lift it: kubectl quorate mirror \
          unfence {} -n {} --id={id}",
         cluster.name_any(),
@@ -300,10 +309,10 @@ fn last_repair(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     let age = last.time.parse().map(|time| format!(", {} ago", style.since(time))).unwrap_or_default();
     let total = counts.values().copied().fold(0, i64::saturating_add);
     let others = if total > 1 { format!("; the last of {total}") } else { String::new() };
-    Some(printable(&format!("{last}{age}{others}")))
+    Some(strip_control_characters(&format!("{last}{age}{others}")))
 }
 
-fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
+fn spec_line(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
     // During the bootstrap there is no older spec that members could run.
     status.cluster_id.as_ref()?;
     let observed = status.observed_generation.filter(|generation| *generation >= 0)?;
@@ -313,22 +322,28 @@ fn spec(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
     let is_edit = |condition: &&Condition| {
         condition.reason != Reason::Scaling.to_string()
             || status.reason.as_ref() == Some(&condition.reason)
-            || headline(status).is_none()
+            || operation_headline(status).is_none()
     };
-    match find(status, condition::UP_TO_DATE).filter(is_edit) {
+    match find_condition(status, condition::UP_TO_DATE).filter(is_edit) {
         _ if observed < newest => parts.push("changed, not seen by the operator yet".to_owned()),
         Some(condition) if condition.status == "True" => parts.push("up to date".to_owned()),
-        Some(condition) => parts.push(format!("not everywhere yet ({})", printable(&condition.reason))),
+        Some(condition) => {
+            parts.push(format!("not everywhere yet ({})", strip_control_characters(&condition.reason)))
+        }
         None => {}
     }
     let next = status
         .version
         .as_ref()
         .filter(|version| version.running.as_ref().is_some_and(|running| *running != version.resolved));
-    parts.extend(next.map(|version| format!("changing to etcd {}", printable(&version.resolved))));
-    match find(status, condition::CERTIFICATES_VALID) {
+    parts.extend(
+        next.map(|version| format!("changing to etcd {}", strip_control_characters(&version.resolved))),
+    );
+    match find_condition(status, condition::CERTIFICATES_VALID) {
         Some(condition) if condition.status == "True" => parts.push("Certificates ok".to_owned()),
-        Some(condition) => parts.push(format!("Certificates: {}", printable(&condition.reason))),
+        Some(condition) => {
+            parts.push(format!("Certificates: {}", strip_control_characters(&condition.reason)))
+        }
         None => {}
     }
     if KnownDefects::of(&cluster.spec, status).is_none() {
@@ -344,20 +359,23 @@ fn newer_patch(status: &EtcdClusterStatus) -> Option<Version> {
     Some(has.minor.newest()).filter(|newest| *newest > has)
 }
 
-fn members(status: &EtcdClusterStatus, style: &Style) -> String {
-    let mut rows = vec![headings(&["MEMBER", "ROLE", "HEALTH", "NODE", "VERSION", "DB"], style)];
+fn members_table(status: &EtcdClusterStatus, style: &Style) -> String {
+    let mut rows = vec![heading_cells(&["MEMBER", "ROLE", "HEALTH", "NODE", "VERSION", "DB"], style)];
     let told = status.members.iter().any(|member| member.message.is_some());
     for member in &all_members(status) {
         let mut row = member_row(member, status);
         if told {
-            row.push((member.message.as_deref().map(printable).unwrap_or_default(), Ink::Plain));
+            row.push((
+                member.message.as_deref().map(strip_control_characters).unwrap_or_default(),
+                Ink::Plain,
+            ));
         }
         rows.push(row);
     }
-    table(&rows, style)
+    format_table(&rows, style)
 }
 
-fn handover(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
+fn handover_line(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
     let goal = cluster.spec.handover.as_ref()?.goal;
     let (has_guests, is_recorded) = (status.handover.is_some(), status.cluster_id.is_some());
     let undo = match goal {
@@ -370,21 +388,24 @@ fn handover(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String>
 }
 
 fn member_row(member: &MemberStatus, status: &EtcdClusterStatus) -> Vec<Cell> {
-    let or_dash = |text: Option<&str>| match text.map(printable).filter(|text| !text.is_empty()) {
-        Some(text) => (text, Ink::Plain),
-        None => ("-".to_owned(), Ink::Faint),
-    };
+    let or_dash =
+        |text: Option<&str>| match text.map(strip_control_characters).filter(|text| !text.is_empty()) {
+            Some(text) => (text, Ink::Plain),
+            None => ("-".to_owned(), Ink::Faint),
+        };
     let health = match member.health.as_str() {
         HEALTHY if member.unverified => ("unverified".to_owned(), Ink::Warning),
         HEALTHY => ("ok".to_owned(), Ink::Good),
         "" => ("-".to_owned(), Ink::Faint),
-        reason if reason == Reason::Scaling.to_string() && !votes(member) => {
+        reason if reason == Reason::Scaling.to_string() && !is_voter(member) => {
             ("joining".to_owned(), Ink::Warning)
         }
-        reason if reason == Reason::Hibernated.to_string() && headline(status).is_some() => {
+        reason if reason == Reason::Hibernated.to_string() && operation_headline(status).is_some() => {
             ("stopped".to_owned(), Ink::Warning)
         }
-        reason => (printable(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad }),
+        reason => {
+            (strip_control_characters(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad })
+        }
     };
     let db = member.db_size.and_then(|bytes| u64::try_from(bytes).ok()).map(format_bytes);
     vec![
@@ -402,11 +423,11 @@ fn is_on_its_way(member: &MemberStatus) -> bool {
     let starting = [Reason::Bootstrapping, Reason::Recovering, Reason::Defragmenting]
         .iter()
         .any(|reason| reason.to_string() == member.health);
-    starting || !votes(member)
+    starting || !is_voter(member)
 }
 
 /// Conditions that report a problem or current work, the worst first.
-fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
+fn abnormal_conditions(status: &EtcdClusterStatus) -> Vec<&Condition> {
     /// Types in the order of their importance, each with its normal status.
     const WEIGHT: [(&str, &str); 11] = [
         (condition::STALLED, "False"),
@@ -423,12 +444,12 @@ fn abnormal(status: &EtcdClusterStatus) -> Vec<&Condition> {
         (condition::RECONCILING, "False"),
     ];
     // The advice of an outdated status may be wrong by now.
-    if let Some(outdated) = find(status, OUTDATED) {
+    if let Some(outdated) = find_condition(status, OUTDATED) {
         return vec![outdated];
     }
-    let known = WEIGHT
-        .iter()
-        .filter_map(|(type_, normal)| find(status, type_).filter(|condition| condition.status != *normal));
+    let known = WEIGHT.iter().filter_map(|(type_, normal)| {
+        find_condition(status, type_).filter(|condition| condition.status != *normal)
+    });
     // A newer operator may have more conditions. Only "False" can be taken for a problem there.
     let unknown = status.conditions.iter().filter(|condition| {
         condition.status == "False" && WEIGHT.iter().all(|(type_, _)| *type_ != condition.type_)
@@ -473,8 +494,8 @@ fn is_mechanism(condition: &Condition) -> bool {
 }
 
 /// The operator's summary, if it names an operation of which the worst condition describes only a step.
-fn headline(status: &EtcdClusterStatus) -> Option<(Reason, &str)> {
-    let (reason, worst) = (Reason::parse(status.reason.as_deref()?)?, *abnormal(status).first()?);
+fn operation_headline(status: &EtcdClusterStatus) -> Option<(Reason, &str)> {
+    let (reason, worst) = (Reason::parse(status.reason.as_deref()?)?, *abnormal_conditions(status).first()?);
     let operations = [
         Reason::Replacing,
         Reason::RestoreRunning,
@@ -489,7 +510,7 @@ fn headline(status: &EtcdClusterStatus) -> Option<(Reason, &str)> {
 
 /// Whether a condition only repeats what another one, or the spec, already says.
 fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> bool {
-    let down = find(status, condition::READY).is_some_and(|ready| ready.status != "True");
+    let down = find_condition(status, condition::READY).is_some_and(|ready| ready.status != "True");
     let single = Voters::of(status).is_some_and(|voters| voters.total == 1);
     match condition.type_.as_str() {
         condition::QUORUM_SAFE => down || single,
@@ -507,20 +528,30 @@ fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> boo
     }
 }
 
-fn sentence(condition: &Condition) -> String {
-    let message = printable(&condition.message);
+fn condition_sentence(condition: &Condition) -> String {
+    let message = strip_control_characters(&condition.message);
     let stop = if message.is_empty() || message.ends_with(['.', '!', '?']) { "" } else { "." };
     match message.as_str() {
-        "" => format!("{}: {} is {}.", printable(&condition.reason), condition.type_, condition.status),
-        message => format!("{}: {message}{stop}", printable(&condition.reason)),
+        "" => format!(
+            "{}: {} is {}.",
+            strip_control_characters(&condition.reason),
+            condition.type_,
+            condition.status
+        ),
+        message => format!("{}: {message}{stop}", strip_control_characters(&condition.reason)),
     }
 }
 
 /// All other problems, and what to do about the worst one.
-fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, style: &Style) -> String {
-    let found = abnormal(status);
+fn render_advice(
+    cluster: &EtcdCluster,
+    status: &EtcdClusterStatus,
+    summary: &Summary,
+    style: &Style,
+) -> String {
+    let found = abnormal_conditions(status);
     let Some((worst, others)) = found.split_first() else {
-        return labelled("What now", &style.wrap(nothing_wrong(cluster, summary), LABEL));
+        return labelled_line("What now", &style.wrap(nothing_wrong(cluster, summary), LABEL_WIDTH));
     };
     // Handover stays true through all stages, so its time is not that of the message.
     let age = |condition: &Condition| {
@@ -530,23 +561,32 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
             format!(" ({})", style.since(condition.last_transition_time.0))
         }
     };
-    let (mut text, headline) = (String::new(), headline(status));
+    let (mut text, headline) = (String::new(), operation_headline(status));
     let is_explained = headline.is_some() || summary.state == State::Updating;
     let others = others.iter().filter(|condition| !(is_explained && is_mechanism(condition)));
     for (place, condition) in others.enumerate() {
         let label = if place == 0 { "Also" } else { "" };
-        let told = sentence(condition) + &age(condition);
-        text.push_str(&labelled(label, &style.wrap(&told, LABEL)));
+        let told = condition_sentence(condition) + &age(condition);
+        text.push_str(&labelled_line(label, &style.wrap(&told, LABEL_WIDTH)));
     }
     if let Some((reason, summary)) = headline {
-        text.push_str(&labelled("What now", &style.wrap(&printable(summary), LABEL)));
+        text.push_str(&labelled_line(
+            "What now",
+            &style.wrap(&strip_control_characters(summary), LABEL_WIDTH),
+        ));
         if !summary.ends_with(&worst.message) {
-            text.push_str(&labelled("Details", &style.wrap(&printable(&worst.message), LABEL)));
+            text.push_str(&labelled_line(
+                "Details",
+                &style.wrap(&strip_control_characters(&worst.message), LABEL_WIDTH),
+            ));
         }
         return text
-            + &labelled("", &style.paint(&format!("More: kubectl quorate explain {reason}"), Ink::Faint));
+            + &labelled_line(
+                "",
+                &style.paint(&format!("More: kubectl quorate explain {reason}"), Ink::Faint),
+            );
     }
-    let whole = sentence(worst);
+    let whole = condition_sentence(worst);
     let ends = |at: &usize| {
         let (before, after) = whole.split_at(*at);
         !before.ends_with("e.g") && after.trim_start_matches(['.', ' ']).starts_with(char::is_alphabetic)
@@ -554,10 +594,10 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
     let end = whole.match_indices(". ").map(|(at, _)| at).find(ends);
     let (first, rest) = whole.split_at(end.map_or(whole.len(), |end| end + 1));
     let told = format!("{first}{}", age(worst));
-    text.push_str(&labelled("What now", &style.wrap(&told, LABEL)));
+    text.push_str(&labelled_line("What now", &style.wrap(&told, LABEL_WIDTH)));
     let is_in_table = |member: &MemberStatus| member.message.as_deref() == Some(rest.trim_start());
     if !rest.is_empty() && !status.members.iter().any(is_in_table) {
-        text.push_str(&labelled("Details", &style.wrap(rest.trim_start(), LABEL)));
+        text.push_str(&labelled_line("Details", &style.wrap(rest.trim_start(), LABEL_WIDTH)));
     }
     let is_lost = worst.type_ == condition::STALLED && worst.reason == Reason::QuorumLost.to_string();
     let command = if is_lost && !whole.contains("kubectl quorate recover") {
@@ -567,9 +607,12 @@ fn advice(cluster: &EtcdCluster, status: &EtcdClusterStatus, summary: &Summary, 
             cluster.namespace().unwrap_or_default()
         )
     } else {
-        style.paint(&format!("More: kubectl quorate explain {}", printable(&worst.reason)), Ink::Faint)
+        style.paint(
+            &format!("More: kubectl quorate explain {}", strip_control_characters(&worst.reason)),
+            Ink::Faint,
+        )
     };
-    text.push_str(&labelled("", &command));
+    text.push_str(&labelled_line("", &command));
     text
 }
 
@@ -600,7 +643,7 @@ fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
 fn overview_row(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Vec<Cell> {
     let status = cluster.status.as_ref();
     let or_dash = |text: Option<String>| match text {
-        Some(text) => (printable(&text), Ink::Plain),
+        Some(text) => (strip_control_characters(&text), Ink::Plain),
         None => ("-".to_owned(), Ink::Faint),
     };
     let what = match status.and_then(|status| KnownDefects::of(&cluster.spec, status)) {
@@ -609,12 +652,12 @@ fn overview_row(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Vec<
     };
     vec![
         (cluster.name_any(), Ink::Plain),
-        (summary.state.word().to_owned(), ink(summary.state)),
+        (summary.state.word().to_owned(), ink_for_state(summary.state)),
         or_dash(status.and_then(|status| status.ready.clone())),
         or_dash(status.and_then(|status| status.leader.clone())),
-        (version(cluster), Ink::Plain),
+        (format_version(cluster), Ink::Plain),
         or_dash(status.and_then(|status| status.db.clone())),
-        or_dash(age(cluster, style)),
+        or_dash(format_age(cluster, style)),
         what,
     ]
 }

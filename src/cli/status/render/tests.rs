@@ -5,7 +5,7 @@ use crate::exit::Exit;
 use crate::status::fleet::Fleet;
 
 fn check(cluster: &EtcdCluster, exit: Exit, expected: &Expect) {
-    expected.assert_eq(&details(cluster, &Related::default(), &samples::style()));
+    expected.assert_eq(&render_details(cluster, &Related::default(), &samples::style()));
     assert_eq!(summarize(cluster).exit(), exit);
 }
 
@@ -35,14 +35,14 @@ fn healthy() {
 fn a_newer_patch_than_the_cluster_has_is_named() {
     let mut cluster = samples::healthy();
     cluster.status.as_mut().unwrap().version.as_mut().unwrap().resolved = "3.6.14".to_owned();
-    let text = details(&cluster, &Related::default(), &samples::style());
+    let text = render_details(&cluster, &Related::default(), &samples::style());
     assert!(text.contains("Defect    In etcd 3.6.14,") && text.contains(r#"{"version":"3.6.18"}"#), "{text}");
     assert!(text.ends_with("What now  Upgrade etcd, as shown above.\n"), "{text}");
-    assert!(overview(&[&cluster], false, &samples::style()).contains("etcd has known defects"));
+    assert!(render_overview(&[&cluster], false, &samples::style()).contains("etcd has known defects"));
 
     // The members run the newest patch, from an image with a digest.
     cluster.status.as_mut().unwrap().version.as_mut().unwrap().digest = Some("sha256:1".to_owned());
-    let text = details(&cluster, &Related::default(), &samples::style());
+    let text = render_details(&cluster, &Related::default(), &samples::style());
     assert!(text.contains("etcd 3.6.18 is out: set spec.version to it\n"), "{text}");
 }
 
@@ -54,7 +54,7 @@ fn the_last_repair_is_shown_with_its_node() {
         "cause": "DataDiffer", "message": "its data differ", "replacement": "main-2-r1",
     }});
     cluster.status.as_mut().unwrap().repairs = serde_json::from_value(repairs).unwrap();
-    let text = details(&cluster, &Related::default(), &samples::style());
+    let text = render_details(&cluster, &Related::default(), &samples::style());
     let line = "Repair    main-2 on the node worker-3 (DataDiffer), 3h ago; the last of 3\n";
     assert!(text.contains(line), "{text}");
 }
@@ -102,7 +102,7 @@ fn an_empty_cluster_beside_kept_volumes_is_not_called_healthy() {
         "#]],
     );
     // `health` prints the same.
-    let (word, phrase) = crate::status::verdict(&samples::beside_kept_volumes());
+    let (word, phrase) = crate::status::state_and_phrase(&samples::beside_kept_volumes());
     assert_eq!((word, phrase.contains("adopt, keep or delete")), ("UNDECIDED", true));
 }
 
@@ -118,7 +118,7 @@ fn a_roll_out_comes_before_the_member_that_it_has_stopped() {
         "Members restart (e.g. main-2). One at a time.",
     );
     conditions.push(serde_json::from_value(roll_out).unwrap());
-    let text = details(&cluster, &Related::default(), &samples::style());
+    let text = render_details(&cluster, &Related::default(), &samples::style());
     assert!(text.contains("What now  RollingOut: Members restart (e.g. main-2). ("), "{text}");
 }
 
@@ -387,7 +387,7 @@ fn being_deleted() {
 #[test]
 fn in_ascii() {
     let style = Style { ascii: true, ..samples::style() };
-    let text = details(&samples::degraded(), &Related::default(), &style);
+    let text = render_details(&samples::degraded(), &Related::default(), &style);
     assert!(text.is_ascii(), "{text}");
     expect![[r#"
         main (default)  3.6.18  cluster 3f2a9c01be77d0e4  40d  * DEGRADED - serving, one failure from outage
@@ -428,14 +428,17 @@ fn in_colour() {
         What now  MemberDown: main-2 is down since its node has no room for it. (12m)
         Details   The operator waits for the node. Free memory on worker-3.
                   ESC[2mMore: kubectl quorate explain MemberDownESC[0m
-    "#]].assert_eq(&details(&samples::degraded(), &Related::default(), &style).replace('\u{1b}', "ESC"));
+    "#]].assert_eq(&render_details(&samples::degraded(), &Related::default(), &style).replace('\u{1b}', "ESC"));
 }
 
 #[test]
 fn colour_changes_no_alignment() {
-    let plain = details(&samples::quorum_lost(), &Related::default(), &samples::style());
-    let mut colored =
-        details(&samples::quorum_lost(), &Related::default(), &Style { color: true, ..samples::style() });
+    let plain = render_details(&samples::quorum_lost(), &Related::default(), &samples::style());
+    let mut colored = render_details(
+        &samples::quorum_lost(),
+        &Related::default(),
+        &Style { color: true, ..samples::style() },
+    );
     for code in ["0", "1", "2", "31", "32", "33"] {
         colored = colored.replace(&format!("\u{1b}[{code}m"), "");
     }
@@ -462,7 +465,7 @@ fn on_a_narrow_terminal() {
         Details   Nothing is changed automatically. Bring back the node of main-2.
                   More: kubectl quorate explain QuorumLost
     "#]]
-    .assert_eq(&details(&samples::quorum_lost(), &Related::default(), &style));
+    .assert_eq(&render_details(&samples::quorum_lost(), &Related::default(), &style));
 }
 
 #[test]
@@ -478,19 +481,20 @@ fn many_clusters_worst_first() {
         default    delta  PENDING      -        -       3.6      -          40d  the operator has not seen it yet
         default    beta   DEGRADED     2/3      main-1  3.6.18   1.7Gi/2Gi  40d  serving, one failure from outage
         default    alpha  HEALTHY      3/3      main-1  3.6.18   212Mi/2Gi  40d  serving, can lose 1 member
-    "#]].assert_eq(&overview(&Fleet::of(&clusters, true).listed, true, &samples::style()));
+    "#]].assert_eq(&render_overview(&Fleet::of(&clusters, true).listed, true, &samples::style()));
     expect![[r#"
         NAME   STATE     MEMBERS  LEADER  VERSION  DB         AGE  WHAT
         beta   DEGRADED  2/3      main-1  3.6.18   1.7Gi/2Gi  40d  serving, one failure from outage
         alpha  HEALTHY   3/3      main-1  3.6.18   212Mi/2Gi  40d  serving, can lose 1 member
     "#]]
-    .assert_eq(&overview(&Fleet::of(&clusters[..2], true).listed, false, &samples::style()));
+    .assert_eq(&render_overview(&Fleet::of(&clusters[..2], true).listed, false, &samples::style()));
 }
 
 #[test]
 fn a_change_in_one_line() {
-    expect!["default/main DEGRADED - serving, one failure from outage. MemberDown: main-2 is down since its node has no room for it. The operator waits for the node. Free memory on worker-3."].assert_eq(&line(&samples::degraded()));
-    expect!["default/main HEALTHY - serving, can lose 1 member"].assert_eq(&line(&samples::healthy()));
+    expect!["default/main DEGRADED - serving, one failure from outage. MemberDown: main-2 is down since its node has no room for it. The operator waits for the node. Free memory on worker-3."].assert_eq(&render_change_line(&samples::degraded()));
+    expect!["default/main HEALTHY - serving, can lose 1 member"]
+        .assert_eq(&render_change_line(&samples::healthy()));
 }
 
 #[test]
@@ -498,7 +502,7 @@ fn a_stalled_schedule_of_a_healthy_cluster_is_something_to_do() {
     let backups =
         Backups { line: "none yet".to_owned(), problem: Some("It never runs.".to_owned()), last: Vec::new() };
     assert!(
-        details(
+        render_details(
             &samples::healthy(),
             &Related { backups: Some(backups), ..Related::default() },
             &samples::style()
@@ -511,9 +515,9 @@ fn a_stalled_schedule_of_a_healthy_cluster_is_something_to_do() {
 fn a_fence_is_shown_and_only_one_without_a_mirror_is_to_be_lifted() {
     let mut cluster = samples::healthy();
     cluster.status.as_mut().unwrap().fenced_by = vec!["dc".to_owned()];
-    let of_follower = details(&cluster, &Related::default(), &samples::style());
+    let of_follower = render_details(&cluster, &Related::default(), &samples::style());
     assert!(of_follower.contains("Fence     applications cannot write mirrored keys (mirror ID dc)\n"));
     assert!(!of_follower.contains("unfence"), "{of_follower}");
     let related = Related { orphaned_fences: vec!["dc".to_owned()], ..Related::default() };
-    assert!(details(&cluster, &related, &samples::style()).ends_with("--id=dc\n"));
+    assert!(render_details(&cluster, &related, &samples::style()).ends_with("--id=dc\n"));
 }

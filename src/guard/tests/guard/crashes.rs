@@ -12,7 +12,7 @@ use quorate_guard::durable::{self, Found};
 use quorate_guard::identity::{HexId, Identity};
 use quorate_guard::mark::{MARK, Mark};
 use quorate_guard::stamp::{Phase, STAMP, Stamp};
-use quorate_guard::steps::{Step, perform, stamping, steps};
+use quorate_guard::steps::{Step, perform_step, steps, steps_to_write_stamp};
 use quorate_guard::volume::{LogFound, inspect, log_directory};
 use quorate_guard::wal::Summary;
 use quorate_pair::programs::quick_folder;
@@ -107,7 +107,7 @@ impl Node {
         }
         let member = self.config.volume.join("data/member");
         match happening {
-            Happening::Step(step) => perform(step, &self.config).unwrap(),
+            Happening::Step(step) => perform_step(step, &self.config).unwrap(),
             Happening::EtcdMakesDatabase => write_database(&member),
             Happening::EtcdDraftsLog(identity) => {
                 blank_log(*identity).write(&removed(member.join("wal.tmp")));
@@ -115,7 +115,7 @@ impl Node {
             Happening::EtcdWritesEntries(identity) => write_log(&member.join("wal"), *identity),
             Happening::EtcdPublishesLog => fs::rename(member.join("wal.tmp"), member.join("wal")).unwrap(),
             Happening::Mark(identity) => {
-                durable::replace(&self.config.state, MARK, &mark(*identity)).unwrap();
+                durable::replace_atomically(&self.config.state, MARK, &mark(*identity)).unwrap();
             }
         }
         Ok(())
@@ -180,7 +180,7 @@ impl Node {
 }
 
 fn stamped(stamp: &Stamp) -> impl Iterator<Item = Happening> {
-    stamping(stamp).into_iter().map(Happening::Step)
+    steps_to_write_stamp(stamp).into_iter().map(Happening::Step)
 }
 
 fn write_database(member: &Path) {
@@ -211,13 +211,13 @@ fn old_member(node: &Node) {
     let member = node.config.volume.join("data/member");
     write_database(&member);
     write_log(&member.join("wal"), IDENTITY);
-    durable::replace(&node.config.volume, STAMP, &stamp(Phase::Started)).unwrap();
+    durable::replace_atomically(&node.config.volume, STAMP, &stamp(Phase::Started)).unwrap();
 }
 
 /// A member whose first boot failed.
 fn failed_boot(node: &Node) {
     write_database(&node.config.volume.join("data/member"));
-    durable::replace(&node.config.volume, STAMP, &stamp(Phase::Starting)).unwrap();
+    durable::replace_atomically(&node.config.volume, STAMP, &stamp(Phase::Starting)).unwrap();
 }
 
 /// A Pod that wipes, and still has the expectations about the old member.
@@ -244,7 +244,7 @@ fn scenarios() -> Vec<Scenario> {
         old_member(node);
         let segment = log_directory(&node.config).join("0000000000000000-0000000000000000.wal");
         fs::write(segment, "no log").unwrap();
-        durable::replace(&node.config.state, MARK, &mark(IDENTITY)).unwrap();
+        durable::replace_atomically(&node.config.state, MARK, &mark(IDENTITY)).unwrap();
     };
     vec![
         ("a first boot", config(), |_| (), 0),

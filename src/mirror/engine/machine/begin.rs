@@ -2,7 +2,7 @@
 
 use quorate_etcd::ClusterId;
 
-use super::source::{floor, undercut};
+use super::source::{lower_limits, why_source_is_not_the_same};
 use super::{Asked, Command, Link, Machine, Mode, Own, SeenSite, SourceSample, Stage, Stop, Why};
 use crate::config::{Config, claims_key};
 use crate::engine::assembler::Assembler;
@@ -11,7 +11,7 @@ use crate::engine::transaction::{Guard, Lease, Node, OwnKey, Transaction, TxnAns
 use crate::stop::SiteConflict;
 use crate::store::checkpoint::{
     Area, Checkpoint, FIRST_TERM, Owner, Position, Role, Scan, SiteRecord, SiteRole, SourceIdentity,
-    Unreadable, digest,
+    Unreadable, short_digest,
 };
 use crate::text::shown;
 
@@ -84,7 +84,7 @@ impl Machine {
             self.link = Link::Up;
             return self.commands.push(Command::WriteSite(site.text()));
         }
-        let other = stored.and_then(|stored| undercut(floor(stored), &sample));
+        let other = stored.and_then(|stored| why_source_is_not_the_same(lower_limits(stored), &sample));
         self.sample = Some(sample);
         self.link = Link::Up;
         if self.settings.mode == Mode::DryRun {
@@ -159,7 +159,7 @@ impl Machine {
         let began = |stored: &Checkpoint| stored.position.scan().map_or(stored.counter, |scan| scan.began);
         let began = self.stored.as_ref().map_or(0, |(stored, _)| began(stored));
         let config = serde_json::to_string(&self.settings.config).unwrap_or_default();
-        digest(&format!("{source} {began} {config}"), PLAN_DIGITS)
+        short_digest(&format!("{source} {began} {config}"), PLAN_DIGITS)
     }
 
     /// Takes over the target in one transaction, unless another agent has become the owner meanwhile, or another mirror
@@ -261,7 +261,10 @@ impl Machine {
     pub(super) fn run_from(&mut self, checkpoint: Checkpoint, stored: OwnKey, revision: i64) {
         // A checkpoint without `looked` means that earlier revisions were never checked.
         self.foreign.begin(if checkpoint.looked > 0 { checkpoint.looked } else { revision }, revision);
-        let other = self.sample.as_ref().and_then(|sample| undercut(floor(&checkpoint), sample));
+        let other = self
+            .sample
+            .as_ref()
+            .and_then(|sample| why_source_is_not_the_same(lower_limits(&checkpoint), sample));
         self.policy = self.settings.policy.unwrap_or(checkpoint.policy);
         let changed = checkpoint.config != self.settings.config;
         let (old, position) = (checkpoint.config.clone(), checkpoint.position.clone());

@@ -15,14 +15,14 @@ use crate::engine::transaction::{Guard, Lease, Node};
 use crate::store::checkpoint::{Checkpoint, Position};
 
 /// Transactions are halved five times at most: 32 KiB take a few seconds on the slowest line that is expected.
-const MOST_PARTS: usize = 32;
+const MAX_PARTS: usize = 32;
 
 impl Machine {
     /// The running transaction has no answer. Returns whether the next ones are smaller.
     pub(super) fn halve(&mut self) -> bool {
         let Some(flight) = &self.flight else { return false };
         let bytes = flight.size.1.min(self.limits.bytes);
-        let least = self.settings.limits.bytes.div_ceil(MOST_PARTS);
+        let least = self.settings.limits.bytes.div_ceil(MAX_PARTS);
         if flight.withdrawal.is_some() || bytes <= least {
             return false;
         }

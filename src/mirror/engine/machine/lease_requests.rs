@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::leases::{AT_ONCE, LeaseAnswer, LeaseRequest, MOST, interval, leases_of};
+use super::leases::{AT_ONCE, LeaseAnswer, LeaseRequest, MOST, keep_alive_interval, leases_of};
 use super::{Command, Flight, Link, Machine, Stage, Stop};
 use crate::config::LeasePolicy;
 use crate::engine::transaction::{Lease, Op};
@@ -117,7 +117,7 @@ impl Machine {
                 // Changes that still wait for leases request them again.
                 self.leases.wanted.clear();
                 for (id, seconds) in granted {
-                    self.leases.learn(id, seconds, asked + interval(seconds));
+                    self.leases.learn(id, seconds, asked + keep_alive_interval(seconds));
                 }
             }
             LeaseAnswer::Looked(gone, revision) => {

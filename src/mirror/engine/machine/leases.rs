@@ -31,16 +31,16 @@ pub(super) const AT_ONCE: usize = 256;
 /// Limit of leases per mirror: with a TTL of one minute they need 500 requests a second to the target.
 pub(super) const MOST: usize = 10_000;
 /// Ticks per second.
-const SECOND: u64 = 10;
+const TICKS_PER_SECOND: u64 = 10;
 /// Ticks between two checks whether the source still has a lease. This is not urgent: an expired lease without keys is
 /// only kept alive a little longer.
-const CHECK_TICKS: u64 = 30 * SECOND;
+const CHECK_TICKS: u64 = 30 * TICKS_PER_SECOND;
 /// Ticks before the next request after one that was not answered completely.
-const AGAIN_TICKS: u64 = SECOND;
+const AGAIN_TICKS: u64 = TICKS_PER_SECOND;
 /// Number of keep-alives within a lease's TTL.
-const TRIES: u64 = 3;
+const KEEP_ALIVES_PER_TTL: u64 = 3;
 /// Largest TTL that is taken into account: one hour, in seconds.
-const LONGEST: u64 = 3600;
+const MAX_TTL_SECONDS: u64 = 3600;
 
 /// A request about leases. `Keep` requests have a lane of their own; in each lane one request runs at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,7 +180,7 @@ impl Ledger {
         for (id, seconds) in answered {
             if seconds > 0 {
                 if let Some(known) = self.known.get_mut(&id) {
-                    (known.seconds, known.due) = (seconds, self.keeping.asked + interval(seconds));
+                    (known.seconds, known.due) = (seconds, self.keeping.asked + keep_alive_interval(seconds));
                 }
             } else if let Some(known) = self.known.remove(&id) {
                 // If the source no longer has the lease either, the deletes of its keys will arrive anyway.
@@ -207,9 +207,9 @@ impl Ledger {
 }
 
 /// Ticks until the next keep-alive of a lease.
-pub(super) fn interval(seconds: i64) -> u64 {
-    let seconds = u64::try_from(seconds).unwrap_or(0).min(LONGEST);
-    (seconds * SECOND / TRIES).max(1)
+pub(super) fn keep_alive_interval(seconds: i64) -> u64 {
+    let seconds = u64::try_from(seconds).unwrap_or(0).min(MAX_TTL_SECONDS);
+    (seconds * TICKS_PER_SECOND / KEEP_ALIVES_PER_TTL).max(1)
 }
 
 pub(super) fn leases_of(nodes: &[Node], ids: &mut BTreeSet<i64>) {
@@ -231,7 +231,7 @@ mod tests {
     /// A lease with a TTL of 60 s that was granted at the first tick.
     fn ledger() -> Ledger {
         let mut ledger = Ledger::default();
-        ledger.learn(7, 60, interval(60));
+        ledger.learn(7, 60, keep_alive_interval(60));
         ledger
     }
 
@@ -241,7 +241,15 @@ mod tests {
 
     #[test]
     fn a_lease_is_kept_alive_three_times_before_it_ends() {
-        assert_eq!((interval(60), interval(2), interval(0), interval(i64::MAX)), (200, 6, 1, 12_000));
+        assert_eq!(
+            (
+                keep_alive_interval(60),
+                keep_alive_interval(2),
+                keep_alive_interval(0),
+                keep_alive_interval(i64::MAX)
+            ),
+            (200, 6, 1, 12_000)
+        );
         let mut ledger = ledger();
         pass(&mut ledger, 199);
         assert_eq!(ledger.due_to_keep(), []);

@@ -19,7 +19,7 @@ const SAMPLE_TICKS: u32 = 10;
 /// Ticks between two reads of the mirror's own keys in the target while nothing is written there: ten seconds.
 const CONFIRM_TICKS: u32 = 100;
 /// The revision of an empty etcd. A watch from 0 would begin at the current revision.
-const FIRST: i64 = 1;
+const EMPTY_REVISION: i64 = 1;
 /// Ticks without an answer after which a watch that should have events is given up: 15 seconds, three times the worst
 /// leader election.
 const SILENT_TICKS: u32 = 150;
@@ -67,7 +67,7 @@ impl Machine {
             if let Some(problem) = self.site_problem(&sample) {
                 return self.stop(Stop::Site(problem));
             }
-            if let Some(why) = undercut(floor, &sample) {
+            if let Some(why) = why_source_is_not_the_same(floor, &sample) {
                 self.count(why);
             }
             let known = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
@@ -115,7 +115,7 @@ impl Machine {
         // The watch does not begin at the next revision, because history may be compacted up to that one, and some
         // releases (`quirks.rs`) lose the deletes of the compacted revision. Of the last known revision nothing can
         // be missed; its events are dropped when they come again.
-        self.commands.push(Command::Watch { number: self.watch, from: known.max(FIRST), watchers });
+        self.commands.push(Command::Watch { number: self.watch, from: known.max(EMPTY_REVISION), watchers });
     }
 
     /// Several windows need exact progress answers, because a window without changes of mirrored keys ends only by
@@ -254,30 +254,30 @@ impl Machine {
 }
 
 /// Whether the source is a different cluster than before, or its history is shorter.
-pub(super) fn undercut(floor: Floor, sample: &SourceSample) -> Option<Why> {
+pub(super) fn why_source_is_not_the_same(floor: Floor, sample: &SourceSample) -> Option<Why> {
     let seen = sample.identity;
     let stored = floor.identity?;
     if stored.cluster != seen.cluster {
         return Some(Why::SourceChanged(stored.cluster, seen.cluster));
     }
     // A source that does not report its applied index gives 0.
-    let applied = (signed(seen.applied) > 0)
-        .then(|| ("its applied index", signed(stored.applied), signed(seen.applied)));
+    let applied = (to_signed(seen.applied) > 0)
+        .then(|| ("its applied index", to_signed(stored.applied), to_signed(seen.applied)));
     let counters = [
         Some(("its revision", floor.head, sample.head)),
         applied,
-        Some(("its term", signed(stored.term), signed(seen.term))),
+        Some(("its term", to_signed(stored.term), to_signed(seen.term))),
     ];
     let fallen = counters.into_iter().flatten().find(|(_, before, now)| now < before);
     fallen.map(|(what, before, now)| Why::SourceRewound(format!("{what} was {before} and is {now}")))
 }
 
 /// The lower limits from a checkpoint.
-pub(super) fn floor(checkpoint: &Checkpoint) -> Floor {
+pub(super) fn lower_limits(checkpoint: &Checkpoint) -> Floor {
     Floor { head: checkpoint.position.revision(), identity: Some(checkpoint.source) }
 }
 
-fn signed(number: u64) -> i64 {
+fn to_signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 

@@ -14,12 +14,12 @@ use etcd_client::{Client, Error, GetOptions, LeaseGrantOptions, ResponseHeader};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
-use super::listing::{CONCURRENT_REQUESTS, describe, describe_all, list_ids};
+use super::listing::{CONCURRENT_REQUESTS, describe_all, list_ids, read_lease_details};
 use super::order;
 use super::queues::{Contenders, RecordedOrder};
 use crate::client::changes::Changes;
-use crate::client::leases::renew;
-use crate::client::target::{HOLDING_SECONDS, within};
+use crate::client::leases::renew_lease;
+use crate::client::target::{HOLDING_SECONDS, with_deadline};
 use crate::config::MirrorId;
 use crate::keyspace::{Keyspace, Side};
 
@@ -41,7 +41,8 @@ pub(crate) struct ActiveLeases {
 impl ActiveLeases {
     pub(crate) async fn read(active: &Client, id: &MirrorId, keyspace: &Keyspace) -> Result<Self, Error> {
         let head =
-            within(active.kv_client().get(id.key("site"), Some(GetOptions::new().with_count_only()))).await?;
+            with_deadline(active.kv_client().get(id.key("site"), Some(GetOptions::new().with_count_only())))
+                .await?;
         let leases = describe_all(active, id).await?;
         Ok(Self {
             revision: head.header().map_or(0, ResponseHeader::revision),
@@ -70,9 +71,10 @@ impl ActiveLeases {
         let (current, copied) = (BTreeSet::from_iter(current), BTreeSet::from_iter(copied));
         self.ttls.retain(|lease, _| current.contains(lease));
         let new = current.into_iter().filter(|lease| !self.ttls.contains_key(lease)).collect();
-        self.ttls.extend(describe(active, new).await?.iter().map(|lease| (lease.id, lease.granted_ttl)));
+        self.ttls
+            .extend(read_lease_details(active, new).await?.iter().map(|lease| (lease.id, lease.granted_ttl)));
         let missing: Vec<_> = self.copied_leases().filter(|(lease, _)| !copied.contains(lease)).collect();
-        let grants = futures::stream::iter(missing).map(|(lease, ttl)| grant(follower, lease, ttl));
+        let grants = futures::stream::iter(missing).map(|(lease, ttl)| grant_copy(follower, lease, ttl));
         grants.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 
@@ -112,8 +114,10 @@ impl ActiveLeases {
     }
 }
 
-async fn grant(follower: &Client, lease: i64, ttl: i64) -> Result<(), Error> {
-    match within(follower.lease_client().grant(ttl, Some(LeaseGrantOptions::new().with_id(lease)))).await {
+async fn grant_copy(follower: &Client, lease: i64, ttl: i64) -> Result<(), Error> {
+    match with_deadline(follower.lease_client().grant(ttl, Some(LeaseGrantOptions::new().with_id(lease))))
+        .await
+    {
         // The engine was faster.
         Err(error) if classify(&error) == Some(EtcdError::LeaseExists) => Ok(()),
         granted => granted.map(drop),
@@ -123,7 +127,7 @@ async fn grant(follower: &Client, lease: i64, ttl: i64) -> Result<(), Error> {
 /// Leases that no longer exist are left out, and so are those with a key that this user may not write.
 async fn renew_each(site: &Client, leases: Vec<i64>) -> Result<(), Error> {
     let renewals = futures::stream::iter(leases).map(|lease| async move {
-        match within(renew(&mut site.lease_client(), lease)).await {
+        match with_deadline(renew_lease(&mut site.lease_client(), lease)).await {
             Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(()),
             renewed => renewed.map(drop),
         }

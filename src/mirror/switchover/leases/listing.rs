@@ -4,7 +4,7 @@ use etcd_client::{Client, Error, LeaseStatus, LeaseTimeToLiveOptions};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
-use crate::client::target::within;
+use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::keyspace::{Fate, Keyspace, Side};
 
@@ -51,7 +51,7 @@ impl LeaseInfo {
 /// The IDs of all leases except the mirror's holding leases. With auth, the user must be allowed to read all leased keys.
 pub(crate) async fn list_ids(client: &Client, id: &MirrorId) -> Result<Vec<i64>, Error> {
     let holding = id.parking();
-    let listed = within(client.lease_client().leases()).await?;
+    let listed = with_deadline(client.lease_client().leases()).await?;
     Ok(listed.leases().iter().map(LeaseStatus::id).filter(|lease| !holding.has(*lease)).collect())
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn is_unlistable(error: &Error) -> bool {
 }
 
 /// Those of the leases that still exist, in any order.
-pub(crate) async fn describe(client: &Client, ids: Vec<i64>) -> Result<Vec<LeaseInfo>, Error> {
+pub(crate) async fn read_lease_details(client: &Client, ids: Vec<i64>) -> Result<Vec<LeaseInfo>, Error> {
     let described = futures::stream::iter(ids).map(|id| describe_one(client, id));
     let described: Vec<_> = described.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
     Ok(described.into_iter().flatten().collect())
@@ -69,22 +69,22 @@ pub(crate) async fn describe(client: &Client, ids: Vec<i64>) -> Result<Vec<Lease
 
 /// All leases except the mirror's holding leases.
 pub(crate) async fn describe_all(client: &Client, id: &MirrorId) -> Result<Vec<LeaseInfo>, Error> {
-    describe(client, list_ids(client, id).await?).await
+    read_lease_details(client, list_ids(client, id).await?).await
 }
 
 async fn describe_one(client: &Client, id: i64) -> Result<Option<LeaseInfo>, Error> {
     let mut leases = client.lease_client();
     let (answer, keys) =
-        match within(leases.time_to_live(id, Some(LeaseTimeToLiveOptions::new().with_keys()))).await {
+        match with_deadline(leases.time_to_live(id, Some(LeaseTimeToLiveOptions::new().with_keys()))).await {
             Ok(answer) => {
                 let keys = AttachedKeys::Listed(answer.keys().to_vec());
                 (answer, keys)
             }
             Err(error) if classify(&error) == Some(EtcdError::ResponseTooLarge) => {
-                (within(leases.time_to_live(id, None)).await?, AttachedKeys::TooMany)
+                (with_deadline(leases.time_to_live(id, None)).await?, AttachedKeys::TooMany)
             }
             Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => {
-                (within(leases.time_to_live(id, None)).await?, AttachedKeys::Denied)
+                (with_deadline(leases.time_to_live(id, None)).await?, AttachedKeys::Denied)
             }
             Err(error) => return Err(error),
         };

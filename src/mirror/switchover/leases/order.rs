@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::listing::{CONCURRENT_REQUESTS, LeaseInfo, describe_all, is_unlistable};
 use super::queues::{Contender, Contenders, RecordedOrder, queue_of};
-use crate::client::target::within;
+use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::keyspace::{Keyspace, Side};
 
@@ -31,7 +31,8 @@ pub(crate) async fn read_contenders(
 async fn read_keys(client: &Client, keys: Vec<Vec<u8>>) -> Result<Contenders, Error> {
     let reads = futures::stream::iter(keys).map(|key| async move {
         let read =
-            within(client.kv_client().get(key.clone(), Some(GetOptions::new().with_keys_only()))).await?;
+            with_deadline(client.kv_client().get(key.clone(), Some(GetOptions::new().with_keys_only())))
+                .await?;
         let found = read.kvs().first();
         Ok::<_, Error>(found.map(|kv| Contender { key, lease: kv.lease(), created: kv.create_revision() }))
     });
@@ -40,18 +41,22 @@ async fn read_keys(client: &Client, keys: Vec<Vec<u8>>) -> Result<Contenders, Er
 }
 
 /// Stores the order at the follower. Without queues nothing is stored.
-pub(crate) async fn record(follower: &Client, id: &MirrorId, order: &RecordedOrder) -> Result<(), Error> {
+pub(crate) async fn store_order(
+    follower: &Client,
+    id: &MirrorId,
+    order: &RecordedOrder,
+) -> Result<(), Error> {
     let mut kv = follower.kv_client();
     if order.queues.is_empty() {
-        return within(kv.delete(id.key(RECORD), None)).await.map(drop);
+        return with_deadline(kv.delete(id.key(RECORD), None)).await.map(drop);
     }
     // serde_json fails only for maps whose keys are not strings; there are none.
-    within(kv.put(id.key(RECORD), serde_json::to_vec(order).unwrap_or_default(), None)).await.map(drop)
+    with_deadline(kv.put(id.key(RECORD), serde_json::to_vec(order).unwrap_or_default(), None)).await.map(drop)
 }
 
 /// Puts the queues of a promoted site in order, before its clients come. `side` is that site's in `keyspace`. It can be repeated:
 /// once the record is deleted, it only looks for ties.
-pub(crate) async fn restore(
+pub(crate) async fn restore_order(
     client: &Client,
     id: &MirrorId,
     keyspace: &Keyspace,
@@ -59,8 +64,8 @@ pub(crate) async fn restore(
 ) -> Result<(), Error> {
     let (mut kv, mut other_kv) = (client.kv_client(), client.kv_client());
     let (stored, saved) = tokio::try_join!(
-        within(kv.get(id.key(RECORD), None)),
-        within(other_kv.get(id.key(SAVED_WAITERS), Some(GetOptions::new().with_prefix()))),
+        with_deadline(kv.get(id.key(RECORD), None)),
+        with_deadline(other_kv.get(id.key(SAVED_WAITERS), Some(GetOptions::new().with_prefix()))),
     )?;
     for saved in saved.kvs() {
         let key = saved.key().strip_prefix(id.key(SAVED_WAITERS).as_slice()).unwrap_or_default();
@@ -77,7 +82,7 @@ pub(crate) async fn restore(
     let misplaced = order.misplaced(stored.map_or(0, KeyValue::mod_revision), &contenders);
     let moves: Vec<_> = misplaced.iter().map(|waiters| move_to_the_end(client, id, waiters)).collect();
     futures::stream::iter(moves).buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
-    within(kv.delete(id.key(RECORD), None)).await.map(drop)
+    with_deadline(kv.delete(id.key(RECORD), None)).await.map(drop)
 }
 
 /// A failover must not wait for a permission that the mirror does not need otherwise.
@@ -92,14 +97,14 @@ async fn describe_if_listable(client: &Client, id: &MirrorId) -> Result<Option<V
 async fn move_to_the_end(client: &Client, id: &MirrorId, waiters: &[&Contender]) -> Result<(), Error> {
     let reads = waiters
         .iter()
-        .map(|waiter| async move { within(client.kv_client().get(waiter.key.clone(), None)).await });
+        .map(|waiter| async move { with_deadline(client.kv_client().get(waiter.key.clone(), None)).await });
     let reads = futures::future::try_join_all(reads.collect::<Vec<_>>()).await?;
     for waiter in reads.iter().flat_map(etcd_client::GetResponse::kvs) {
         let key = waiter.key();
         let save = Txn::new()
             .when([Compare::mod_revision(key, CompareOp::Equal, waiter.mod_revision())])
             .and_then([TxnOp::delete(key, None), put_like(saved_key(id, key), waiter)]);
-        if within(client.kv_client().txn(save)).await?.succeeded() {
+        if with_deadline(client.kv_client().txn(save)).await?.succeeded() {
             put_back(client, id, key, waiter).await?;
         }
     }
@@ -115,7 +120,7 @@ async fn put_back(client: &Client, id: &MirrorId, key: &[u8], content: &KeyValue
     let transaction = Txn::new()
         .when([Compare::create_revision(saved.clone(), CompareOp::Greater, 0)])
         .and_then([TxnOp::txn(create), TxnOp::delete(saved, None)]);
-    within(client.kv_client().txn(transaction)).await.map(drop)
+    with_deadline(client.kv_client().txn(transaction)).await.map(drop)
 }
 
 fn saved_key(id: &MirrorId, key: &[u8]) -> Vec<u8> {

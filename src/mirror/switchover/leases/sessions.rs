@@ -10,9 +10,11 @@ use etcd_client::{Client, Compare, CompareOp, Error, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
-use super::listing::{AttachedKeys, CONCURRENT_REQUESTS, LeaseInfo, describe, describe_all, list_ids};
+use super::listing::{
+    AttachedKeys, CONCURRENT_REQUESTS, LeaseInfo, describe_all, list_ids, read_lease_details,
+};
 use super::queues::queue_of;
-use crate::client::target::{HOLDING_SECONDS, within};
+use crate::client::target::{HOLDING_SECONDS, with_deadline};
 use crate::config::MirrorId;
 use crate::keyspace::{Keyspace, Side};
 
@@ -44,7 +46,11 @@ pub fn ending_of(lease: &LeaseInfo, keyspace: &Keyspace) -> Ending {
 }
 
 /// The old site's leases that have mirrored keys, those of locks first. Another mirror's holding leases are no sessions.
-pub(crate) async fn list(old: &Client, id: &MirrorId, keyspace: &Keyspace) -> Result<Vec<i64>, Error> {
+pub(crate) async fn list_sessions(
+    old: &Client,
+    id: &MirrorId,
+    keyspace: &Keyspace,
+) -> Result<Vec<i64>, Error> {
     let mut leases = describe_all(old, id).await?;
     leases.retain(|lease| lease.granted_ttl < HOLDING_SECONDS && ending_of(lease, keyspace) == Ending::Wait);
     leases
@@ -53,7 +59,7 @@ pub(crate) async fn list(old: &Client, id: &MirrorId, keyspace: &Keyspace) -> Re
 }
 
 /// The operation that stores a list; an empty one is deleted.
-pub(crate) fn store(id: &MirrorId, leases: &[i64]) -> TxnOp {
+pub(crate) fn store_op(id: &MirrorId, leases: &[i64]) -> TxnOp {
     if leases.is_empty() {
         return TxnOp::delete(id.key(LIST), None);
     }
@@ -70,7 +76,7 @@ pub(crate) async fn revoke_empty(
     id: &MirrorId,
     keyspace: &Keyspace,
 ) -> Result<bool, Error> {
-    let read = within(follower.kv_client().get(id.key(LIST), None)).await?;
+    let read = with_deadline(follower.kv_client().get(id.key(LIST), None)).await?;
     let Some(stored) = read.kvs().first() else { return Ok(true) };
     let listed: Vec<i64> = serde_json::from_slice(stored.value()).unwrap_or_default();
     let in_use = match active {
@@ -78,25 +84,27 @@ pub(crate) async fn revoke_empty(
         None => BTreeSet::new(),
     };
     let (mut waiting, others): (Vec<i64>, Vec<i64>) = listed.iter().partition(|lease| in_use.contains(lease));
-    let endings = futures::stream::iter(others).map(|lease| end(follower, lease, keyspace));
+    let endings = futures::stream::iter(others).map(|lease| end_session(follower, lease, keyspace));
     let unfinished: Vec<_> = endings.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
     waiting.extend(unfinished.into_iter().flatten());
     // A list of leases in use shrinks slowly, and each version of it would stay in etcd's history.
     if waiting.len() * 2 <= listed.len() {
         let unchanged = Compare::mod_revision(id.key(LIST), CompareOp::Equal, stored.mod_revision());
-        within(follower.kv_client().txn(Txn::new().when([unchanged]).and_then([store(id, &waiting)])))
-            .await?;
+        with_deadline(
+            follower.kv_client().txn(Txn::new().when([unchanged]).and_then([store_op(id, &waiting)])),
+        )
+        .await?;
     }
     Ok(waiting.is_empty())
 }
 
 /// Returns the lease if it must be looked at again. etcd cannot revoke on a condition, so that follows the look at once.
-async fn end(follower: &Client, lease: i64, keyspace: &Keyspace) -> Result<Option<i64>, Error> {
-    let Some(found) = describe(follower, vec![lease]).await?.pop() else { return Ok(None) };
+async fn end_session(follower: &Client, lease: i64, keyspace: &Keyspace) -> Result<Option<i64>, Error> {
+    let Some(found) = read_lease_details(follower, vec![lease]).await?.pop() else { return Ok(None) };
     match ending_of(&found, keyspace) {
         Ending::Wait => Ok(Some(lease)),
         Ending::Keep => Ok(None),
-        Ending::Revoke => match within(follower.lease_client().revoke(lease)).await {
+        Ending::Revoke => match with_deadline(follower.lease_client().revoke(lease)).await {
             Err(error) if classify(&error) != Some(EtcdError::LeaseNotFound) => Err(error),
             Ok(_) | Err(_) => Ok(None),
         },
@@ -104,6 +112,6 @@ async fn end(follower: &Client, lease: i64, keyspace: &Keyspace) -> Result<Optio
 }
 
 /// Deletes the list.
-pub(crate) async fn forget(follower: &Client, id: &MirrorId) -> Result<(), Error> {
-    within(follower.kv_client().delete(id.key(LIST), None)).await.map(drop)
+pub(crate) async fn delete_list(follower: &Client, id: &MirrorId) -> Result<(), Error> {
+    with_deadline(follower.kv_client().delete(id.key(LIST), None)).await.map(drop)
 }

@@ -23,7 +23,7 @@ pub enum Renewals {
 }
 
 /// The warnings about some of the active site's leases.
-pub fn warnings(
+pub fn warnings_about_leases(
     policy: LeasePolicy,
     renewals: Renewals,
     leases: &[LeaseInfo],
@@ -105,7 +105,7 @@ mod tests {
 
     fn said(policy: LeasePolicy, renewals: Renewals, leases: &[LeaseInfo]) -> String {
         let keyspace = Config { ignore: vec!["/local".to_owned()], ..Config::whole() }.keyspace().unwrap();
-        warnings(policy, renewals, leases, &keyspace).join("\n")
+        warnings_about_leases(policy, renewals, leases, &keyspace).join("\n")
     }
 
     #[test]

@@ -21,24 +21,24 @@ use crate::cluster::restore_order::has_orphan;
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::mirror::observe::mirrors;
-use crate::read::{child, read};
+use crate::read::{read, read_child};
 use crate::reconcile::Kind;
 
 /// Reads what the phase needs.
-pub(super) async fn observe(
+pub(super) async fn observe_restore(
     context: &Context,
     restore: &EtcdRestore,
     task: &Task,
     scope: Option<&str>,
 ) -> Result<Observed, ObserveError> {
     let (status, pod) = (restore.status.clone().unwrap_or_default(), pod_name(task));
-    let check = child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod.clone()).await?;
+    let check = read_child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod.clone()).await?;
     let check = check.and_then(|(.., found)| RestoreTestPod::of(found, context.now()));
     let mut observed = Observed { check, ..Observed::default() };
     if status.phase.is_some_and(RestorePhase::is_over) {
         return Ok(observed);
     }
-    observed.cluster = named::<EtcdCluster>(context, task, &task.cluster).await?;
+    observed.cluster = read_by_name::<EtcdCluster>(context, task, &task.cluster).await?;
     if let Some(cluster) = &observed.cluster
         && !has_orphan(context, cluster).await?
     {
@@ -64,7 +64,7 @@ pub(super) async fn observe(
     }
     if restore.spec.from.survivor.is_some() {
         observed.pods =
-            Some(count(&task.cluster, &read("Pods", pods.list(&selector)).await?.items, context.now()));
+            Some(count_pods(&task.cluster, &read("Pods", pods.list(&selector)).await?.items, context.now()));
     }
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &task.namespace);
     let claims = read("volumes", claims.list(&selector)).await?.items;
@@ -74,15 +74,15 @@ pub(super) async fn observe(
     let own = claims.iter().filter(|claim| claim.labels().get(names::CLUSTER_UID) == uid.as_ref());
     observed.volumes = own.map(ResourceExt::name_any).collect();
     if let Some(source) = &restore.spec.from.backup_ref {
-        observed.backup = named(context, task, &source.name).await?;
+        observed.backup = read_by_name(context, task, &source.name).await?;
     }
     if let Some(source) = &restore.spec.from.schedule_ref {
-        observed.schedule = named(context, task, &source.name).await?;
+        observed.schedule = read_by_name(context, task, &source.name).await?;
     }
     if observed.check.as_ref().is_some_and(|check| check.pod.phase == "Pending")
         && let Some(store) = store_of(restore, &observed)
     {
-        observed.missing = references::read(context, &task.namespace, &store).await?.missing;
+        observed.missing = references::read_references(context, &task.namespace, &store).await?.missing;
     }
     if observed
         .check
@@ -96,7 +96,7 @@ pub(super) async fn observe(
     Ok(observed)
 }
 
-fn count(cluster: &str, pods: &[Pod], now: jiff::Timestamp) -> PodCount {
+fn count_pods(cluster: &str, pods: &[Pod], now: jiff::Timestamp) -> PodCount {
     let members = pods.iter().filter(|pod| names::serial(cluster, &pod.name_any()).is_some());
     let members: Vec<MemberPod> = members.map(|pod| MemberPod::of(pod, now)).collect();
     PodCount {
@@ -105,7 +105,11 @@ fn count(cluster: &str, pods: &[Pod], now: jiff::Timestamp) -> PodCount {
     }
 }
 
-async fn named<K: Kind>(context: &Context, task: &Task, name: &str) -> Result<Option<K>, ObserveError> {
+async fn read_by_name<K: Kind>(
+    context: &Context,
+    task: &Task,
+    name: &str,
+) -> Result<Option<K>, ObserveError> {
     let api: Api<K> = Api::namespaced(context.client.clone(), &task.namespace);
     read(&format!("{} {name}", K::kind(&())), api.get_opt(name)).await
 }

@@ -17,9 +17,9 @@ use quorate_plan::restore::plan::{Next, next, pod_name};
 use quorate_plan::restore::status::{in_phase, with_condition};
 use serde_json::{Value, json};
 
-use super::observe::observe;
+use super::observe::observe_restore;
 use crate::backup::metrics::RestoreSample;
-use crate::backup::reconcile::{Refused, begin_restore_test, refused};
+use crate::backup::reconcile::{Refused, begin_restore_test, to_refusal};
 use crate::change::Watches;
 use crate::cluster::restore_order::put_order;
 use crate::context::Context;
@@ -30,9 +30,9 @@ use crate::watch::{children, objects};
 use crate::write::{Notes, end_trial};
 
 /// Time until the next look at the cluster, which is not watched.
-const SOON: Duration = Duration::from_secs(1);
+const CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while only a user can help.
-const PAUSE: Duration = Duration::from_secs(10);
+const STALLED_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Kind for EtcdRestore {
     type Sample = RestoreSample;
@@ -70,7 +70,7 @@ impl Kind for EtcdRestore {
     fn measure_invalid(&self, _: &Context, _: &RestoreStatus) {}
 
     async fn pass(&self, context: &Context, scope: Option<&str>) -> Result<Pass, ReconcileError> {
-        pass(context, self, scope).await
+        reconcile_once(context, self, scope).await
     }
 
     fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self> {
@@ -78,24 +78,28 @@ impl Kind for EtcdRestore {
     }
 }
 
-async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> Result<Pass, ReconcileError> {
+async fn reconcile_once(
+    context: &Context,
+    restore: &EtcdRestore,
+    scope: Option<&str>,
+) -> Result<Pass, ReconcileError> {
     let task = restore.task();
     if task.deleting {
         // Kubernetes deletes the Pod, and the pass over the cluster removes the order.
         return Ok(Pass::Done(Action::AwaitChange));
     }
-    let observed = observe(context, restore, &task, scope).await?;
+    let observed = observe_restore(context, restore, &task, scope).await?;
     let now = context.now();
     let done = match next(restore, &observed, &context.installation, now) {
         Next::Rest => return Ok(Pass::Done(Action::AwaitChange)),
         Next::Report(phase, message) => {
             write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
-            return Ok(Pass::Done(Action::Wait(SOON)));
+            return Ok(Pass::Done(Action::Wait(CLUSTER_POLL_INTERVAL)));
         }
         Next::Wait(message) => {
             let status = with_condition(restore, RECONCILING, Reason::RestoreRunning, &message, now);
             write_status(context, restore, status).await?;
-            return Ok(Pass::Done(Action::Wait(SOON)));
+            return Ok(Pass::Done(Action::Wait(CLUSTER_POLL_INTERVAL)));
         }
         Next::Pin(backup) => {
             let phase = if restore.spec.gives_up.is_empty() {
@@ -117,7 +121,7 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
             Ok(()) | Err(_) => Ok(()),
         },
         Next::Order(order) => match &observed.cluster {
-            Some(cluster) => put_order(context, cluster, Some(&order)).await.map_err(refused),
+            Some(cluster) => put_order(context, cluster, Some(&order)).await.map_err(to_refusal),
             None => Ok(()),
         },
     };
@@ -127,7 +131,7 @@ async fn pass(context: &Context, restore: &EtcdRestore, scope: Option<&str>) -> 
         Err(Refused::Other(error)) => Err(error.into()),
         Err(Refused::Reported((reason, message))) => {
             write_status(context, restore, with_condition(restore, STALLED, reason, &message, now)).await?;
-            Ok(Pass::Done(Action::Wait(PAUSE)))
+            Ok(Pass::Done(Action::Wait(STALLED_POLL_INTERVAL)))
         }
     }
 }

@@ -12,7 +12,7 @@ use quorate_plan::kind::ObjectKind;
 use super::objects::Done;
 use crate::context::Context;
 use crate::failure::ApplyError;
-use crate::write::refusal;
+use crate::write::apiserver_message;
 
 /// Result of carrying out a plan.
 #[derive(Debug, Default)]
@@ -138,7 +138,7 @@ fn refused_write(desired: &Desired, kind: ObjectKind, name: &str, error: &ApplyE
     );
     Finding {
         stalled: is_invalid && kind == ObjectKind::Pod,
-        ..Finding::refused(desired, name, &refusal(error), &error.cure())
+        ..Finding::refused(desired, name, &apiserver_message(error), &error.cure())
     }
 }
 

@@ -15,16 +15,16 @@ use serde_json::json;
 use super::applied::{Applied, Subject};
 use super::auth::set_auth;
 use super::issue::change_authority;
-use super::objects::{Done, create, create_pod, fields_patch, merge, put, put_leaf};
-use super::pods::resize;
+use super::objects::{Done, apply_object, create_object, create_pod, fields_patch, merge_patch, put_leaf};
+use super::pods::resize_pod;
 use super::recheck::all_commit;
 use super::revocations::put_list;
 use crate::context::Context;
 use crate::failure::ApplyError;
-use crate::write::{api, end_trial, write};
+use crate::write::{dynamic_api, end_trial, write};
 
 /// Creates or changes one object, or a setting of etcd.
-pub(super) async fn ensure(
+pub(super) async fn apply_ensure(
     context: &Context,
     inputs: Inputs<'_>,
     authority: &SecretState<CertificateAuthority>,
@@ -54,7 +54,7 @@ pub(super) async fn ensure(
             let work = async {
                 let fields = change_authority(desired, authority, change, context.now())?;
                 let patch = fields_patch(&authority.resource_version, &fields);
-                merge(context, desired, ObjectKind::Secret, &name, &patch).await
+                merge_patch(context, desired, ObjectKind::Secret, &name, &patch).await
             };
             let subject = Subject::of(ObjectKind::Secret, &name);
             if applied.attempt(context, desired, subject, work).await? {
@@ -62,18 +62,24 @@ pub(super) async fn ensure(
             }
         }
         Ensure::Annotate { pod, uid, annotation, value } => {
-            annotate(context, inputs, (pod, uid), (annotation, value), &mut applied).await?;
+            annotate_pod(context, inputs, (pod, uid), (annotation, value), &mut applied).await?;
         }
         Ensure::Disconnect { member, uid, order, witnesses } => {
             context.may_write()?;
             if all_commit(context, inputs, witnesses).await {
-                annotate(context, inputs, (member, uid), (names::DISCONNECT, &order.text()), &mut applied)
-                    .await?;
+                annotate_pod(
+                    context,
+                    inputs,
+                    (member, uid),
+                    (names::DISCONNECT, &order.text()),
+                    &mut applied,
+                )
+                .await?;
             }
         }
         Ensure::Resize { pod, after, resources, annotations } => {
             let subject = Subject::of(ObjectKind::Pod, &pod.name).part("/resize");
-            let work = resize(context, desired, pod, *after, resources, annotations);
+            let work = resize_pod(context, desired, pod, *after, resources, annotations);
             applied.attempt(context, desired, subject, work).await?;
         }
         Ensure::Try { manifest } => {
@@ -103,7 +109,7 @@ pub(super) async fn ensure(
             let kind = if is_slice { ObjectKind::EndpointSlice } else { ObjectKind::Service };
             let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
             let (api, parameters) = (
-                api(context, &desired.namespace, kind),
+                dynamic_api(context, &desired.namespace, kind),
                 DeleteParams { preconditions, ..DeleteParams::default() },
             );
             let work = async {
@@ -113,7 +119,7 @@ pub(super) async fn ensure(
             applied.attempt(context, desired, Subject::of(kind, name).part("/deletion"), work).await?;
         }
         Ensure::Revocations(ledger) => {
-            let subject = Subject::of(ObjectKind::ConfigMap, names::revocations(&desired.name));
+            let subject = Subject::of(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name));
             applied.attempt(context, desired, subject, put_list(context, inputs, ledger)).await?;
         }
         Ensure::Auth(on) => match set_auth(context, inputs, *on).await? {
@@ -126,19 +132,21 @@ pub(super) async fn ensure(
         Ensure::Apply { kind, manifest } => {
             let part = if is_metadata_patch(*kind, manifest) { "/metadata" } else { "" };
             let subject = Subject::of(*kind, name_of(manifest)).part(part);
-            let work = put(context, inputs, *kind, manifest);
+            let work = apply_object(context, inputs, *kind, manifest);
             applied.attempt(context, desired, subject, work).await?;
         }
         Ensure::Grow { manifest } => {
             let kind = ObjectKind::PersistentVolumeClaim;
             let subject = Subject::of(kind, name_of(manifest)).part("/size");
-            let work = put(context, inputs, kind, manifest);
+            let work = apply_object(context, inputs, kind, manifest);
             applied.attempt(context, desired, subject, work).await?;
         }
         Ensure::Move { manifest } => {
             let kind = ObjectKind::EtcdMemberReplacement;
             let subject = Subject::of(kind, name_of(manifest));
-            applied.attempt(context, desired, subject, create(context, desired, kind, manifest)).await?;
+            applied
+                .attempt(context, desired, subject, create_object(context, desired, kind, manifest))
+                .await?;
         }
         Ensure::Create { kind, manifest } => {
             let subject = Subject::of(*kind, name_of(manifest));
@@ -146,7 +154,7 @@ pub(super) async fn ensure(
                 if *kind == ObjectKind::Pod {
                     return create_pod(context, desired, manifest).await;
                 }
-                create(context, desired, *kind, manifest).await
+                create_object(context, desired, *kind, manifest).await
             };
             applied.attempt(context, desired, subject, work).await?;
         }
@@ -154,7 +162,7 @@ pub(super) async fn ensure(
     Ok(applied)
 }
 
-async fn annotate(
+async fn annotate_pod(
     context: &Context,
     inputs: Inputs<'_>,
     (pod, uid): (&str, &str),
@@ -163,6 +171,6 @@ async fn annotate(
 ) -> Result<(), ApplyError> {
     let patch = json!({"metadata": {"uid": uid, "annotations": {annotation: value}}});
     let subject = Subject::of(ObjectKind::Pod, pod).part("/annotations");
-    let work = merge(context, inputs.desired, ObjectKind::Pod, pod, &patch);
+    let work = merge_patch(context, inputs.desired, ObjectKind::Pod, pod, &patch);
     applied.attempt(context, inputs.desired, subject, work).await.map(drop)
 }

@@ -102,7 +102,7 @@ fn new_authority(
 ) -> Result<(CertificateParams, KeyPairPem), IssueError> {
     let made = now.strftime("%Y-%m-%dT%H:%M:%SZ");
     let name = format!("{}/{} {use_} CA {made}", desired.namespace, desired.name);
-    let mut parameters = parameters(&name, now, now + desired.lives.authority);
+    let mut parameters = certificate_parameters(&name, now, now + desired.lives.authority);
     // An authority may sign one level of other authorities, because it signs its successor when it is replaced.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -148,7 +148,7 @@ pub fn issue_leaf(
             parameters.subject_alt_names = subject_names(desired, member, certificate == "peer.crt")
                 .map_err(|source| IssueError::Certificate { name: name.clone(), source })?;
         }
-        let mut issued = sign(&parameters, &name, &signer.pair)?;
+        let mut issued = sign_certificate(&parameters, &name, &signer.pair)?;
         if let Some((_, cross)) = &signer.old {
             issued.certificate += cross;
         }
@@ -172,7 +172,7 @@ pub fn issue_client(
     if common_name != Some(unit) {
         parameters.distinguished_name.push(DnType::OrganizationalUnitName, unit);
     }
-    let issued = sign(&parameters, unit, &ca.pair)?;
+    let issued = sign_certificate(&parameters, unit, &ca.pair)?;
     let values = [ca.trust.clone(), issued.certificate + &ca.chain, issued.key];
     Ok(CERTIFICATE.map(str::to_owned).into_iter().zip(values).collect())
 }
@@ -203,8 +203,10 @@ pub fn revocation_list(
             .ok()
     });
     let name = "revocation list";
-    let signed = by_ca
-        .map_or_else(|| list.signed_by(&Issuer::new(parameters(name, now, now), KeyPair::generate()?)), Ok);
+    let signed = by_ca.map_or_else(
+        || list.signed_by(&Issuer::new(certificate_parameters(name, now, now), KeyPair::generate()?)),
+        Ok,
+    );
     Ok(signed.map_err(|source| IssueError::Certificate { name: name.to_owned(), source })?.der().to_vec())
 }
 
@@ -217,7 +219,7 @@ pub fn issue_old_client(
     let Some((old, _)) = &authority.client.old else { return Ok(None) };
     let name = "quorate-probe";
     let parameters = leaf_parameters(name, now, SignedDuration::from_mins(1), old)?;
-    let issued = sign(&parameters, name, old)?;
+    let issued = sign_certificate(&parameters, name, old)?;
     Ok(Some(ClientIdentity {
         authority: authority.client.pair.certificate.clone().into_bytes(),
         certificate: issued.certificate.into_bytes(),
@@ -233,14 +235,18 @@ fn leaf_parameters(
     signer: &KeyPairPem,
 ) -> Result<CertificateParams, IssueError> {
     let end = end_of(&signer.certificate).map_err(IssueError::Signer)?;
-    let mut parameters = parameters(name, now, end.min(now + life));
+    let mut parameters = certificate_parameters(name, now, end.min(now + life));
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     parameters.use_authority_key_identifier_extension = true;
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     Ok(parameters)
 }
 
-fn sign(parameters: &CertificateParams, name: &str, signer: &KeyPairPem) -> Result<KeyPairPem, IssueError> {
+fn sign_certificate(
+    parameters: &CertificateParams,
+    name: &str,
+    signer: &KeyPairPem,
+) -> Result<KeyPairPem, IssueError> {
     let failed = |source| IssueError::Certificate { name: name.to_owned(), source };
     let key = KeyPair::generate().map_err(failed)?;
     let signer_key = KeyPair::from_pem(&signer.key).map_err(failed)?;
@@ -289,7 +295,7 @@ fn subject_names(desired: &Desired, member: &str, peer: bool) -> Result<Vec<SanT
     Ok(subjects)
 }
 
-fn parameters(name: &str, now: Timestamp, end: Timestamp) -> CertificateParams {
+fn certificate_parameters(name: &str, now: Timestamp, end: Timestamp) -> CertificateParams {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.not_before = time_of(now - CLOCK_SKEW);

@@ -13,12 +13,12 @@ use quorate_plan::observed::guests::Route;
 use quorate_plan::observed::{Inputs, Observed};
 
 use super::applied::Applied;
-use super::recheck::{changed_meanwhile, refused, still_answer, unreachable};
+use super::recheck::{changed_meanwhile, refusal_finding, still_answer, unreachable_finding};
 use crate::context::Context;
 use crate::failure::ApplyError;
 
 /// Makes the calls of a change one after the other, if the member list and the leader are still the observed ones.
-pub(super) async fn make(
+pub(super) async fn send_membership_change(
     context: &Context,
     inputs: Inputs<'_>,
     change: &MemberChange,
@@ -32,7 +32,7 @@ pub(super) async fn make(
         }
     };
     let mut refusal = call_each(context, route, change, applied).await?;
-    for via in substitutes(inputs.observed, change) {
+    for via in substitute_voters(inputs.observed, change) {
         if !matches!(&refusal, Some(ChangeError::Wait(why)) if EtcdError::of(why) == Some(EtcdError::Unhealthy))
         {
             break;
@@ -42,7 +42,7 @@ pub(super) async fn make(
         refusal = call_each(context, route, change, applied).await?;
     }
     if let Some(error) = refusal {
-        applied.refused = Some(refused(&error));
+        applied.refused = Some(refusal_finding(&error));
     }
     let is_change = change.calls.iter().any(|call| !matches!(call, Call::Nudge(_)));
     if applied.refused.is_none() && applied.changed && is_change {
@@ -74,7 +74,7 @@ async fn call_each(
 /// Each member judges that by its own connections. If a request to a peer's former address fails after the peer has connected
 /// again, the member counts the peer as inactive until one of them restarts (etcd issue 14523; tried on 3.5.35, 3.6.16, 3.7.3).
 /// A learner does not change the quorum. A removal does, so there the leader's refusal stands.
-fn substitutes(observed: &Observed, change: &MemberChange) -> Vec<String> {
+fn substitute_voters(observed: &Observed, change: &MemberChange) -> Vec<String> {
     if !change.calls.iter().all(|call| matches!(call, Call::AddLearner(_))) {
         return Vec::new();
     }
@@ -87,7 +87,7 @@ fn substitutes(observed: &Observed, change: &MemberChange) -> Vec<String> {
 }
 
 /// Asks a member to hand the leadership over. It refuses if it does not lead, which the next observation shows.
-pub(super) async fn resign(
+pub(super) async fn request_resignation(
     context: &Context,
     inputs: Inputs<'_>,
     (member, successor): (&str, MemberId),
@@ -102,7 +102,7 @@ pub(super) async fn resign(
             applied.notes.push((Reason::MembershipChanged, why.to_owned()));
         }
         Err(ChangeError::Wait(why)) if EtcdError::of(&why) == Some(EtcdError::Leadership) => {}
-        Err(error) => applied.refused = Some(refused(&error)),
+        Err(error) => applied.refused = Some(refusal_finding(&error)),
     }
     Ok(())
 }
@@ -114,13 +114,14 @@ async fn checked_route(
     change: &MemberChange,
     via: &str,
 ) -> Result<Route, Finding> {
-    let route = inputs.observed.route(via).ok_or_else(|| unreachable(via))?;
+    let route = inputs.observed.route(via).ok_or_else(|| unreachable_finding(via))?;
     if let Some(learner) = cut_off_learner(context, inputs, change).await {
         let why = format!("the learner {learner} does not reach the leader. Check the network between them");
-        return Err(refused(&ChangeError::Wait(why)));
+        return Err(refusal_finding(&ChangeError::Wait(why)));
     }
     let Route { address, identity, login } = route.clone();
-    let roll = context.etcd_as(login).roll(address, identity).await.map_err(|error| refused(&error))?;
+    let roll =
+        context.etcd_as(login).roll(address, identity).await.map_err(|error| refusal_finding(&error))?;
     if !is_as_observed(change, &roll) {
         return Err(changed_meanwhile());
     }

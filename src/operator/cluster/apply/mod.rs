@@ -23,12 +23,12 @@ use quorate_plan::observed::{Inputs, Observed};
 
 pub use self::applied::Applied;
 use self::applied::Subject;
-use self::ensure::ensure;
+use self::ensure::apply_ensure;
 use self::objects::{Done, create_authority, stored_authority, write_replacement_status};
-use self::step::{concerns, take};
+use self::step::{concerns_blocked_member, take_step};
 use crate::context::Context;
 use crate::failure::ApplyError;
-use crate::write::{api, write};
+use crate::write::{dynamic_api, write};
 
 /// Maximum number of objects that are written at the same time. They do not depend on each other.
 const WRITES_AT_ONCE: usize = 8;
@@ -56,7 +56,7 @@ pub async fn apply(
     }
     let mut writes: Vec<BoxFuture<'_, Result<Applied, ApplyError>>> = Vec::new();
     for item in &plan.ensure {
-        writes.push(ensure(context, inputs, &authority, item).boxed());
+        writes.push(apply_ensure(context, inputs, &authority, item).boxed());
     }
     let mut writes = stream::iter(writes).buffered(WRITES_AT_ONCE);
     while let Some(done) = writes.try_next().await? {
@@ -74,7 +74,7 @@ pub async fn apply(
     }
     for name in &plan.forgotten {
         let subject = Subject::of(ObjectKind::EtcdMemberReplacement, name).part("/deletion");
-        let api = api(context, &desired.namespace, ObjectKind::EtcdMemberReplacement);
+        let api = dynamic_api(context, &desired.namespace, ObjectKind::EtcdMemberReplacement);
         let parameters = DeleteParams::default();
         let work = async {
             write(context, "delete", format!("EtcdMemberReplacement {name}"), api.delete(name, &parameters))
@@ -83,9 +83,9 @@ pub async fn apply(
         };
         applied.attempt(context, desired, subject, work).await?;
     }
-    let ready = |step: &&Step| !applied.overtaken && !concerns(step, inputs, &applied.lacking);
+    let ready = |step: &&Step| !applied.overtaken && !concerns_blocked_member(step, inputs, &applied.lacking);
     if let Some(step) = plan.step.as_ref().filter(ready) {
-        take(context, inputs, step, &mut applied).await?;
+        take_step(context, inputs, step, &mut applied).await?;
     }
     applied.changed |= applied.overtaken;
     Ok(applied)

@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::read::read;
 use crate::write;
-use crate::write::{api, publish, put_status, write};
+use crate::write::{dynamic_api, publish_events, put_status, write};
 
 /// Result of a write that was not refused.
 pub(crate) enum Done {
@@ -41,8 +41,8 @@ pub(crate) async fn create_authority(context: &Context, inputs: Inputs<'_>) -> R
         data.insert("client-ca.crt".to_owned(), kept.certificate.clone());
         data.insert("client-ca.key".to_owned(), kept.key.clone());
     }
-    let manifest = secret(desired, &names::authority(&desired.name), "Opaque", &data);
-    create(context, desired, ObjectKind::Secret, &manifest).await
+    let manifest = secret_manifest(desired, &names::authority(&desired.name), "Opaque", &data);
+    create_object(context, desired, ObjectKind::Secret, &manifest).await
 }
 
 pub(crate) async fn stored_authority(
@@ -67,19 +67,20 @@ pub(crate) async fn put_leaf(
     let Inputs { desired, observed } = inputs;
     let data = issue_leaf(desired, leaf, authority, context.now())?;
     let type_ = if data.contains_key("tls.crt") { "kubernetes.io/tls" } else { "Opaque" };
-    let mut manifest = secret(desired, &leaf.secret, type_, &data);
+    let mut manifest = secret_manifest(desired, &leaf.secret, type_, &data);
     match observed.credentials.uids.get(&leaf.secret) {
-        None => create(context, desired, ObjectKind::Secret, &manifest).await,
+        None => create_object(context, desired, ObjectKind::Secret, &manifest).await,
         Some(uid) => {
             set_uid(&mut manifest, uid);
-            let api = api(context, &desired.namespace, ObjectKind::Secret);
-            write::put(context, &api, &desired.uid, ObjectKind::Secret, &manifest, None).await?;
+            let api = dynamic_api(context, &desired.namespace, ObjectKind::Secret);
+            write::server_side_apply(context, &api, &desired.uid, ObjectKind::Secret, &manifest, None)
+                .await?;
             Ok(Done::Changed)
         }
     }
 }
 
-fn secret(desired: &Desired, name: &str, type_: &str, data: &BTreeMap<String, String>) -> Value {
+fn secret_manifest(desired: &Desired, name: &str, type_: &str, data: &BTreeMap<String, String>) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata(desired, name), "type": type_, "stringData": data})
 }
 
@@ -96,13 +97,17 @@ pub(crate) async fn write_replacement_status(
         put_status::<EtcdMemberReplacement>(context, (namespace, name), Some(resource_version), status)
             .await?;
     // The EtcdCluster gets the same event, and keeps it when the replacement is deleted.
-    publish(context, &written.into_response_partial::<EtcdMemberReplacement>(), Vec::from_iter(note.clone()))
-        .await;
+    publish_events(
+        context,
+        &written.into_response_partial::<EtcdMemberReplacement>(),
+        Vec::from_iter(note.clone()),
+    )
+    .await;
     Ok(())
 }
 
 /// Server-side apply to an observed object.
-pub(crate) async fn put(
+pub(crate) async fn apply_object(
     context: &Context,
     inputs: Inputs<'_>,
     kind: ObjectKind,
@@ -110,8 +115,8 @@ pub(crate) async fn put(
 ) -> Result<Done, ApplyError> {
     let Inputs { desired, observed } = inputs;
     let before = observed.version_of(kind, &name_of(manifest));
-    let api = api(context, &desired.namespace, kind);
-    let changed = write::put(context, &api, &desired.uid, kind, manifest, before).await?;
+    let api = dynamic_api(context, &desired.namespace, kind);
+    let changed = write::server_side_apply(context, &api, &desired.uid, kind, manifest, before).await?;
     Ok(if changed { Done::Changed } else { Done::Unchanged })
 }
 
@@ -126,7 +131,7 @@ pub(crate) fn fields_patch(version: &str, fields: &BTreeMap<String, Option<Strin
 
 /// Merge patch. Fields that it does not contain stay as they are. It is refused if it has another UID or
 /// resourceVersion than the object.
-pub(crate) async fn merge(
+pub(crate) async fn merge_patch(
     context: &Context,
     desired: &Desired,
     kind: ObjectKind,
@@ -134,27 +139,29 @@ pub(crate) async fn merge(
     patch: &Value,
 ) -> Result<Done, ApplyError> {
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
-    let api = api(context, &desired.namespace, kind);
+    let api = dynamic_api(context, &desired.namespace, kind);
     write(context, "change", format!("{kind} {name}"), api.patch(name, &parameters, &Patch::Merge(patch)))
         .await?;
     Ok(Done::Changed)
 }
 
 /// Creates an object. An existing object of that name is not changed, except that missing labels are restored.
-pub(crate) async fn create(
+pub(crate) async fn create_object(
     context: &Context,
     desired: &Desired,
     kind: ObjectKind,
     manifest: &Value,
 ) -> Result<Done, ApplyError> {
     let name = name_of(manifest);
-    match write::post(context, &desired.namespace, kind, manifest).await {
+    match write::create_with_inherited(context, &desired.namespace, kind, manifest).await {
         Err(error) if error.is_conflict() && kind == ObjectKind::PersistentVolumeClaim => {
             // The next observation asks for it by name.
             context.memory.claim_is_taken(&desired.uid, name);
             Err(error)
         }
-        Err(error) if error.is_conflict() => existing(context, desired, kind, manifest, error).await,
+        Err(error) if error.is_conflict() => {
+            handle_existing_object(context, desired, kind, manifest, error).await
+        }
         done => done.map(|()| Done::Changed),
     }
 }
@@ -168,12 +175,12 @@ pub(crate) async fn create_pod(
 ) -> Result<Done, ApplyError> {
     let mounts = context.memory.mounts_guard(&desired.namespace);
     if mounts {
-        match create(context, desired, ObjectKind::Pod, &guard::mounted(manifest)).await {
+        match create_object(context, desired, ObjectKind::Pod, &guard::mounted(manifest)).await {
             Err(error) if error.is_refusal() => {}
             done => return done,
         }
     }
-    let done = create(context, desired, ObjectKind::Pod, manifest).await?;
+    let done = create_object(context, desired, ObjectKind::Pod, manifest).await?;
     if mounts {
         context.memory.copy_guard(&desired.namespace);
     }
@@ -182,7 +189,7 @@ pub(crate) async fn create_pod(
 
 /// Finds the owner of an existing object that was to be created. If it belongs to this cluster, but was not observed,
 /// its labels are missing and are restored.
-async fn existing(
+async fn handle_existing_object(
     context: &Context,
     desired: &Desired,
     kind: ObjectKind,
@@ -190,7 +197,7 @@ async fn existing(
     conflict: ApplyError,
 ) -> Result<Done, ApplyError> {
     let name = name_of(manifest);
-    let api = api(context, &desired.namespace, kind);
+    let api = dynamic_api(context, &desired.namespace, kind);
     let found = match read(&format!("{kind} {name}"), api.get_metadata_opt(&name)).await {
         Ok(Some(found)) => found.metadata,
         // It was deleted meanwhile, or cannot be read: the next observation decides.
@@ -211,13 +218,13 @@ async fn existing(
                 return Ok(Done::Unchanged);
             }
             let patch = json!({"metadata": {"uid": found.uid, "labels": labels}});
-            merge(context, desired, kind, &name, &patch).await
+            merge_patch(context, desired, kind, &name, &patch).await
         }
         other @ (Holder::Earlier | Holder::Other(_)) => Ok(Done::Taken(other)),
     }
 }
 
-pub(crate) async fn delete(
+pub(crate) async fn delete_object(
     context: &Context,
     desired: &Desired,
     kind: ObjectKind,
@@ -227,7 +234,7 @@ pub(crate) async fn delete(
         (Some(precondition.uid.clone()), Some(precondition.resource_version.clone()));
     let preconditions = Preconditions { uid, resource_version };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
-    let api = api(context, &desired.namespace, kind);
+    let api = dynamic_api(context, &desired.namespace, kind);
     let name = &precondition.name;
     write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
     Ok(precondition.clone())

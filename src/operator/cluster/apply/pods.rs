@@ -18,14 +18,14 @@ use quorate_plan::observed::Inputs;
 use quorate_plan::observed::member_pod::MemberPod;
 use serde_json::{Value, json};
 
-use super::objects::{Done, delete, merge};
+use super::objects::{Done, delete_object, merge_patch};
 use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::read::read;
-use crate::write::{api, write};
+use crate::write::{dynamic_api, write};
 
 /// How often, and after which pause, an eviction is tried that the PodDisruptionBudget does not permit.
-const MOST_EVICTIONS: u32 = 10;
+const MAX_EVICTIONS: u32 = 10;
 const EVICTION_PAUSE: Duration = Duration::from_millis(200);
 
 /// How the Pod of a member that serves is stopped.
@@ -46,12 +46,12 @@ pub(super) async fn stop_healthy(
 ) -> Result<Precondition, ApplyError> {
     let is_final = |error: &ApplyError| error.is_refusal() && !error.is_too_early() && !error.is_overtaken();
     if how != Stop::Delete {
-        match evict(context, desired, pod).await {
+        match evict_pod(context, desired, pod).await {
             Err(error) if how == Stop::EvictOrDelete && is_final(&error) => {}
             done => return done.map(|()| pod.clone()),
         }
     }
-    delete(context, desired, ObjectKind::Pod, pod).await
+    delete_object(context, desired, ObjectKind::Pod, pod).await
 }
 
 /// Deletes a Pod. If its container ends and restarts all the time, the Pod has always changed since the observation.
@@ -62,17 +62,21 @@ pub(super) async fn delete_pod(
     precondition: &Precondition,
 ) -> Result<Precondition, ApplyError> {
     let desired = inputs.desired;
-    let conflict = match delete(context, desired, ObjectKind::Pod, precondition).await {
+    let conflict = match delete_object(context, desired, ObjectKind::Pod, precondition).await {
         Err(error) if error.is_conflict() => error,
         done => return done,
     };
     let Some(precondition) = once_more(context, inputs, precondition).await else { return Err(conflict) };
-    delete(context, desired, ObjectKind::Pod, &precondition).await
+    delete_object(context, desired, ObjectKind::Pod, &precondition).await
 }
 
 /// Evicts the Pod of a healthy member. The eviction, unlike a deletion, needs the
 /// permission of the PodDisruptionBudget, so it waits for a drain that takes the last member that the quorum can do without.
-async fn evict(context: &Context, desired: &Desired, precondition: &Precondition) -> Result<(), ApplyError> {
+async fn evict_pod(
+    context: &Context,
+    desired: &Desired,
+    precondition: &Precondition,
+) -> Result<(), ApplyError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let eviction = Eviction {
         metadata: ObjectMeta { name: Some(precondition.name.clone()), ..ObjectMeta::default() },
@@ -92,7 +96,7 @@ async fn evict(context: &Context, desired: &Desired, precondition: &Precondition
             api.create_subresource::<_, Status>("eviction", &precondition.name, &parameters, &eviction);
         match write(context, "evict", format!("Pod {}", precondition.name), request).await {
             // The budget's status lags behind the Pods for a moment.
-            Err(error) if error.is_too_early() && tries < MOST_EVICTIONS => {
+            Err(error) if error.is_too_early() && tries < MAX_EVICTIONS => {
                 tokio::time::sleep(EVICTION_PAUSE).await;
             }
             done => return done.map(drop),
@@ -125,7 +129,7 @@ async fn once_more(
 /// Changes the resources of a running member. Where Kubernetes cannot do that, such as for another QoS class, the Pod loses the
 /// annotation for it, and so the member restarts. A node or quota without capacity is no reason for a restart, because the new Pod
 /// might not run either.
-pub(super) async fn resize(
+pub(super) async fn resize_pod(
     context: &Context,
     desired: &Desired,
     pod: &Precondition,
@@ -134,7 +138,8 @@ pub(super) async fn resize(
     annotations: &Value,
 ) -> Result<Done, ApplyError> {
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
-    let (api, what) = (api(context, &desired.namespace, ObjectKind::Pod), format!("Pod {}", pod.name));
+    let (api, what) =
+        (dynamic_api(context, &desired.namespace, ObjectKind::Pod), format!("Pod {}", pod.name));
     let mut version = pod.resource_version.clone();
     if let Some(generation) = after {
         let mark = json!({names::RESIZE_AFTER: generation.to_string()});
@@ -165,5 +170,5 @@ pub(super) async fn resize(
     };
     // A delayed request must not record these resources after a later resize. After a conflict, the mark makes the next reconcile record them.
     let patch = json!({"metadata": {"uid": pod.uid, "resourceVersion": version, "annotations": annotations}});
-    merge(context, desired, ObjectKind::Pod, &pod.name, &patch).await
+    merge_patch(context, desired, ObjectKind::Pod, &pod.name, &patch).await
 }

@@ -35,7 +35,7 @@ pub(super) async fn still_expendable(
     let Some(address) = observed.addresses.get(member) else { return Ok(()) };
     let members = BTreeMap::from([(member.to_owned(), address.clone())]);
     let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
-    safety::silent(&now, member).map_err(cancelled)?;
+    safety::silent(&now, member).map_err(cancellation_finding)?;
     // It may still vote: a member also fails a read during an election, or if only the operator and its kubelet are cut off from it.
     let may_vote = observed.pods.get(member).is_some_and(|pod| pod.running);
     if may_vote { still_answer(context, inputs).await } else { Ok(()) }
@@ -52,7 +52,7 @@ pub(super) async fn has_same_record(context: &Context, inputs: Inputs<'_>) -> Re
             && cluster_id == observed.record.cluster_id
             && defragmentation == observed.record.defragmentation
     });
-    if is_same { Ok(()) } else { Err(cancelled(Stays::RecordChanged)) }
+    if is_same { Ok(()) } else { Err(cancellation_finding(Stays::RecordChanged)) }
 }
 
 /// Reads the member list again, to check that it still does not contain the volume's member.
@@ -61,9 +61,11 @@ pub(super) async fn still_unlisted(
     observed: &Observed,
     evidence: &Unlisted,
 ) -> Result<(), Finding> {
-    let Some(address) = observed.addresses.get(&evidence.via) else { return Err(unreachable(&evidence.via)) };
+    let Some(address) = observed.addresses.get(&evidence.via) else {
+        return Err(unreachable_finding(&evidence.via));
+    };
     let identity = observed.credentials.operator.clone();
-    let roll = context.etcd.roll(address.clone(), identity).await.map_err(|error| refused(&error))?;
+    let roll = context.etcd.roll(address.clone(), identity).await.map_err(|error| refusal_finding(&error))?;
     let listed = roll
         .members
         .iter()
@@ -75,7 +77,7 @@ pub(super) async fn still_unlisted(
 /// Reads the Pods again, and asks all members that answered, because the other writes of this reconcile have taken time.
 pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
     let observed = inputs.observed;
-    has_same_pods(context, inputs).await.map_err(cancelled)?;
+    has_same_pods(context, inputs).await.map_err(cancellation_finding)?;
     let answered = |name: &String| observed.survey.get(name).is_some_and(Result::is_ok);
     let members = observed.addresses.iter().filter(|(name, _)| answered(name));
     let members: BTreeMap<_, _> = members.map(|(name, address)| (name.clone(), address.clone())).collect();
@@ -87,7 +89,7 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
     let (mut now, guests) =
         tokio::join!(context.etcd.survey(members, observed.credentials.operator.clone()), guests);
     now.extend(guests);
-    safety::same_answers(observed, &now).map_err(cancelled)
+    safety::same_answers(observed, &now).map_err(cancellation_finding)
 }
 
 async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), Stays> {
@@ -111,7 +113,7 @@ pub(super) async fn all_commit(context: &Context, inputs: Inputs<'_>, members: &
         && has_same_pods(context, inputs).await.is_ok()
 }
 
-pub(super) fn refused(error: &ChangeError) -> Finding {
+pub(super) fn refusal_finding(error: &ChangeError) -> Finding {
     let message = match error {
         ChangeError::Wait(_) => format!("{error}. The operator retries every second."),
         ChangeError::Refused(_) => {
@@ -126,16 +128,18 @@ pub(super) fn refused(error: &ChangeError) -> Finding {
     Finding { reason: Reason::MembershipRefused, member: None, message, stalled: false }
 }
 
-pub(super) fn unreachable(member: &str) -> Finding {
-    refused(&ChangeError::Wait(format!("{member} cannot be asked, because its Pod has no IP address")))
+pub(super) fn unreachable_finding(member: &str) -> Finding {
+    refusal_finding(&ChangeError::Wait(format!(
+        "{member} cannot be asked, because its Pod has no IP address"
+    )))
 }
 
-fn cancelled(why: Stays) -> Finding {
-    refused(&ChangeError::Wait(format!("it was not asked, because {why}")))
+fn cancellation_finding(why: Stays) -> Finding {
+    refusal_finding(&ChangeError::Wait(format!("it was not asked, because {why}")))
 }
 
 pub(super) fn changed_meanwhile() -> Finding {
-    refused(&ChangeError::Wait(
+    refusal_finding(&ChangeError::Wait(
         "it was not asked, because the members or the leader have changed meanwhile".to_owned(),
     ))
 }

@@ -1,7 +1,7 @@
 //! Writes the revocation list.
 
 use k8s_openapi::ByteString;
-use quorate_plan::facts::access::revocations;
+use quorate_plan::facts::access::revocations_config_map;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::metadata;
 use quorate_plan::names;
@@ -11,7 +11,7 @@ use quorate_plan::tls::revocation::{ISSUED, LIST, Ledger};
 use serde_json::json;
 
 use super::issue::revocation_list;
-use super::objects::{Done, create, merge};
+use super::objects::{Done, create_object, merge_patch};
 use crate::context::Context;
 use crate::failure::ApplyError;
 
@@ -21,21 +21,21 @@ pub(super) async fn put_list(
     ledger: &Ledger,
 ) -> Result<Done, ApplyError> {
     let (Inputs { desired, observed }, kind) = (inputs, ObjectKind::ConfigMap);
-    let (credentials, name) = (&observed.credentials, names::revocations(&desired.name));
+    let (credentials, name) = (&observed.credentials, names::revocations_config_map(&desired.name));
     let signer = match (&credentials.authority, &credentials.users_ca) {
         (SecretState::Usable(authority), _) => Some(&authority.client.pair),
         (_, Some(Ok(own))) => Some(&own.pair),
         _ => None,
     };
     let list = json!({LIST: ByteString(revocation_list(ledger, signer, context.now())?)});
-    if let Some(stored) = revocations(inputs) {
+    if let Some(stored) = revocations_config_map(inputs) {
         let patch = json!({
             "metadata": {"resourceVersion": stored.pointer("/metadata/resourceVersion"), "annotations": {names::REVOKED: ledger.version()}},
             // kubectl stores a list in PEM as text, and the apiserver refuses a key that is in both maps.
             "data": {ISSUED: json!(ledger).to_string(), LIST: null},
             "binaryData": list,
         });
-        return merge(context, desired, kind, &name, &patch).await;
+        return merge_patch(context, desired, kind, &name, &patch).await;
     }
     let (mut metadata, ca) = (metadata(desired, &name), names::authority(&desired.name));
     // The operator's CA outlives the EtcdCluster with its volumes, and so must its revocations. Neither owner is the controller, so the
@@ -48,5 +48,5 @@ pub(super) async fn put_list(
         fields.insert("ownerReferences".to_owned(), owners);
     }
     let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "binaryData": list});
-    create(context, desired, kind, &manifest).await
+    create_object(context, desired, kind, &manifest).await
 }

@@ -9,8 +9,8 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::Inputs;
 
 use super::applied::{Applied, Subject};
-use super::membership::{make, resign};
-use super::objects::delete;
+use super::membership::{request_resignation, send_membership_change};
+use super::objects::delete_object;
 use super::pods::{Stop, delete_pod, stop_healthy};
 use super::recheck::{has_same_record, still_answer, still_expendable, still_unlisted};
 use crate::cluster::defragmentation;
@@ -19,7 +19,11 @@ use crate::failure::ApplyError;
 
 /// Whether a step concerns a member whose objects are missing or incomplete. For the removal of a member only its
 /// volume matters: the recorded ID on it prevents that another member starts on the volume.
-pub(super) fn concerns(step: &Step, inputs: Inputs, lacking: &BTreeSet<(ObjectKind, String)>) -> bool {
+pub(super) fn concerns_blocked_member(
+    step: &Step,
+    inputs: Inputs,
+    lacking: &BTreeSet<(ObjectKind, String)>,
+) -> bool {
     let Inputs { desired, observed } = inputs;
     let lacks = |name: &str| lacking.iter().any(|(_, lacking)| lacking == name);
     let volume_lacks = |name: &str| lacking.contains(&(ObjectKind::PersistentVolumeClaim, name.to_owned()));
@@ -49,7 +53,7 @@ pub(super) fn concerns(step: &Step, inputs: Inputs, lacking: &BTreeSet<(ObjectKi
 }
 
 /// Does the step of a plan, unless what it depends on has changed since the observation.
-pub(super) async fn take(
+pub(super) async fn take_step(
     context: &Context,
     inputs: Inputs<'_>,
     step: &Step,
@@ -86,7 +90,7 @@ pub(super) async fn take(
                     context,
                     desired,
                     of_pod(pod, "/deletion"),
-                    delete(context, desired, ObjectKind::Pod, pod),
+                    delete_object(context, desired, ObjectKind::Pod, pod),
                 )
                 .await
         }
@@ -106,18 +110,18 @@ pub(super) async fn take(
         }
         Step::Defragment(member) => {
             context.may_write()?;
-            defragmentation::request(context, inputs, member);
+            defragmentation::start_request(context, inputs, member);
             applied.changed = true;
             Ok(())
         }
         Step::DeleteVolume(volume, _) => {
             let kind = ObjectKind::PersistentVolumeClaim;
             let subject = Subject::of(kind, &volume.name).part("/deletion");
-            applied.delete(context, desired, subject, delete(context, desired, kind, volume)).await
+            applied.delete(context, desired, subject, delete_object(context, desired, kind, volume)).await
         }
         Step::Resign { member, successor, why } => {
-            resign(context, inputs, (member, *successor), why, applied).await
+            request_resignation(context, inputs, (member, *successor), why, applied).await
         }
-        Step::Change(change) => make(context, inputs, change, applied).await,
+        Step::Change(change) => send_membership_change(context, inputs, change, applied).await,
     }
 }

@@ -51,7 +51,7 @@ pub(in crate::cluster) async fn admitted_memory_limit(
 }
 
 /// Checks that Kubernetes admits the Pod once the present one is gone. Returns it as it would be admitted.
-pub(super) async fn admit(
+pub(super) async fn check_admission(
     context: &Context,
     inputs: Inputs<'_>,
     manifest: &Value,

@@ -45,7 +45,7 @@ struct KnownNeeds {
 }
 
 /// Adds what is known about the next Pods to an observation, and checks again what is outdated.
-pub(super) async fn observe(context: &Context, desired: &Desired, observed: &mut Observed) {
+pub(super) async fn add_to_observation(context: &Context, desired: &Desired, observed: &mut Observed) {
     if Mode::of(Inputs { desired, observed }) != Mode::Serving {
         return;
     }
@@ -74,12 +74,12 @@ pub(super) async fn observe(context: &Context, desired: &Desired, observed: &mut
     context.memory.keep(&desired.uid, known);
     observed.examination.next_pods.obstacles = standing;
     for member in outdated {
-        check(context, desired, observed, &member).await;
+        check_next_pod(context, desired, observed, &member).await;
     }
 }
 
 /// Checks the next Pod of a member, and puts an obstacle into the observation.
-pub(super) async fn check(
+pub(super) async fn check_next_pod(
     context: &Context,
     desired: &Desired,
     observed: &mut Observed,
@@ -116,14 +116,14 @@ async fn find_obstacle(
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let present = read(&format!("Pod {member}"), pods.get(member)).await?;
     let present = present.spec.unwrap_or_default();
-    let next = admission::admit(context, inputs, &manifest, &present, unreadable).await?;
+    let next = admission::check_admission(context, inputs, &manifest, &present, unreadable).await?;
     let written = serde_json::from_value::<Pod>(manifest).ok().and_then(|pod| pod.spec).unwrap_or_default();
     let needed = Needs::of_next(&next, &written, &present);
     let missing = needs::list_missing(context, desired, &needed, unreadable).await?;
     if let Some(missing) = missing.into_iter().next() {
         return Err(Obstacle::Missing(missing));
     }
-    nodes::check(context, inputs, member, &next, unreadable).await
+    nodes::check_nodes(context, inputs, member, &next, unreadable).await
 }
 
 /// Reads the user's objects if the last result is too old. After a failed read that result still counts.

@@ -16,7 +16,7 @@ use crate::read::{list, read};
 const MAX_NODES: u32 = 500;
 
 /// Checks that the present node fits the Pod, or else that another one does which can reach the volume.
-pub(super) async fn check(
+pub(super) async fn check_nodes(
     context: &Context,
     inputs: Inputs<'_>,
     member: &str,

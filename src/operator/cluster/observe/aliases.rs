@@ -10,10 +10,10 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use quorate_client::error::chain;
 use quorate_plan::desired::Desired;
-use quorate_plan::facts::aliases::{published, slice};
+use quorate_plan::facts::aliases::{published_hostnames, slice};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
-use quorate_plan::observed::alias::{AliasState, selects};
+use quorate_plan::observed::alias::{AliasState, selects_stateful_set};
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::ownership::{Holder, holder};
 use serde::Serialize;
@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{list, read};
 
-pub(super) async fn observe(
+pub(super) async fn observe_aliases(
     context: &Context,
     desired: &Desired,
     observed: &mut Observed,
@@ -50,11 +50,11 @@ pub(super) async fn observe(
                 let own = names::slice(&desired.name, &name);
                 for slice in others.extract_if(.., |slice| slice.name_any() == own) {
                     context.inheritance.note(ObjectKind::EndpointSlice.name(), &slice);
-                    note(desired, observed, ObjectKind::EndpointSlice, &slice);
+                    add_child(desired, observed, ObjectKind::EndpointSlice, &slice);
                 }
                 for address in &addresses {
                     context.inheritance.note(ObjectKind::Service.name(), address);
-                    note(desired, observed, ObjectKind::Service, address);
+                    add_child(desired, observed, ObjectKind::Service, address);
                 }
                 let mut state = AliasState::of(service.as_ref(), &others);
                 if let Some(service) = service.filter(|_| desired.spec.handover.is_none()) {
@@ -63,11 +63,12 @@ pub(super) async fn observe(
                         Err(error) if error.is_forbidden() => Vec::new(),
                         found => found?,
                     };
-                    let selected = found.iter().filter(|set| selects(&service, set));
+                    let selected = found.iter().filter(|set| selects_stateful_set(&service, set));
                     state.stateful_sets = selected.map(ResourceExt::name_any).collect();
                 }
                 if !observed.record.guests.is_empty() {
-                    state.resolved = resolved(context, Inputs { desired, observed }, &name).await;
+                    state.resolved =
+                        resolve_published_names(context, Inputs { desired, observed }, &name).await;
                 }
                 Ok(state)
             }
@@ -77,7 +78,7 @@ pub(super) async fn observe(
     Ok(())
 }
 
-fn note<K: ResourceExt + Serialize>(
+fn add_child<K: ResourceExt + Serialize>(
     desired: &Desired,
     observed: &mut Observed,
     kind: ObjectKind,
@@ -91,13 +92,14 @@ fn note<K: ResourceExt + Serialize>(
 }
 
 /// Only published names are looked up, because DNS also caches that a name does not exist.
-async fn resolved(context: &Context, inputs: Inputs<'_>, service: &str) -> BTreeSet<String> {
+async fn resolve_published_names(context: &Context, inputs: Inputs<'_>, service: &str) -> BTreeSet<String> {
     let check = async |(hostname, address): (String, String)| {
         let found =
             context.etcd.resolve(format!("{hostname}.{service}.{}.svc", inputs.desired.namespace)).await;
         found.contains(&address.parse().ok()?).then_some(hostname)
     };
-    let names: Vec<_> =
-        published(slice(inputs, service)).map(|(name, ip)| (name.to_owned(), ip.to_owned())).collect();
+    let names: Vec<_> = published_hostnames(slice(inputs, service))
+        .map(|(name, ip)| (name.to_owned(), ip.to_owned()))
+        .collect();
     join_all(names.into_iter().map(check)).await.into_iter().flatten().collect()
 }

@@ -22,7 +22,7 @@ use quorate_plan::names;
 use quorate_plan::observed::member_volume::{Volume, holders};
 use quorate_plan::observed::record::Record;
 use quorate_plan::ownership::{Holder, holder};
-use quorate_plan::tls::chains::chains;
+use quorate_plan::tls::chains::read_chains;
 use quorate_plan::tls::credentials::{
     Auth, ClientCa, Credentials, LeafKind, LeafState, Presented, RotationStage, SecretState,
 };
@@ -46,7 +46,7 @@ const FENCES_PAUSE: SignedDuration = SignedDuration::from_secs(30);
 const FENCES_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Reads all Secrets with certificates, and that with the key for signed tokens.
-pub(crate) async fn certificates(
+pub(crate) async fn read_certificates(
     context: &Context,
     desired: &Desired,
     record: &Record,
@@ -86,7 +86,7 @@ async fn own_certificates(
     names.extend(wanted.iter().map(|leaf| leaf.secret.clone()));
     let kept = desired.spec.tls.ca_secret_ref.as_ref();
     names.extend(kept.map(|kept| kept.name.clone()));
-    let mut secrets = secrets(context, desired, &names).await?.into_iter();
+    let mut secrets = read_secrets(context, desired, &names).await?.into_iter();
     let needed_until = context.now() + desired.lives.renew_before * 3;
     let kept_ca = kept.map(|_| credentials::kept_ca(secrets.next_back().flatten().as_ref(), needed_until));
     let whose = |secret: &Secret| holder(&desired.name, &desired.uid, &secret.metadata);
@@ -160,7 +160,7 @@ async fn supplied_certificates(
 ) -> Result<(Credentials, ObservedFiles), ObserveError> {
     let supplied = user_certificates::required(desired, members);
     let names: Vec<String> = supplied.iter().map(|supplied| supplied.secret.to_owned()).collect();
-    let secrets = secrets(context, desired, &names).await?;
+    let secrets = read_secrets(context, desired, &names).await?;
     let now = context.now();
     let mut found = Credentials {
         looked_at: now,
@@ -183,7 +183,7 @@ async fn supplied_certificates(
     found.operator = credentials::operator_identity(secrets.get(2).and_then(Option::as_ref));
     found.trust = secrets.get(2).and_then(Option::as_ref).and_then(pem::trust);
     let server = secrets.first().and_then(Option::as_ref);
-    found.bypass = user_certificates::bypass(desired, server);
+    found.bypass = user_certificates::describe_gateway_bypass(desired, server);
     let mut users_ca = None;
     if let Some(SecretRef { name }) = &desired.spec.tls.ca_secret_ref {
         let ca = get(context, &Api::<Secret>::namespaced(context.client.clone(), &desired.namespace), name)
@@ -197,13 +197,13 @@ async fn supplied_certificates(
     let peer = secrets.get(1).and_then(Option::as_ref);
     let files = ObservedFiles {
         in_secrets: server.zip(peer).and_then(|(server, peer)| Files::with_cas(server, peer)),
-        chains: chains(&supplied, &secrets, users_ca.as_ref().map(|(name, ca)| (*name, ca))),
+        chains: read_chains(&supplied, &secrets, users_ca.as_ref().map(|(name, ca)| (*name, ca))),
         loaded: BTreeMap::new(),
     };
     Ok((found, files))
 }
 
-async fn secrets(
+async fn read_secrets(
     context: &Context,
     desired: &Desired,
     names: &[String],
@@ -214,7 +214,7 @@ async fn secrets(
 }
 
 /// Asks members what the Secrets do not show: which certificates they serve and trust, whether auth is on, and who has fenced it.
-pub(crate) async fn inspect(
+pub(crate) async fn ask_about_tls_and_auth(
     context: &Context,
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,
@@ -222,13 +222,13 @@ pub(crate) async fn inspect(
     addresses: &BTreeMap<String, Address>,
 ) -> (BTreeMap<String, Presented>, Option<Auth>, Option<Vec<String>>) {
     tokio::join!(
-        presented(context, credentials, addresses),
-        auth(context, desired, status, credentials, addresses),
-        fences(context, desired, status, credentials, addresses),
+        probe_served_certificates(context, credentials, addresses),
+        ask_for_auth_state(context, desired, status, credentials, addresses),
+        ask_for_fences(context, desired, status, credentials, addresses),
     )
 }
 
-async fn presented(
+async fn probe_served_certificates(
     context: &Context,
     credentials: &Credentials,
     addresses: &BTreeMap<String, Address>,
@@ -253,7 +253,7 @@ async fn presented(
         let served = probe(address, identity).await;
         let current = wanted.is_some_and(|wanted| served == Handshake::Accepted(wanted));
         let accepts_old = match &old {
-            Some(old) => accepts(address, old).await,
+            Some(old) => accepts_certificate(address, old).await,
             None => None,
         };
         (name.clone(), Presented { current, accepts_old })
@@ -295,7 +295,7 @@ pub(crate) fn refused_by(
     refusing.map(|(name, _)| name.clone()).collect()
 }
 
-async fn accepts(address: &Address, identity: &ClientIdentity) -> Option<bool> {
+async fn accepts_certificate(address: &Address, identity: &ClientIdentity) -> Option<bool> {
     match probe(address, identity).await {
         Handshake::Accepted(_) => Some(true),
         Handshake::UnknownAuthority => Some(false),
@@ -304,7 +304,7 @@ async fn accepts(address: &Address, identity: &ClientIdentity) -> Option<bool> {
 }
 
 /// Asks the leader for the fences of mirrors, which have an effect only with auth.
-async fn fences(
+async fn ask_for_fences(
     context: &Context,
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,
@@ -325,7 +325,7 @@ async fn fences(
 }
 
 /// Asks for the state of etcd's auth: always while it differs from the spec, later only every [`AUTH_PAUSE`].
-async fn auth(
+async fn ask_for_auth_state(
     context: &Context,
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,

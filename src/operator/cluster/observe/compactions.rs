@@ -19,11 +19,11 @@ use super::copies::Counters;
 use crate::context::Context;
 
 /// The longest pause between two checks for a new compaction.
-const PAUSE: SignedDuration = SignedDuration::from_secs(30);
+const MAX_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 /// How long an observation waits for a check that it has started. etcd takes up to 100 ms to name its last compaction.
-const PATIENCE: Duration = Duration::from_millis(200);
+const OBSERVATION_WAIT: Duration = Duration::from_millis(200);
 /// So many revisions of one interval are remembered with their times.
-const SAMPLES: i32 = 50;
+const MAX_REVISION_SAMPLES: i32 = 50;
 
 /// What is known about one set of processes.
 #[derive(Debug, Default)]
@@ -70,12 +70,13 @@ impl Compactions {
         self.note_revision(now, observed.serving().map(|answer| answer.revision).max()?, interval);
         let index = observed.serving().map(|answer| answer.applied_index).max()?;
         let is_due = self.checked.is_none_or(|(at, before)| {
-            before != index && now.duration_since(at).abs() >= PAUSE.min(interval / SAMPLES)
+            before != index
+                && now.duration_since(at).abs() >= MAX_CHECK_INTERVAL.min(interval / MAX_REVISION_SAMPLES)
         });
         let answer = if is_due && self.check.is_empty() {
             self.checked = Some((now, index));
             self.begin(context, observed, interval, verified.clone());
-            tokio::time::timeout(PATIENCE, self.check.join_next()).await.ok()?
+            tokio::time::timeout(OBSERVATION_WAIT, self.check.join_next()).await.ok()?
         } else {
             self.check.try_join_next()
         };
@@ -90,7 +91,11 @@ impl Compactions {
 
     fn note_revision(&mut self, now: Timestamp, revision: i64, interval: SignedDuration) {
         self.revisions.retain(|(at, _)| (SignedDuration::ZERO..interval).contains(&now.duration_since(*at)));
-        if self.revisions.back().is_none_or(|(at, _)| now.duration_since(*at) >= interval / SAMPLES) {
+        if self
+            .revisions
+            .back()
+            .is_none_or(|(at, _)| now.duration_since(*at) >= interval / MAX_REVISION_SAMPLES)
+        {
             self.revisions.push_back((now, revision));
         }
     }

@@ -22,14 +22,14 @@ use tokio::task::JoinSet;
 use crate::context::Context;
 
 /// How long an observation waits for the result.
-const PATIENCE: Duration = Duration::from_millis(200);
+const OBSERVATION_WAIT: Duration = Duration::from_millis(200);
 /// A member that has applied the log, and lacks the revision after this time, has skipped a write.
-const SETTLING: SignedDuration = SignedDuration::from_secs(5);
+const REVISION_CATCH_UP_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
 /// How long equal keys count, and after which time others are compared again.
 const EQUAL_FOR: SignedDuration = SignedDuration::from_hours(1);
 const DIFFERENT_FOR: SignedDuration = SignedDuration::from_mins(1);
 /// So many failures in a row are reported.
-const REPORTED: u32 = 3;
+const FAILURES_BEFORE_REPORT: u32 = 3;
 
 /// The comparison of one set of members. It ends when one of them joins, leaves or stops answering.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ impl Failures {
 }
 
 /// Adds to `observed` the result for those that answer now, if there is one.
-pub(super) async fn compare(context: &Context, desired: &Desired, observed: &mut Observed) {
+pub(super) async fn compare_guest_keys(context: &Context, desired: &Desired, observed: &mut Observed) {
     let mut state: GuestKeys = context.memory.take(&desired.uid);
     let guests =
         observed.guests.asked.iter().filter_map(|(id, guest)| {
@@ -88,7 +88,7 @@ pub(super) async fn compare(context: &Context, desired: &Desired, observed: &mut
     if state.reading.is_empty() && may_retry && state.result.as_ref().is_none_or(|(_, until)| *until <= now) {
         state.begin(context, members, now);
     }
-    if let Ok(Some(Ok(read))) = tokio::time::timeout(PATIENCE, state.reading.join_next()).await {
+    if let Ok(Some(Ok(read))) = tokio::time::timeout(OBSERVATION_WAIT, state.reading.join_next()).await {
         match read {
             Ok(keys) => {
                 state.failures = None;
@@ -105,7 +105,7 @@ pub(super) async fn compare(context: &Context, desired: &Desired, observed: &mut
             }
         }
     }
-    let lasting = state.failures.as_ref().filter(|failures| failures.count >= REPORTED);
+    let lasting = state.failures.as_ref().filter(|failures| failures.count >= FAILURES_BEFORE_REPORT);
     observed.examination.guest_keys_error = lasting.map(|failures| failures.why.clone());
     // An earlier result does not count while the comparison keeps failing (W-5).
     observed.guests.keys = state.result.as_ref().filter(|_| lasting.is_none()).map(|(keys, _)| keys.clone());
@@ -124,7 +124,8 @@ impl GuestKeys {
             let revision = answers().map(|answer| answer.revision).max().unwrap_or_default();
             (revision, answers().map(|answer| answer.applied_index).max().unwrap_or_default(), now)
         });
-        let has_skipped = |answer: &Answer| answer.applied_index >= index && since + SETTLING <= now;
+        let has_skipped =
+            |answer: &Answer| answer.applied_index >= index && since + REVISION_CATCH_UP_TIMEOUT <= now;
         if !answers().all(|answer| answer.revision >= revision || has_skipped(answer)) {
             return;
         }
@@ -140,14 +141,14 @@ impl GuestKeys {
         }
         let (etcd, progress) = (context.etcd.clone(), self.progress.clone());
         self.reading.spawn(async move {
-            let hashes = read(&*etcd, complete, revision, progress).await?;
+            let hashes = read_key_hashes(&*etcd, complete, revision, progress).await?;
             keys.extend(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))));
             Ok(keys)
         });
     }
 }
 
-async fn read(
+async fn read_key_hashes(
     etcd: &dyn Members,
     members: BTreeMap<MemberId, WithCredentials>,
     revision: i64,

@@ -31,13 +31,13 @@ const LOCAL_LIST: Duration = Duration::from_secs(1);
 const RECREATION: Duration = Duration::from_secs(2);
 
 /// Adds the guests to an observation of the members.
-pub(super) async fn observe(
+pub(super) async fn observe_guests(
     context: &Context,
     desired: &Desired,
     observed: &mut Observed,
 ) -> Result<(), ObserveError> {
     let Some(handover) = &desired.spec.handover else { return Ok(()) };
-    match access(context, desired, handover, observed).await? {
+    match read_guest_access(context, desired, handover, observed).await? {
         Ok(access) => observed.guests.access = access,
         Err(why) => observed.guests.bad_secret = Some(why),
     }
@@ -46,13 +46,13 @@ pub(super) async fn observe(
     if let [Some(url)] = urls.values().collect::<Vec<_>>()[..]
         && observed.record.voters(&desired.name) > 0
     {
-        pin(context, desired, &mut observed.guests.access, url).await?;
+        pin_guest_addresses(context, desired, &mut observed.guests.access, url).await?;
     }
     observed.guests.asked = ask_all(context, desired, &mut observed.guests.access, urls).await?;
     if observed.listed().is_none()
         && (observed.record.cluster_id.is_none() || !observed.record.guests.is_empty())
     {
-        enter(context, desired, handover, observed).await?;
+        ask_through_endpoints(context, desired, handover, observed).await?;
     }
     // A guest in another namespace may have the name of a member.
     let answers =
@@ -74,7 +74,7 @@ pub(super) async fn observe(
     {
         observed.guests.heard = context.etcd.heard(leader, listening_time(desired)).await.ok();
     }
-    super::guest_keys::compare(context, desired, observed).await;
+    super::guest_keys::compare_guest_keys(context, desired, observed).await;
     Ok(())
 }
 
@@ -95,11 +95,15 @@ fn urls_in(desired: &Desired, listed: &[ListedMember]) -> BTreeMap<MemberId, Opt
         .collect()
 }
 
-async fn secret(context: &Context, desired: &Desired, name: &str) -> Result<Option<Secret>, ObserveError> {
+async fn read_secret(
+    context: &Context,
+    desired: &Desired,
+    name: &str,
+) -> Result<Option<Secret>, ObserveError> {
     get(context, &Api::namespaced(context.client.clone(), &desired.namespace), name).await
 }
 
-async fn access(
+async fn read_guest_access(
     context: &Context,
     desired: &Desired,
     handover: &HandoverSpec,
@@ -111,7 +115,7 @@ async fn access(
     let field =
         |secret: &Option<Secret>, key: &str| Some(secret.as_ref()?.data.as_ref()?.get(key)?.0.clone());
     if let Some(reference) = &handover.auth_secret_ref {
-        let found = secret(context, desired, &reference.name).await?;
+        let found = read_secret(context, desired, &reference.name).await?;
         let text = |key| {
             Some(String::from_utf8(field(&found, key)?).ok()?.trim_end_matches(['\r', '\n']).to_owned())
         };
@@ -121,7 +125,7 @@ async fn access(
         access.login = Some(Login { user, password });
     }
     if let Some(reference) = &handover.tls_secret_ref {
-        let found = secret(context, desired, &reference.name).await?;
+        let found = read_secret(context, desired, &reference.name).await?;
         let Some(authority) = field(&found, "ca.crt") else {
             return Ok(Err(format!("{} is missing, or lacks ca.crt", reference.name)));
         };
@@ -132,14 +136,14 @@ async fn access(
 }
 
 /// Asks the endpoints for the member list, and then the guests in it.
-async fn enter(
+async fn ask_through_endpoints(
     context: &Context,
     desired: &Desired,
     handover: &HandoverSpec,
     observed: &mut Observed,
 ) -> Result<(), ObserveError> {
     let (guests, etcd) = (&mut observed.guests, context.etcd.as_ref());
-    qualify(context, desired, &mut guests.access, &handover.endpoints).await;
+    qualify_short_names(context, desired, &mut guests.access, &handover.endpoints).await;
     let routes: Vec<Route> = handover.endpoints.iter().filter_map(|url| guests.access.route(url)).collect();
     let answers = join_all(routes.iter().map(|route| ask(etcd, route.clone()))).await;
     let best = routes
@@ -163,13 +167,13 @@ async fn enter(
     if let Some(url) = peer.filter(|_| observed.record.cluster_id.is_none() && !handover.auto_tls)
         && let Some(peer) = observed.guests.access.address(url)
     {
-        observed.guests.distrust = distrust(context, desired, observed, &peer).await?;
+        observed.guests.distrust = probe_peer_trust(context, desired, observed, &peer).await?;
     }
     Ok(())
 }
 
 /// Tries the members' peer certificate at a guest. Before a member has one of the operator, only the CA can be tried.
-async fn distrust(
+async fn probe_peer_trust(
     context: &Context,
     desired: &Desired,
     observed: &Observed,
@@ -177,7 +181,9 @@ async fn distrust(
 ) -> Result<Option<String>, ObserveError> {
     let identity = match (desired.secrets(), &observed.credentials.authority, &observed.credentials.operator)
     {
-        (Some(secrets), ..) => operator_identity(secret(context, desired, &secrets.peer).await?.as_ref()),
+        (Some(secrets), ..) => {
+            operator_identity(read_secret(context, desired, &secrets.peer).await?.as_ref())
+        }
         (None, SecretState::Usable(authority), Some(own)) => Some(ClientIdentity {
             authority: authority.peer.pair.certificate.clone().into_bytes(),
             ..own.clone()
@@ -202,7 +208,7 @@ fn is_short(name: &str) -> bool {
 }
 
 /// A Pod looks for a short name in its own namespace first, and the operator runs in another one than the guests' peers.
-async fn qualify(context: &Context, desired: &Desired, access: &mut Access, urls: &[String]) {
+async fn qualify_short_names(context: &Context, desired: &Desired, access: &mut Access, urls: &[String]) {
     let names = urls.iter().filter_map(|url| Some(Address::of_url(url)?.name));
     let short = names.filter(|name| is_short(name) && !access.dialled.contains_key(name));
     let find = async |name: String| {
@@ -214,7 +220,7 @@ async fn qualify(context: &Context, desired: &Desired, access: &mut Access, urls
 }
 
 /// An alias makes the last guest's name lead to the members, too. So that guest is dialled at the address of its Pod.
-async fn pin(
+async fn pin_guest_addresses(
     context: &Context,
     desired: &Desired,
     access: &mut Access,
@@ -223,7 +229,7 @@ async fn pin(
     if aliases::has_pod_name(desired, url)
         && let Some(address) = Address::of_url(url)
     {
-        let ip = pod(context, desired, url).await?.and_then(|pod| pod.ip);
+        let ip = read_guest_pod(context, desired, url).await?.and_then(|pod| pod.ip);
         let host = ip.map(|ip| if ip.contains(':') { format!("[{ip}]") } else { ip });
         access.dialled.extend(host.map(|host| (address.name, host)));
     }
@@ -236,7 +242,8 @@ async fn ask_all(
     access: &mut Access,
     urls: BTreeMap<MemberId, Option<String>>,
 ) -> Result<BTreeMap<MemberId, AskedGuest>, ObserveError> {
-    qualify(context, desired, access, &urls.values().flatten().cloned().collect::<Vec<_>>()).await;
+    qualify_short_names(context, desired, access, &urls.values().flatten().cloned().collect::<Vec<_>>())
+        .await;
     let access = &*access;
     let reachable = urls.into_iter().filter_map(|(id, url)| Some((id, access.route(url.as_ref()?)?, url?)));
     let one = async |(id, route, url): (MemberId, Route, String)| {
@@ -245,11 +252,11 @@ async fn ask_all(
         // Only its Pod shows that a short name is a Pod's.
         let is_short = Address::of_url(&url).is_some_and(|address| is_short(&address.name));
         let matters = answer.is_err() || desired.goal() == Some(Goal::Give) || is_short;
-        let pod = if matters { pod(context, desired, &url).await? } else { None };
+        let pod = if matters { read_guest_pod(context, desired, &url).await? } else { None };
         // A StatefulSet creates a Pod again at once, so a guest that restarts lacks one only for a moment.
         let pod = if answer.is_err() && pod.is_none() {
             tokio::time::sleep(RECREATION).await;
-            self::pod(context, desired, &url).await?
+            self::read_guest_pod(context, desired, &url).await?
         } else {
             pod
         };
@@ -259,7 +266,11 @@ async fn ask_all(
 }
 
 /// The Pod of a guest. One in a namespace that the operator may not read counts as none.
-async fn pod(context: &Context, desired: &Desired, url: &str) -> Result<Option<GuestPod>, ObserveError> {
+async fn read_guest_pod(
+    context: &Context,
+    desired: &Desired,
+    url: &str,
+) -> Result<Option<GuestPod>, ObserveError> {
     let Some(PodName { namespace, pod: name, .. }) = PodName::of_url(url, &desired.namespace)
         .filter(|name| is_name(&name.namespace) && is_name(&name.pod))
     else {

@@ -14,7 +14,7 @@ use quorate_api::consistency::RemovalCheckState;
 use quorate_api::duration::parse_duration;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare, groups};
+use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare, group_by_hash};
 use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{Alarm, Answer, Silence};
 use quorate_etcd::version::Minor;
@@ -33,18 +33,18 @@ use crate::context::Context;
 
 /// Time that an observation waits for hashes. Small databases are all compared within it, and the rest of the
 /// observation does not become outdated.
-const PATIENCE: Duration = Duration::from_secs(1);
+const OBSERVATION_WAIT: Duration = Duration::from_secs(1);
 /// The same while keys are read. That takes seconds or minutes, and every step of a repair would otherwise take a second longer.
-const GLANCE: Duration = Duration::from_millis(1);
+const OBSERVATION_WAIT_FOR_KEYS: Duration = Duration::from_millis(1);
 /// A member that fails within this time has refused its hash, and is not computing it.
-const REFUSED: Duration = Duration::from_secs(30);
+const MAX_TIME_OF_REFUSAL: Duration = Duration::from_secs(30);
 /// Pause before the round that confirms different hashes. It is short, so that the same observation can have the result.
 const BEFORE_CONFIRMATION: Duration = Duration::from_millis(500);
 /// A request of this age was for an earlier operator.
 const OLD_REQUEST: SignedDuration = SignedDuration::from_hours(1);
 
 /// So many clusters are compared as soon as an operator starts.
-const AT_ONCE: u32 = 10;
+const MAX_INITIAL_COMPARISONS: u32 = 10;
 /// Each further one adds this to the time in which all are.
 const ONE_COMPARISON: Duration = Duration::from_secs(4);
 
@@ -99,24 +99,24 @@ enum Reply {
 }
 
 /// Adds to `observed` the result of the last comparison, and starts the next one when it is due.
-pub(crate) async fn verify(
+pub(crate) async fn observe_comparison(
     context: &Context,
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,
     observed: &mut Observed,
 ) {
-    let voters = voters(desired, observed);
+    let voters = recorded_voters(desired, observed);
     let mut rounds: HashRounds = context.memory.take(&desired.uid);
     let interval = desired.spec.repair.compare_interval.as_deref();
     rounds.comparisons.set_interval(interval.and_then(|text| parse_duration(text).ok()?.try_into().ok()));
-    rounds.note(occasions(observed));
+    rounds.note(comparison_occasions(observed));
     rounds.note_voters(&voters);
     rounds.note_request(observed);
     rounds.check_compactions(context, observed, &voters).await;
     let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
     let (at, starts) = rounds
         .first
-        .get_or_insert_with(|| (context.now() + delay(context.view.objects), voters.starts.clone()));
+        .get_or_insert_with(|| (context.now() + initial_delay(context.view.objects), voters.starts.clone()));
     if !is_healthy
         || !rounds.occasions.is_empty()
         || rounds.early.is_some()
@@ -214,7 +214,7 @@ impl HashRounds {
             self.question = JoinSet::new();
         }
         let is_slow = is_large(observed) && !is_doubted(observed) || voters.at.is_none();
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + OBSERVATION_WAIT;
         loop {
             // A requested round also reads the keys that a failed one has read before the request.
             if self.comparisons.is_requested() && self.comparisons.so_far().is_none() {
@@ -227,7 +227,11 @@ impl HashRounds {
                 Some((first, _)) => self.begin(context, observed, voters, first),
                 None => {}
             }
-            let end = if self.reads_keys && is_slow { end.min(Instant::now() + GLANCE) } else { end };
+            let end = if self.reads_keys && is_slow {
+                end.min(Instant::now() + OBSERVATION_WAIT_FOR_KEYS)
+            } else {
+                end
+            };
             let Ok(Some(answer)) = timeout_at(end, self.question.join_next()).await else { break };
             let (reply, at, counters) = answer.unwrap_or_else(|error| {
                 (Reply::Together(Err(error.to_string()), None), Instant::now(), None)
@@ -251,7 +255,8 @@ impl HashRounds {
     fn begin(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: MemberId) {
         let is_harmless = is_doubted(observed) || !is_large(observed) && !self.comparisons.is_late();
         let hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
-        let depth = if hashes && learners(observed).is_empty() { Depth::Lists } else { Depth::Keys };
+        let depth =
+            if hashes && participating_learners(observed).is_empty() { Depth::Lists } else { Depth::Keys };
         self.ask_all(context, observed, depth, hashes.then_some(first));
     }
 
@@ -301,7 +306,7 @@ impl HashRounds {
             {
                 let mut hashes = found.clone();
                 hashes.insert(asked, hash);
-                if hashes.len() == voters.starts.len() && !self.is_confirmed(&groups(&hashes))? {
+                if hashes.len() == voters.starts.len() && !self.is_confirmed(&group_by_hash(&hashes))? {
                     self.comparisons.begin_again(true);
                     return Ok(());
                 }
@@ -309,12 +314,12 @@ impl HashRounds {
                 if hashes.len() == voters.starts.len() {
                     // Their keys were equal when the round began.
                     if compare(&hashes) == Comparison::Equal {
-                        hashes.extend(learners(observed).into_iter().map(|id| (id, hash)));
+                        hashes.extend(participating_learners(observed).into_iter().map(|id| (id, hash)));
                     }
                     self.end(Compared { subject: Subject::History, hashes });
                 }
             }
-            Reply::Hash(hash, took) if took >= REFUSED || is_doubted(observed) => {
+            Reply::Hash(hash, took) if took >= MAX_TIME_OF_REFUSAL || is_doubted(observed) => {
                 return Err(hash
                     .err()
                     .unwrap_or_else(|| "they have compacted different revisions".to_owned()));
@@ -326,7 +331,8 @@ impl HashRounds {
 
     /// Whether these groups by etcd's hash count. A member that differs is wiped, so two rounds must have found that.
     fn is_confirmed(&mut self, found: &BTreeSet<BTreeSet<MemberId>>) -> Result<bool, Silence> {
-        if found.len() == 1 || self.result.as_ref().is_some_and(|last| groups(&last.hashes) == *found) {
+        if found.len() == 1 || self.result.as_ref().is_some_and(|last| group_by_hash(&last.hashes) == *found)
+        {
             return Ok(true);
         }
         match self.unconfirmed.replace(found.clone()) {
@@ -353,7 +359,7 @@ impl HashRounds {
     }
 
     fn ask_all(&mut self, context: &Context, observed: &Observed, depth: Depth, next: Option<MemberId>) {
-        let learners = learners(observed);
+        let learners = participating_learners(observed);
         let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
         let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
         self.reads_keys = true;
@@ -407,7 +413,7 @@ impl HashRounds {
         observed.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
         let reader = self.comparisons.reader().filter(|_| !self.reads_keys);
         if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
-            spare(
+            exempt_busy_member(
                 observed,
                 name.clone(),
                 "it is reading its database for a comparison with the other members",
@@ -416,18 +422,18 @@ impl HashRounds {
     }
 }
 
-fn occasions(observed: &Observed) -> BTreeSet<Occasion> {
+fn comparison_occasions(observed: &Observed) -> BTreeSet<Occasion> {
     let record = &observed.record;
     let check = record.removal_check.iter().filter(|check| check.state == RemovalCheckState::Waiting);
     let mut all: BTreeSet<_> = check.map(|check| Occasion::Removal(check.since.clone())).collect();
     all.extend(record.dispute.as_ref().map(|_| Occasion::Dispute));
     all.extend(record.unverified_voters().into_iter().map(Occasion::Unverified));
-    all.extend(learners(observed).into_iter().map(Occasion::Learner));
-    all.extend(complaints(observed).map(Occasion::Complaint));
+    all.extend(participating_learners(observed).into_iter().map(Occasion::Learner));
+    all.extend(complaining_members(observed).map(Occasion::Complaint));
     all
 }
 
-fn complaints(observed: &Observed) -> impl Iterator<Item = MemberId> {
+fn complaining_members(observed: &Observed) -> impl Iterator<Item = MemberId> {
     observed.volumes.values().filter_map(|volume| match volume.intent? {
         Intent::Compare(id) => Some(id),
         Intent::Wipe(_) | Intent::Leave(_) => None,
@@ -435,7 +441,7 @@ fn complaints(observed: &Observed) -> impl Iterator<Item = MemberId> {
 }
 
 /// The learners that take part: before a removal, and those in a dispute. Any other one votes without delay, and is compared then.
-fn learners(observed: &Observed) -> BTreeSet<MemberId> {
+fn participating_learners(observed: &Observed) -> BTreeSet<MemberId> {
     let record = &observed.record;
     let is_disputed = |id: &MemberId| {
         record.dispute.as_ref().and_then(|dispute| dispute.member(&id.to_string())?.group).is_some()
@@ -454,8 +460,10 @@ fn has_one_minor(observed: &Observed) -> bool {
 }
 
 /// Spreads the first comparisons of many clusters over up to an hour, and so all later ones.
-fn delay(clusters: u32) -> Duration {
-    (ONE_COMPARISON * clusters.saturating_sub(AT_ONCE)).min(Duration::from_hours(1)).mul_f64(rand::random())
+fn initial_delay(clusters: u32) -> Duration {
+    (ONE_COMPARISON * clusters.saturating_sub(MAX_INITIAL_COMPARISONS))
+        .min(Duration::from_hours(1))
+        .mul_f64(rand::random())
 }
 
 /// Whether etcd has found that data differ. That may be in old values, which only its own hash covers.
@@ -465,7 +473,7 @@ fn is_doubted(observed: &Observed) -> bool {
 
 /// A member that computes its hash or is defragmented answers no client meanwhile. So it counts as not serving, which prevents every
 /// action that needs it, and as ready, because it is not down.
-pub(super) fn spare(observed: &mut Observed, name: String, why: &str) {
+pub(super) fn exempt_busy_member(observed: &mut Observed, name: String, why: &str) {
     if let Some(pod) = observed.pods.get_mut(&name) {
         pod.ready = true;
     }
@@ -473,7 +481,7 @@ pub(super) fn spare(observed: &mut Observed, name: String, why: &str) {
 }
 
 /// The recorded voters, and whether they can be asked: all of them must serve.
-fn voters(desired: &Desired, observed: &Observed) -> Voters {
+fn recorded_voters(desired: &Desired, observed: &Observed) -> Voters {
     let record = &observed.record;
     let ids: BTreeSet<MemberId> = record
         .members
@@ -488,12 +496,12 @@ fn voters(desired: &Desired, observed: &Observed) -> Voters {
     let serving: Vec<&Answer> =
         serving.map(|(_, answer)| answer).filter(|answer| ids.contains(&answer.member_id)).collect();
     let can_be_asked = serving.len() == ids.len()
-        && ids.len() + learners(observed).len() > 1
+        && ids.len() + participating_learners(observed).len() > 1
         && record.defragmentation.is_none();
     let revision = serving.iter().map(|answer| answer.revision).min().filter(|_| can_be_asked);
     let leader = serving.iter().find_map(|answer| answer.leader);
     // A user may end a tie by writing the keys again.
-    let waits = complaints(observed).next().is_some() || record.is_tie();
+    let waits = complaining_members(observed).next().is_some() || record.is_tie();
     let bytes = serving
         .iter()
         .filter_map(|answer| u64::try_from(answer.db_used_bytes).ok())

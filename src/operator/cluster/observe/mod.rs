@@ -30,8 +30,8 @@ use quorate_plan::observed::internal::InternalObservations;
 use quorate_plan::observed::{Inputs, Inquiry, Observed, Request, high_water};
 use quorate_plan::tls::loaded_files::ObservedFiles;
 
-use self::certificates::{inspect, refused_by, tls_failures};
-use self::hashes::{spare, verify};
+use self::certificates::{ask_about_tls_and_auth, refused_by, tls_failures};
+use self::hashes::{exempt_busy_member, observe_comparison};
 use self::objects::{Objects, read_objects};
 use super::{defragmentation, monitor};
 use crate::backup::for_cluster::{awaits_backup, last_revisions};
@@ -85,15 +85,16 @@ async fn ask_members(
 ) -> Answers {
     let Objects { record, pods, pod_details, addresses, credentials, .. } = objects;
     // Before the survey, which then sees the new size.
-    let defragmentation = defragmentation::state(context, desired, record.defragmentation.as_ref()).await;
+    let defragmentation =
+        defragmentation::request_state(context, desired, record.defragmentation.as_ref()).await;
     let findings = context.memory.findings(&desired.uid);
     findings.awaits_recovery.store(illness::awaits_recovery(record.slow.as_ref()), Ordering::Relaxed);
     *lock(&findings.pod_limits) = std::mem::take(&mut pod_details.limits);
     let vitals = lock(&findings.examination).clone();
 
     let (inspection, survey) = tokio::join!(
-        inspect(context, desired, status, credentials, addresses),
-        monitor::survey(
+        ask_about_tls_and_auth(context, desired, status, credentials, addresses),
+        monitor::survey_members(
             &*context.etcd,
             context.view.object.as_ref().map(|object| &object.monitor),
             addresses,
@@ -106,7 +107,8 @@ async fn ask_members(
     credentials.users_failure = context.memory.users_failure(&desired.uid);
     let tls_failures = tls_failures(context, desired, credentials, addresses, &survey).await;
     credentials.refused_by = refused_by(desired, credentials, &tls_failures);
-    credentials.acceptance = users_ca::ask(context, desired, credentials, pods, (&*addresses, &survey)).await;
+    credentials.acceptance =
+        users_ca::probe_acceptance(context, desired, credentials, pods, (&*addresses, &survey)).await;
     high_water::raise(record, pods, &survey, |id, mark| context.memory.raise_mark(&desired.uid, id, mark));
     Answers { survey, tls_failures, vitals, defragmentation }
 }
@@ -206,16 +208,17 @@ async fn ask_follow_up_questions(
     status: Option<&EtcdClusterStatus>,
     observed: &mut Observed,
 ) -> Result<(), ObserveError> {
-    (observed.unheard, observed.silences) = silence::unheard(context, Inputs { desired, observed }).await;
-    if let Some(name) = defragmentation::working(observed) {
-        spare(observed, name, "it is being defragmented");
+    (observed.unheard, observed.silences) =
+        silence::find_unheard_members(context, Inputs { desired, observed }).await;
+    if let Some(name) = defragmentation::member_being_defragmented(observed) {
+        exempt_busy_member(observed, name, "it is being defragmented");
     }
 
-    Box::pin(guests::observe(context, desired, observed)).await?;
+    Box::pin(guests::observe_guests(context, desired, observed)).await?;
     observed.guests.without_quorum = guests::without_quorum(context, observed).await;
-    Box::pin(aliases::observe(context, desired, observed)).await?;
+    Box::pin(aliases::observe_aliases(context, desired, observed)).await?;
     if observed.record.guests.is_empty() {
-        verify(context, desired, status, observed).await;
+        observe_comparison(context, desired, status, observed).await;
     }
 
     let candidate_nodes = nodes::list_candidate_nodes(context, Inputs { desired, observed }).await;

@@ -19,7 +19,7 @@ use quorate_plan::observed::{Inputs, NodeState, Nodes};
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::memory::Question;
-use crate::read::{cached, list, read};
+use crate::read::{list, read, read_or_use_cache};
 
 /// Interval of the searches for nodes with capacity for one of the members that share a node or zone.
 const CAPACITY_SEARCH_INTERVAL: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
@@ -71,7 +71,7 @@ async fn read_node(context: &Context, api: &Api<Node>, name: &str) -> Result<Opt
         }
         Ok(node)
     };
-    cached(context, "Node", name, request).await
+    read_or_use_cache(context, "Node", name, request).await
 }
 
 /// Finds members that would be replaced, but whose kubelet does not report any more.
@@ -164,7 +164,14 @@ async fn has_matching_node(
         let found = nodes.find(|node| affinity::admits(own.as_ref(), &node.name_any(), node.labels()));
         Ok::<_, ObserveError>(found.map(|_| Node::default()))
     };
-    match cached(context, "Node", parameters.label_selector.as_deref().unwrap_or_default(), request).await {
+    match read_or_use_cache(
+        context,
+        "Node",
+        parameters.label_selector.as_deref().unwrap_or_default(),
+        request,
+    )
+    .await
+    {
         Err(error) if error.is_forbidden() => Ok(true),
         found => Ok(found?.is_some()),
     }

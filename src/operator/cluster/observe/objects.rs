@@ -26,13 +26,13 @@ use quorate_plan::tls::credentials::Credentials;
 use quorate_plan::tls::loaded_files::{LoadedFiles, ObservedFiles};
 use serde_json::Value;
 
-use super::certificates::certificates;
+use super::certificates::read_certificates;
 use super::nodes::{read_nodes_of_pods, replacements_without_node};
 use super::storage_classes::{VolumeClasses, find_missing_classes, read_classes_of_volumes};
 use crate::cache::Reads;
 use crate::context::Context;
 use crate::failure::ObserveError;
-use crate::read::{cached, child, list, read};
+use crate::read::{list, read, read_child, read_or_use_cache};
 
 /// What Kubernetes has of one cluster. [`quorate_plan::observed::Observed`] describes the fields.
 pub(super) struct Objects {
@@ -82,7 +82,7 @@ pub(super) async fn read_objects(
         None
     };
     let ((mut credentials, files), volume_classes, missing_classes, replacements_without_node, nodes) = tokio::try_join!(
-        certificates(context, desired, &record, &volumes),
+        read_certificates(context, desired, &record, &volumes),
         read_classes_of_volumes(context, desired, &volumes),
         find_missing_classes(context, desired, &volumes, &replacements),
         replacements_without_node(context, desired, &replacements),
@@ -127,7 +127,7 @@ pub(crate) async fn read_pods(
 ) -> Result<(BTreeMap<String, MemberPod>, PodDetails), ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, desired.name));
-    let all = cached(context, "Pod", "", list("Pods", &api, &selector)).await?;
+    let all = read_or_use_cache(context, "Pod", "", list("Pods", &api, &selector)).await?;
     let now = context.now();
     let members = all.iter().filter(|pod| is_member_name(desired, *pod));
     let mut pods = members.clone().map(|pod| (pod.name_any(), MemberPod::of(pod, now))).collect();
@@ -181,7 +181,8 @@ async fn read_volumes(
             claims.retain(|claim| is_member_name(desired, claim));
             Ok::<_, ObserveError>(claims)
         };
-        let claims = cached(context, ObjectKind::PersistentVolumeClaim.name(), what, request).await?;
+        let claims =
+            read_or_use_cache(context, ObjectKind::PersistentVolumeClaim.name(), what, request).await?;
         Ok::<BTreeMap<_, _>, ObserveError>(
             claims.into_iter().map(|claim| (claim.name_any(), claim)).collect(),
         )
@@ -216,19 +217,19 @@ type Children = (BTreeMap<(ObjectKind, String), Value>, BTreeMap<(ObjectKind, St
 async fn read_children(context: &Context, desired: &Desired) -> Result<Children, ObserveError> {
     let namespace = &desired.namespace;
     let found = tokio::try_join!(
-        child::<Service>(context, namespace, ObjectKind::Service, desired.name.clone()),
-        child::<Service>(context, namespace, ObjectKind::Service, names::peers(&desired.name)),
-        child::<PodDisruptionBudget>(
+        read_child::<Service>(context, namespace, ObjectKind::Service, desired.name.clone()),
+        read_child::<Service>(context, namespace, ObjectKind::Service, names::peers(&desired.name)),
+        read_child::<PodDisruptionBudget>(
             context,
             namespace,
             ObjectKind::PodDisruptionBudget,
             desired.name.clone()
         ),
-        child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, names::connection(&desired.name)),
+        read_child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, names::connection(&desired.name)),
         async {
-            let name = names::revocations(&desired.name);
+            let name = names::revocations_config_map(&desired.name);
             if desired.tls() {
-                child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, name).await
+                read_child::<ConfigMap>(context, namespace, ObjectKind::ConfigMap, name).await
             } else {
                 Ok(None)
             }
@@ -280,7 +281,7 @@ pub(crate) async fn read_replacements(
         Ok(found)
     };
     let found: Vec<DynamicObject> =
-        cached(context, ObjectKind::EtcdMemberReplacement.name(), "", request).await?;
+        read_or_use_cache(context, ObjectKind::EtcdMemberReplacement.name(), "", request).await?;
     // An object that was stored under another version of the CRD is skipped, and does not hide the others.
     let typed = |object: DynamicObject| {
         let name = object.name_any();

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use crate::context::Context;
 
 /// While clients write, the revisions in a survey nearly always differ.
-const PAUSE: SignedDuration = SignedDuration::from_secs(20);
+const CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
@@ -25,7 +25,8 @@ impl Revisions {
     pub(super) async fn divergence(&mut self, context: &Context, observed: &Observed) -> Option<Compared> {
         let revisions: BTreeSet<i64> = observed.serving().map(|answer| answer.revision).collect();
         let indexes: BTreeSet<u64> = observed.serving().map(|answer| answer.applied_index).collect();
-        let is_due = self.begun.is_none_or(|begun| observed.now.duration_since(begun).abs() >= PAUSE);
+        let is_due =
+            self.begun.is_none_or(|begun| observed.now.duration_since(begun).abs() >= CHECK_INTERVAL);
         let mut patience = Duration::from_millis(1);
         if revisions.len() > 1 && is_due && self.request.is_empty() && observed.record.dispute.is_none() {
             let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());

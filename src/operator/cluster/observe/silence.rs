@@ -14,19 +14,19 @@ use quorate_plan::observed::Inputs;
 use crate::context::Context;
 
 /// How long a member may take for two pages of metrics. Clients wait meanwhile.
-const PAGES: Duration = Duration::from_millis(500);
+const METRICS_DEADLINE: Duration = Duration::from_millis(500);
 /// A member that has answered none of so many heartbeats counts as dead for the Service.
-const HEARTBEATS: u32 = 5;
+const MAX_MISSED_HEARTBEATS: u32 = 5;
 
 /// How long the operator watches for messages from a member before it counts as not heard.
 pub(super) fn listening_time(desired: &Desired) -> Duration {
-    heartbeat(&desired.spec.extra_args) * HEARTBEATS
+    heartbeat(&desired.spec.extra_args) * MAX_MISSED_HEARTBEATS
 }
 
 /// The members that do not serve and that the leader does not hear, and the causes of those that still run. A member that is only
 /// busy, or that only the operator cannot reach, answers the leader's heartbeats. The leader must be in the Service itself, so that
 /// this never empties it.
-pub(super) async fn unheard(
+pub(super) async fn find_unheard_members(
     context: &Context,
     inputs: Inputs<'_>,
 ) -> (BTreeSet<String>, BTreeMap<String, Illness>) {
@@ -51,7 +51,9 @@ pub(super) async fn unheard(
     let within = listening_time(desired);
     let cause = async |name: &String| {
         let address = observed.addresses.get(name).filter(|_| is_examined(observed, name))?;
-        match tokio::time::timeout(within + PAGES, context.etcd.heard(address.clone(), within)).await {
+        match tokio::time::timeout(within + METRICS_DEADLINE, context.etcd.heard(address.clone(), within))
+            .await
+        {
             // It receives the heartbeats. etcd answers them only after the write of its log that is under way.
             Ok(Ok(heard)) if heard.contains(&leader) => Some(Illness::Disk),
             Ok(Ok(_)) => Some(Illness::Network),

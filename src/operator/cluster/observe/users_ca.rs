@@ -17,7 +17,7 @@ use crate::cluster::apply::issue::issue_client;
 use crate::context::Context;
 
 /// Lifetime of the certificate for the test connections.
-const LIFE: SignedDuration = SignedDuration::from_mins(10);
+const TEST_CERTIFICATE_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
 
 /// The UID of a member's Pod, and when its etcd has started. One process always gives the same answer.
 type Process = (String, Option<Timestamp>);
@@ -38,7 +38,7 @@ fn name_of(ca: &ClientCa) -> String {
 }
 
 /// The answer of each member. One that is silent is not waited for, and the status reports its silence.
-pub(super) async fn ask(
+pub(super) async fn probe_acceptance(
     context: &Context,
     desired: &Desired,
     credentials: &Credentials,
@@ -48,14 +48,16 @@ pub(super) async fn ask(
     let (Some(Ok(ca)), Some(_)) = (&credentials.users_ca, &credentials.operator) else {
         return BTreeMap::new();
     };
-    let before = known(context, desired, ca).unwrap_or_default().by_member;
+    let before = cached_answers(context, desired, ca).unwrap_or_default().by_member;
     let ask = async |(name, address): (&String, &Address)| {
         let process = pods.get(name).map(|pod| (pod.uid.clone(), pod.running_since))?;
         let answer = match before.get(name) {
             Some((asked, answer @ (Acceptance::Accepted | Acceptance::Refused))) if *asked == process => {
                 answer.clone()
             }
-            _ if survey.get(name).is_some_and(Result::is_ok) => test(address, ca, context.now()).await,
+            _ if survey.get(name).is_some_and(Result::is_ok) => {
+                try_test_connection(address, ca, context.now()).await
+            }
             _ => return None,
         };
         Some((name.clone(), (process, answer)))
@@ -85,18 +87,18 @@ impl Summary {
     }
 }
 
-pub(crate) fn summary(context: &Context, desired: &Desired, ca: &ClientCa) -> Summary {
-    let Answers { by_member, is_complete, .. } = known(context, desired, ca).unwrap_or_default();
+pub(crate) fn summarize_answers(context: &Context, desired: &Desired, ca: &ClientCa) -> Summary {
+    let Answers { by_member, is_complete, .. } = cached_answers(context, desired, ca).unwrap_or_default();
     let worst = by_member.into_values().map(|(_, answer)| answer).max().unwrap_or(Acceptance::Unknown);
     Summary { worst, is_complete }
 }
 
-fn known(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<Answers> {
+fn cached_answers(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<Answers> {
     context.memory.copy::<Answers>(&desired.uid).filter(|answers| answers.ca == name_of(ca))
 }
 
-async fn test(address: &Address, ca: &ClientCa, now: Timestamp) -> Acceptance {
-    let mut fields = match issue_client(ca, (None, "probe"), LIFE, now) {
+async fn try_test_connection(address: &Address, ca: &ClientCa, now: Timestamp) -> Acceptance {
+    let mut fields = match issue_client(ca, (None, "probe"), TEST_CERTIFICATE_LIFETIME, now) {
         Ok(fields) => fields,
         Err(error) => return Acceptance::Failed(chain(&error)),
     };

@@ -11,7 +11,7 @@ pub mod quota;
 use quorate_etcd::membership::Call;
 
 use super::replacement::Running;
-use super::restart_cause::cause;
+use super::restart_cause::find_restart_cause;
 use crate::actions::{Plan, Step};
 use crate::observed::Inputs;
 use crate::observed::drift::was_made_from;
@@ -38,7 +38,7 @@ pub fn member_to_check<'a>(Inputs { observed, .. }: Inputs, plan: &'a Plan) -> O
 
 /// Whether a member waits for a restart, whatever holds that back.
 pub fn awaits_restart(inputs: Inputs, name: &str) -> bool {
-    inputs.observed.pods.get(name).is_some_and(|pod| cause(inputs, name, pod).is_some())
+    inputs.observed.pods.get(name).is_some_and(|pod| find_restart_cause(inputs, name, pod).is_some())
 }
 
 /// Whether the member's Pod was made from the present spec, so that all else in it has come from admission.

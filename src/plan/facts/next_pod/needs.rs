@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::{Container, KeyToPath, PodSpec, Volume};
 
 use crate::desired::Desired;
-use crate::manifests::pod::{PodIdentity, typed};
+use crate::manifests::pod::{PodIdentity, typed_pod};
 use crate::names;
 use crate::observed::next_pod::{Missing, NeededKind};
 
@@ -39,7 +39,7 @@ impl Needs {
         if desired.spec.pod_template.is_none() && desired.spec.auth.jwt.is_none() {
             return Self::default();
         }
-        let spec = typed(desired, &PodIdentity::any("")).spec;
+        let spec = typed_pod(desired, &PodIdentity::any("")).spec;
         let mut needs = Self::of_kubelet(&spec);
         needs.0.remove(&(NeededKind::PersistentVolumeClaim, String::new()));
         needs.0.remove(&(NeededKind::Secret, names::member_certificate("")));
@@ -69,10 +69,15 @@ impl Needs {
     fn add_volume(&mut self, volume: &Volume) {
         if let Some(secret) = &volume.secret {
             let name = secret.secret_name.as_deref();
-            self.add(NeededKind::Secret, name, secret.optional, keys(secret.items.as_deref()));
+            self.add(NeededKind::Secret, name, secret.optional, projected_keys(secret.items.as_deref()));
         }
         if let Some(map) = &volume.config_map {
-            self.add(NeededKind::ConfigMap, Some(&map.name), map.optional, keys(map.items.as_deref()));
+            self.add(
+                NeededKind::ConfigMap,
+                Some(&map.name),
+                map.optional,
+                projected_keys(map.items.as_deref()),
+            );
         }
         if let Some(claim) = &volume.persistent_volume_claim {
             self.add(NeededKind::PersistentVolumeClaim, Some(&claim.claim_name), None, []);
@@ -86,11 +91,16 @@ impl Needs {
                     NeededKind::Secret,
                     Some(&secret.name),
                     secret.optional,
-                    keys(secret.items.as_deref()),
+                    projected_keys(secret.items.as_deref()),
                 );
             }
             if let Some(map) = &source.config_map {
-                self.add(NeededKind::ConfigMap, Some(&map.name), map.optional, keys(map.items.as_deref()));
+                self.add(
+                    NeededKind::ConfigMap,
+                    Some(&map.name),
+                    map.optional,
+                    projected_keys(map.items.as_deref()),
+                );
             }
         }
     }
@@ -115,7 +125,7 @@ impl Needs {
     }
 }
 
-fn keys(items: Option<&[KeyToPath]>) -> impl Iterator<Item = &String> {
+fn projected_keys(items: Option<&[KeyToPath]>) -> impl Iterator<Item = &String> {
     items.into_iter().flatten().map(|item| &item.key)
 }
 

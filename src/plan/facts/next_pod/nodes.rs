@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use quorate_api::cluster::Spread;
 use serde_json::Value;
 
-use crate::facts::unfit_node::tolerates;
+use crate::facts::unfit_node::tolerates_taint;
 use crate::manifests::affinity;
 use crate::observed::next_pod::Unfit;
 use crate::observed::{Inputs, NodeState};
@@ -20,7 +20,8 @@ pub fn check(node: &Node, pod: &PodSpec) -> Result<(), Unfit> {
     if state.unreachable {
         return Err(Unfit::NotReady);
     }
-    let is_tolerated = |taint: &Taint| pod.tolerations.iter().flatten().any(|one| tolerates(one, taint));
+    let is_tolerated =
+        |taint: &Taint| pod.tolerations.iter().flatten().any(|one| tolerates_taint(one, taint));
     let cordon = Taint {
         key: "node.kubernetes.io/unschedulable".to_owned(),
         effect: "NoSchedule".to_owned(),
@@ -103,7 +104,7 @@ pub fn has_other_node(
     nodes.iter().any(|node| {
         check(node, pod).is_ok()
             && !occupied.contains(&node.name_any())
-            && volume.is_none_or(|selector| affinity::selects(selector, &node.name_any(), node.labels()))
+            && volume.is_none_or(|selector| affinity::selects_node(selector, &node.name_any(), node.labels()))
     })
 }
 
@@ -117,7 +118,7 @@ mod tests {
     fn a_volume_without_node_affinity_may_still_be_bound_to_a_zone_or_node() {
         let reaches = |volume: Value, zone: &str| {
             let labels = [(crate::observed::ZONE.to_owned(), zone.to_owned())].into();
-            reach_of(&volume).is_none_or(|reach| affinity::selects(&reach, "n2", &labels))
+            reach_of(&volume).is_none_or(|reach| affinity::selects_node(&reach, "n2", &labels))
         };
         let zonal = || json!({"metadata": {"labels": {"failure-domain.beta.kubernetes.io/zone": "a__b"}}});
         assert_eq!([reaches(zonal(), "b"), reaches(zonal(), "c")], [true, false]);

@@ -72,12 +72,14 @@ pub fn check(
     present: &PodSpec,
     next: &PodSpec,
 ) -> Result<(), Obstacle> {
-    let mut needed = usage(next);
+    let mut needed = pod_usage(next);
     needed.extend(exceeded.requested.clone());
-    for quota in quotas.iter().filter(|quota| applies(quota, next) || quota.name_any() == exceeded.quota) {
-        let freed = if applies(quota, present) { usage(present) } else { Usage::new() };
+    for quota in
+        quotas.iter().filter(|quota| quota_applies(quota, next) || quota.name_any() == exceeded.quota)
+    {
+        let freed = if quota_applies(quota, present) { pod_usage(present) } else { Usage::new() };
         let status = quota.status.clone().unwrap_or_default();
-        let (hard, used) = (amounts(status.hard.as_ref()), amounts(status.used.as_ref()));
+        let (hard, used) = (parse_amounts(status.hard.as_ref()), parse_amounts(status.used.as_ref()));
         for (resource, limit) in hard {
             let of = |usage: &Usage| usage.get(&resource).copied().unwrap_or_default();
             let after = of(&used).saturating_sub(of(&freed)).saturating_add(of(&needed));
@@ -89,19 +91,20 @@ pub fn check(
     Ok(())
 }
 
-fn amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Usage {
+fn parse_amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Usage {
     let parse =
         |(resource, amount): (&String, &Quantity)| Some((resource.clone(), parse_billionths(&amount.0)?));
     quantities.into_iter().flatten().filter_map(parse).collect()
 }
 
 /// What a Pod counts for in a quota (Kubernetes, pkg/quota/v1/evaluator/core/pods.go).
-fn usage(pod: &PodSpec) -> Usage {
+fn pod_usage(pod: &PodSpec) -> Usage {
     let mut usage = Usage::from([("pods".to_owned(), ONE), ("count/pods".to_owned(), ONE)]);
-    let (mut requests, mut limits) = (total(pod, requests_of), total(pod, limits_of));
-    for (resource, amount) in amounts(pod.overhead.as_ref()) {
+    let (mut requests, mut limits) =
+        (peak_container_usage(pod, requests_of), peak_container_usage(pod, limits_of));
+    for (resource, amount) in parse_amounts(pod.overhead.as_ref()) {
         limits.entry(resource.clone()).and_modify(|limit| *limit = limit.saturating_add(amount));
-        add(&mut requests, &Usage::from([(resource, amount)]));
+        add_usage(&mut requests, &Usage::from([(resource, amount)]));
     }
     usage.extend(limits.into_iter().map(|(resource, amount)| (format!("limits.{resource}"), amount)));
     usage.extend(requests.iter().map(|(resource, amount)| (format!("requests.{resource}"), *amount)));
@@ -110,26 +113,26 @@ fn usage(pod: &PodSpec) -> Usage {
 }
 
 fn requests_of(container: &Container) -> Usage {
-    amounts(container.resources.as_ref().and_then(|resources| resources.requests.as_ref()))
+    parse_amounts(container.resources.as_ref().and_then(|resources| resources.requests.as_ref()))
 }
 
 fn limits_of(container: &Container) -> Usage {
-    amounts(container.resources.as_ref().and_then(|resources| resources.limits.as_ref()))
+    parse_amounts(container.resources.as_ref().and_then(|resources| resources.limits.as_ref()))
 }
 
 /// The most that the containers need at the same time. Init containers run one after another, beside the sidecars before them.
-fn total(pod: &PodSpec, of: fn(&Container) -> Usage) -> Usage {
+fn peak_container_usage(pod: &PodSpec, of: fn(&Container) -> Usage) -> Usage {
     let (mut running, mut stages) = (Usage::new(), Vec::new());
     for container in pod.init_containers.iter().flatten() {
         let mut stage = running.clone();
-        add(&mut stage, &of(container));
+        add_usage(&mut stage, &of(container));
         if container.restart_policy.as_deref() == Some("Always") {
             running.clone_from(&stage);
         }
         stages.push(stage);
     }
     for container in &pod.containers {
-        add(&mut running, &of(container));
+        add_usage(&mut running, &of(container));
     }
     for (resource, amount) in stages.into_iter().flatten() {
         let most = running.entry(resource).or_default();
@@ -138,7 +141,7 @@ fn total(pod: &PodSpec, of: fn(&Container) -> Usage) -> Usage {
     running
 }
 
-fn add(sum: &mut Usage, more: &Usage) {
+fn add_usage(sum: &mut Usage, more: &Usage) {
     for (resource, amount) in more {
         let sum = sum.entry(resource.clone()).or_default();
         *sum = sum.saturating_add(*amount);
@@ -146,7 +149,7 @@ fn add(sum: &mut Usage, more: &Usage) {
 }
 
 /// Whether a Pod is in all scopes of a quota.
-fn applies(quota: &ResourceQuota, pod: &PodSpec) -> bool {
+fn quota_applies(quota: &ResourceQuota, pod: &PodSpec) -> bool {
     let Some(spec) = &quota.spec else { return true };
     let rules = spec.scope_selector.iter().flat_map(|selector| selector.match_expressions.iter().flatten());
     let mut all = rules
@@ -158,7 +161,8 @@ fn applies(quota: &ResourceQuota, pod: &PodSpec) -> bool {
 fn is_in_scope(pod: &PodSpec, scope: &str, operator: &str, values: &[String]) -> bool {
     let class = pod.priority_class_name.as_ref().filter(|class| !class.is_empty());
     let is_best_effort = || {
-        let mut all = total(pod, requests_of).into_iter().chain(total(pod, limits_of));
+        let mut all =
+            peak_container_usage(pod, requests_of).into_iter().chain(peak_container_usage(pod, limits_of));
         !all.any(|(resource, amount)| amount > 0 && (resource == "cpu" || resource == "memory"))
     };
     match (scope, operator) {

@@ -15,29 +15,31 @@ use std::collections::BTreeSet;
 
 use quorate_api::consistency::{Dispute, DisputedMember};
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Hashes, Subject, groups};
+use quorate_etcd::hash::{Hashes, Subject, group_by_hash};
 use quorate_etcd::survey::Alarm;
 
 use crate::facts::roster::{Member, Roster};
 use crate::observed::{Inputs, Observed};
 
-pub(crate) fn next(roster: &Roster) -> Option<Dispute> {
+pub(crate) fn next_dispute(roster: &Roster) -> Option<Dispute> {
     let Inputs { desired, observed } = roster.inputs;
     let open = observed.record.dispute.as_ref();
-    let hashes =
-        observed.hashes.as_ref().filter(|hashes| open.is_none_or(|open| covers(observed, hashes, open)));
+    let hashes = observed
+        .hashes
+        .as_ref()
+        .filter(|hashes| open.is_none_or(|open| comparison_covers(observed, hashes, open)));
     if hashes.is_some() && !observed.data_differ() && roster.has_equal_voters() {
         return None;
     }
     let mut dispute = match hashes {
         Some(hashes) if observed.data_differ() && open.is_none_or(Dispute::is_tie) => {
-            judge(roster, hashes, open)
+            judge_dispute(roster, hashes, open)
         }
         Some(_) | None => open?.clone(),
     };
     let is_chosen = |voter: &&Member| desired.data_choice == Some(dispute.choice_of(&voter.id.to_string()));
     if let Some(voter) = roster.voters.iter().find(is_chosen) {
-        choose(roster, &mut dispute, voter.id);
+        keep_chosen_data(roster, &mut dispute, voter.id);
     }
     let is_discarded =
         |member: &Member| dispute.member(&member.id.to_string()).is_some_and(|one| one.discarded);
@@ -56,7 +58,7 @@ fn is_witness(observed: &Observed, id: MemberId) -> bool {
 }
 
 /// Whether a comparison could have found the difference again.
-fn covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) -> bool {
+fn comparison_covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) -> bool {
     let misses_history =
         dispute.subject == Subject::History.to_string() && observed.compared_by != Subject::History;
     if misses_history && !observed.data_differ() {
@@ -68,7 +70,7 @@ fn covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) -> bool {
 }
 
 /// W-2.
-fn judge(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
+fn judge_dispute(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
     let observed = roster.inputs.observed;
     let record = &observed.record;
     let count = |ids: &BTreeSet<MemberId>| {
@@ -79,7 +81,7 @@ fn judge(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
     // etcd names no member if its own comparison has found no majority.
     let mut answers = observed.serving().filter_map(|answer| answer.quorum.as_ref());
     let is_unclear = answers.any(|quorum| quorum.alarms.contains(&(MemberId(0), Alarm::Corrupt)));
-    let groups = groups(hashes);
+    let groups = group_by_hash(hashes);
     let right = groups.iter().find(|group| !is_unclear && count(group) >= 2 && count(group) * 2 > witnesses);
     let entry = |(name, id): (&String, &MemberId)| {
         let group = (1..).zip(&groups).find(|(_, group)| group.contains(id)).map(|(number, _)| number);
@@ -98,7 +100,7 @@ fn judge(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
 }
 
 /// Discards every member that is not known to have the data of the chosen one.
-fn choose(roster: &Roster, dispute: &mut Dispute, chosen: MemberId) {
+fn keep_chosen_data(roster: &Roster, dispute: &mut Dispute, chosen: MemberId) {
     for member in roster.members() {
         let member_id = member.id.to_string();
         if dispute.member(&member_id).is_none() {

@@ -27,7 +27,7 @@ use crate::observed::record::Record;
 use crate::observed::replacement::Replacement;
 
 /// Brings a record that has the current members up to date with the last comparison.
-pub(crate) fn record(roster: &Roster, removal: Option<Removal>, new: &mut Record) {
+pub(crate) fn update_record(roster: &Roster, removal: Option<Removal>, new: &mut Record) {
     let observed = roster.inputs.observed;
     let old = &observed.record;
     new.unverified.retain(|id| roster.lists(*id));
@@ -37,14 +37,15 @@ pub(crate) fn record(roster: &Roster, removal: Option<Removal>, new: &mut Record
         return;
     }
     let joined: Vec<_> = new.members.values().filter(|id| !old.has(**id)).copied().collect();
-    new.dispute = dispute::next(roster);
+    new.dispute = dispute::next_dispute(roster);
     if old.dispute.is_none() && new.dispute.is_none() && roster.has_equal_voters() {
         new.unverified.retain(|id| roster.learners.iter().any(|learner| learner.id == *id));
     }
     new.unverified
         .extend(roster.voters.iter().filter(|voter| will_copy(roster, voter)).map(|voter| voter.id));
     new.unverified.extend(joined.iter().chain(&observed.copied));
-    new.removal_check = removal::next(roster, removal).filter(|_| joined.is_empty() && new.dispute.is_none());
+    new.removal_check =
+        removal::next_removal_check(roster, removal).filter(|_| joined.is_empty() && new.dispute.is_none());
 }
 
 /// Whether a voter lacks so many entries that it may get the leader's database. Half of etcd's limit allows for the writes after the
@@ -60,7 +61,7 @@ fn will_copy(roster: &Roster, voter: &Member) -> bool {
 
 /// The discarded voter that leaves now without an EtcdMemberReplacement: by a user's choice, as one too many, or because a voter
 /// is missing, and none may join before (W-4).
-pub(crate) fn leaver<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
+pub(crate) fn discarded_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
     let lacks_its_member = |replacement: &Replacement| {
@@ -87,5 +88,5 @@ pub(crate) fn leaver<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let member = roster.voters.iter().rev().filter(leaves).min_by_key(|voter| voter.healthy)?;
     // One of two runs until it is removed.
     let list = voters - usize::from(member.healthy);
-    safety::allows(roster, Disruption::Leave { member, list }).is_ok().then_some(member)
+    safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok().then_some(member)
 }

@@ -24,7 +24,7 @@ pub(crate) enum Removal {
     AfterPromotion,
 }
 
-pub(crate) fn next(roster: &Roster, removal: Option<Removal>) -> Option<RemovalCheck> {
+pub(crate) fn next_removal_check(roster: &Roster, removal: Option<Removal>) -> Option<RemovalCheck> {
     let observed = roster.inputs.observed;
     let check = observed.record.removal_check.as_ref();
     let removal = match removal {

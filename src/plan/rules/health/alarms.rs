@@ -17,9 +17,9 @@ use crate::observed::Inputs;
 const NO_MEMBER: &str = "0";
 
 /// Whether the members have a larger quota soon.
-fn grows(inputs: Inputs) -> bool {
+fn quota_will_grow(inputs: Inputs) -> bool {
     let largest = largest_database(inputs.observed).unwrap_or_default();
-    quota_growth::next(inputs).is_some() || largest < inputs.desired.quota_bytes / 10 * 9
+    quota_growth::next_quota(inputs).is_some() || largest < inputs.desired.quota_bytes / 10 * 9
 }
 
 /// Also while the cluster is paused, because it is not Ready under an alarm.
@@ -39,7 +39,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
     let may_grow = desired.spec.maintenance.grow_quota_to.is_some();
     let (restarts_wait, repairs_wait) = (cluster.defers(Work::Defragmentation), cluster.defers(Work::Repair));
-    let (grows, cluster) = (may_grow && grows(cluster.inputs), desired.name.as_str());
+    let (grows, cluster) = (may_grow && quota_will_grow(cluster.inputs), desired.name.as_str());
     for (member, alarm) in &found {
         plan.report(match alarm {
             Alarm::NoSpace if let Some(until) = alarms_wait => AlarmState::QuotaDeferred { member, until },

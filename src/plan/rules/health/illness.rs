@@ -9,7 +9,9 @@ use crate::actions::finding::Finding;
 use crate::actions::wait::Wait;
 use crate::cluster::Cluster;
 use crate::desired::Desired;
-use crate::facts::illness::{SlowMember, SlowRestart, avoided, own_note, second_slow, silence};
+use crate::facts::illness::{
+    SlowMember, SlowRestart, avoided_member, cause_of_silence, own_note, second_slow,
+};
 use crate::facts::restart_cause::is_replaced_instead;
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
@@ -22,14 +24,14 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     {
         let node = pod.node.as_deref().unwrap_or_default();
         let mut report = |state: State| plan.report(Finding::from(state).about(name.as_str()));
-        if let Some(cause) = silence(observed, name) {
-            report(State::Silent { name, node, cause, clients: clients(pod), desired });
+        if let Some(cause) = cause_of_silence(observed, name) {
+            report(State::Silent { name, node, cause, clients: describe_effect_on_clients(pod), desired });
         }
         if let Some(slow) = slow.filter(|slow| slow.name == name) {
             report(State::Slow {
                 slow,
                 node,
-                action: action(cluster.inputs, slow, pod, wait.as_ref()),
+                action: describe_action(cluster.inputs, slow, pod, wait.as_ref()),
                 desired,
             });
         }
@@ -46,18 +48,18 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
     }
     let rests = |name: &&str| observed.serves(name) && slow.is_none_or(|slow| slow.name != *name);
-    plan.report_all(avoided(cluster.inputs).filter(rests).map(State::Probation));
+    plan.report_all(avoided_member(cluster.inputs).filter(rests).map(State::Probation));
 }
 
 /// What the operator does about the slow member.
-fn action(inputs: Inputs, slow: SlowMember, pod: &MemberPod, wait: Option<&Wait>) -> String {
+fn describe_action(inputs: Inputs, slow: SlowMember, pod: &MemberPod, wait: Option<&Wait>) -> String {
     if !slow.yields(inputs) {
         return String::new();
     }
     if !slow.loses_clients(inputs) {
         return " It gives up the leadership.".to_owned();
     }
-    if avoided(inputs) != Some(slow.name) {
+    if avoided_member(inputs) != Some(slow.name) {
         return " It gives up the leadership, but stays in the Service until all other members serve."
             .to_owned();
     }
@@ -86,7 +88,7 @@ fn shortened_log(desired: &Desired, pod: &MemberPod) -> Option<u64> {
     pod.catch_up_entries.filter(|entries| *entries < CATCH_UP_ENTRIES && !is_set_by_user)
 }
 
-fn clients(pod: &MemberPod) -> &'static str {
+fn describe_effect_on_clients(pod: &MemberPod) -> &'static str {
     match own_note(pod) {
         _ if !pod.takes_orders => {
             " Connected clients keep waiting for it, because its Pod is from an earlier release; a new Pod lets the operator disconnect them."
@@ -100,15 +102,15 @@ fn clients(pod: &MemberPod) -> &'static str {
 
 #[derive(Debug, thiserror::Error)]
 enum State<'a> {
-    #[error("{}{clients} {}", silent(.name, .node, *.cause), advice(*.cause, .desired))]
+    #[error("{}{clients} {}", describe_silent_member(.name, .node, *.cause), advice_for_illness(*.cause, .desired))]
     Silent { name: &'a str, node: &'a str, cause: Illness, clients: &'static str, desired: &'a Desired },
-    #[error("{} is slow on the node {node}: {} {} ms, and {} ms at the other members.{action} {}", .slow.name, slow_part(.slow.cause), .slow.record.milliseconds, .slow.record.others_milliseconds, advice(.slow.cause, .desired))]
+    #[error("{} is slow on the node {node}: {} {} ms, and {} ms at the other members.{action} {}", .slow.name, slow_part(.slow.cause), .slow.record.milliseconds, .slow.record.others_milliseconds, advice_for_illness(.slow.cause, .desired))]
     Slow { slow: SlowMember<'a>, node: &'a str, action: String, desired: &'a Desired },
-    #[error("{name} is slow on the node {node}: {} much longer than at the other members. Another member was found slow less than ten minutes ago, so this one is only reported. {}", slow_part(*.cause), advice(*.cause, .desired))]
+    #[error("{name} is slow on the node {node}: {} much longer than at the other members. Another member was found slow less than ten minutes ago, so this one is only reported. {}", slow_part(*.cause), advice_for_illness(*.cause, .desired))]
     SecondSlow { name: &'a str, node: &'a str, cause: Illness, desired: &'a Desired },
     #[error(
         "{name} on the node {node} uses 85 % or more of its Pod's memory limit, and would be killed at that limit. {} `kubectl quorate top {}` shows what its clients do.",
-        advice(Illness::Memory, .desired),
+        advice_for_illness(Illness::Memory, .desired),
         .desired.name
     )]
     MemoryLow { name: &'a str, node: &'a str, desired: &'a Desired },
@@ -120,7 +122,7 @@ enum State<'a> {
     Probation(&'a str),
 }
 
-fn silent(name: &str, node: &str, cause: Illness) -> String {
+fn describe_silent_member(name: &str, node: &str, cause: Illness) -> String {
     match cause {
         Illness::Disk => {
             format!("{name} does not serve, because its disk on the node {node} does not complete writes.")
@@ -147,7 +149,7 @@ fn slow_part(cause: Illness) -> &'static str {
     }
 }
 
-fn advice(cause: Illness, desired: &Desired) -> &'static str {
+fn advice_for_illness(cause: Illness, desired: &Desired) -> &'static str {
     match cause {
         Illness::CpuLimit if desired.limits().millicores.is_none() => {
             "Its Pod has a CPU limit that is not in the spec, as from a LimitRange. Set a higher one in spec.resources."

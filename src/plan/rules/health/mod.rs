@@ -25,7 +25,7 @@ use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 
-pub(crate) fn members(cluster: &Cluster, plan: &mut Draft) {
+pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
     let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
     let Inputs { desired, observed } = inputs;
     // Guests may have the data that members have lost.
@@ -53,7 +53,7 @@ pub(crate) fn members(cluster: &Cluster, plan: &mut Draft) {
     );
 }
 
-pub(crate) fn cluster(cluster: &Cluster, plan: &mut Draft) {
+pub(crate) fn report_cluster(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     plan.report_all(quota_that_waits(inputs).or_else(|| growing_volumes(inputs)));
     // The remedies of other findings, such as stopping a Pod, may cost the quorum while foreign members vote.
@@ -165,10 +165,10 @@ fn foreign_members<'a>(cluster: &Cluster<'a>) -> Option<ClusterProblem<'a>> {
     let Inputs { desired, observed } = cluster.inputs;
     let (record, voters) = (&observed.record, foreign::all_voters(&observed.record, &desired.name));
     if let Some(roster) = &cluster.roster {
-        let members = foreign::names(&foreign::listed(roster));
+        let members = foreign::describe_foreign_members(&foreign::listed_foreign_members(roster));
         return (!members.is_empty()).then_some(ClusterProblem::UnknownMembers { desired, members });
     }
-    let members = foreign::names(foreign::voters(record));
+    let members = foreign::describe_foreign_members(foreign::foreign_voters(record));
     (!members.is_empty() && cluster.stopped().is_none() && lasting_loss(cluster.inputs).is_none())
         .then_some(ClusterProblem::LostWithForeignVoters { desired, members, voters })
 }

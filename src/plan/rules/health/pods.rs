@@ -14,9 +14,9 @@ use crate::observed::member_pod::{MemberPod, may_be_pulled};
 use crate::observed::nat::Translated;
 
 /// Time within which the members of a bootstrap find each other.
-const FORMING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+const BOOTSTRAP_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 /// Time within which a provisioner creates a volume for the node that the scheduler has chosen.
-const PROVISIONING: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+const PROVISIONING_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 
 pub(crate) fn pod_problem<'a>(
     observed: &'a Observed,
@@ -24,7 +24,7 @@ pub(crate) fn pod_problem<'a>(
     pod: &'a MemberPod,
     repairs_wait: Option<&str>,
 ) -> Option<MemberProblem<'a>> {
-    if pod.ready || pod.deleting || illness::silence(observed, name).is_some() {
+    if pod.ready || pod.deleting || illness::cause_of_silence(observed, name).is_some() {
         return None;
     }
     if let Some(report) = pod.refusal().filter(|_| pod.failure() != Some(Failure::DiskFull)) {
@@ -46,13 +46,16 @@ pub(crate) fn pod_problem<'a>(
     if let Some(why) = &pod.unschedulable {
         let awaits_class = why.contains("unbound immediate PersistentVolumeClaims");
         return Some(
-            unbound(observed, name, awaits_class).unwrap_or(MemberProblem::Unschedulable { name, why }),
+            unbound_volume_problem(observed, name, awaits_class)
+                .unwrap_or(MemberProblem::Unschedulable { name, why }),
         );
     }
     // With WaitForFirstConsumer the scheduler waits ten minutes for the provisioner before it sets a condition.
     if pod.node.is_none()
-        && pod.created.is_some_and(|created| observed.now.duration_since(created) >= PROVISIONING)
-        && let Some(problem) = unbound(observed, name, true)
+        && pod
+            .created
+            .is_some_and(|created| observed.now.duration_since(created) >= PROVISIONING_GRACE_PERIOD)
+        && let Some(problem) = unbound_volume_problem(observed, name, true)
     {
         return Some(problem);
     }
@@ -70,18 +73,20 @@ pub(crate) fn pod_problem<'a>(
     // A member that joins or restores a backup needs as long as its data take.
     let is_late = observed.record.cluster_id.is_none()
         && observed.pods.len() > 1
-        && pod.running_since.is_some_and(|since| observed.now.duration_since(since) >= FORMING);
+        && pod
+            .running_since
+            .is_some_and(|since| observed.now.duration_since(since) >= BOOTSTRAP_GRACE_PERIOD);
     if first_start && pod.last_exit.is_none() && !is_late {
         return None; // It is starting for the first time, so nothing is wrong yet.
     }
     if let Some(report) = pod.standing_exit().filter(|_| pod.failure() == Some(Failure::BadFlags)) {
         return Some(MemberProblem::Exited { name, report, exit: Exit::BadFlags });
     }
-    silent(observed, name, pod, repairs_wait)
+    silent_member_problem(observed, name, pod, repairs_wait)
 }
 
 /// Reports a member that does not answer.
-fn silent<'a>(
+fn silent_member_problem<'a>(
     observed: &'a Observed,
     name: &'a str,
     pod: &'a MemberPod,
@@ -132,7 +137,11 @@ fn silent<'a>(
 
 /// Reports a volume for which a Pod finds no node, with the scheduler's words in `why`. If there were a default class, Kubernetes
 /// would have set it on the claim. The scheduler does not tell a missing class from a slow one, and the operator may lack the permission to.
-fn unbound<'a>(observed: &'a Observed, name: &'a str, awaits_class: bool) -> Option<MemberProblem<'a>> {
+fn unbound_volume_problem<'a>(
+    observed: &'a Observed,
+    name: &'a str,
+    awaits_class: bool,
+) -> Option<MemberProblem<'a>> {
     let volume = observed.volumes.get(name).filter(|volume| !volume.bound)?;
     match volume.storage_class.as_deref() {
         None => Some(MemberProblem::NoDefaultClass { name }),

@@ -18,7 +18,7 @@ use crate::versions::can_go_down;
 use crate::{names, waits};
 
 /// A message names so many clusters that have a slot.
-const NAMED: usize = 5;
+const MAX_NAMED_CLUSTERS: usize = 5;
 
 /// What users can do about a failed canary Pod.
 fn canary_remedy(pod: &MemberPod) -> CanaryRemedy {
@@ -43,7 +43,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         wait => wait,
     };
     if let Some(state) =
-        wait.as_ref().and_then(|wait| explain_wait(inputs, wait)).or_else(|| downgrade(inputs))
+        wait.as_ref().and_then(|wait| explain_wait(inputs, wait)).or_else(|| pending_downgrade(inputs))
     {
         return Some(state);
     }
@@ -56,7 +56,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         .find(|(_, pod)| matches!(Drift::of(desired, pod), Some(Drift::Edited | Drift::Requested)));
     let due: Vec<(&str, RestartCause)> = pods
         .iter()
-        .filter_map(|(name, pod)| Some((*name, restart_cause::cause(inputs, name, pod)?)))
+        .filter_map(|(name, pod)| Some((*name, restart_cause::find_restart_cause(inputs, name, pod)?)))
         .collect();
     let cluster = desired.name.as_str();
     let restarts =
@@ -130,7 +130,7 @@ fn explain_wait<'a>(Inputs { desired, observed }: Inputs<'a>, wait: &Wait) -> Op
         );
     }
     let Wait::Slot(holders) = wait else { return None };
-    let named: Vec<String> = holders.iter().take(NAMED).cloned().collect();
+    let named: Vec<String> = holders.iter().take(MAX_NAMED_CLUSTERS).cloned().collect();
     if named.is_empty() {
         None
     } else if desired.installation.roll_outs.is_some() {
@@ -152,7 +152,7 @@ fn edited_before<'a>(desired: &'a Desired, pods: &[(&'a str, &MemberPod)]) -> Op
 }
 
 /// Set while the data are not ready for the version that the spec asks for.
-fn downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
+fn pending_downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     let Inputs { desired, observed } = inputs;
     let (present, next) = (desired.version, desired.release.next.as_ref()?.version);
     let first = if can_go_down(observed) {

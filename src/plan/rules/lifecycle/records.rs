@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_api::handover::Goal;
 
-use crate::actions::{Draft, store};
+use crate::actions::{Draft, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::bootstrap::next_serial;
 use crate::facts::foreign;
@@ -31,16 +31,16 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         new.high_water.retain(|name, _| new.members.get(name) == record.members.get(name));
     }
     if let Some(roster) = roster {
-        witnesses::record(roster, scaling::removal(roster), &mut new);
+        witnesses::update_record(roster, scaling::pending_removal(roster), &mut new);
     }
     new.next_serial = next_serial(inputs, &new.members);
-    new.grown_quota = quota_growth::recorded(inputs);
-    new.aliases = aliases(inputs);
+    new.grown_quota = quota_growth::quota_to_record(inputs);
+    new.aliases = aliases_to_record(inputs);
     if let Some(bootstrap) = &mut new.bootstrap {
         bootstrap.awaits_auth &= !access::may_open(inputs);
     }
-    new.foreign = roster.map_or_else(|| foreign::without_quorum(inputs), foreign::listed);
-    plan.replace((new != *record).then(|| store(new)));
+    new.foreign = roster.map_or_else(|| foreign::without_quorum(inputs), foreign::listed_foreign_members);
+    plan.replace((new != *record).then(|| plan_to_store(new)));
 }
 
 /// The port at which members of a cluster with TLS must still listen without it (I-15).
@@ -55,7 +55,7 @@ fn plain_peer_port(roster: &Roster) -> Option<u16> {
 }
 
 /// The Services for the status: a slice is created only after that, and remembered until it is gone.
-fn aliases(Inputs { desired, observed }: Inputs) -> BTreeSet<String> {
+fn aliases_to_record(Inputs { desired, observed }: Inputs) -> BTreeSet<String> {
     let may_remain = |service: &&String| {
         observed.aliases.get(*service).is_none_or(Result::is_err)
             || observed.children.iter().any(|((kind, name), object)| {

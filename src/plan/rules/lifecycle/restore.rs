@@ -15,9 +15,9 @@
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
-use crate::actions::{Draft, Ensure, Plan, store};
+use crate::actions::{Draft, Ensure, Plan, plan_to_store};
 use crate::cluster::Cluster;
-use crate::facts::bootstrap::start;
+use crate::facts::bootstrap::new_bootstrap_record;
 use crate::facts::canary::failure;
 use crate::facts::restore::{is_tested_by, ordered_by, test_failure, wanted};
 use crate::manifests::trial::trial;
@@ -86,10 +86,10 @@ impl From<Restoring> for Finding {
 fn begin_again(inputs: Inputs) -> Plan {
     let record = &inputs.observed.record;
     let starts = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
-    let bootstrap = start(inputs, (starts + 1) * INCARNATIONS, 1);
+    let bootstrap = new_bootstrap_record(inputs, (starts + 1) * INCARNATIONS, 1);
     // The backup may need the grown quota, too.
     let grown_quota = record.grown_quota;
-    let mut plan = store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });
+    let mut plan = plan_to_store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });
     let origin = ordered_by(inputs.desired)
         .map_or("spec.startFrom".to_owned(), |name| format!("the EtcdRestore {name}"));
     let kept: Vec<&str> = record

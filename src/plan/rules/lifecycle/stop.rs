@@ -10,7 +10,7 @@ use crate::actions::deletion::PodDeletion;
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Ensure, Step};
 use crate::cluster::Cluster;
-use crate::facts::owned::owns;
+use crate::facts::owned::owns_pod;
 use crate::facts::restore;
 use crate::kind::ObjectKind;
 use crate::manifests::pod::role_labels;
@@ -18,7 +18,7 @@ use crate::mode::Work;
 use crate::observed::Inputs;
 
 /// Reports that the members are stopped, or what they wait for.
-pub(crate) fn report(cluster: &Cluster, plan: &mut Draft) {
+pub(crate) fn report_stop(cluster: &Cluster, plan: &mut Draft) {
     plan.report_all(cluster.stopped());
     let Inputs { desired, observed } = cluster.inputs;
     if desired.stops_members()
@@ -33,7 +33,7 @@ pub(crate) fn report(cluster: &Cluster, plan: &mut Draft) {
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    let pods: Vec<_> = observed.pods.iter().filter(|(_, pod)| owns(desired, pod)).collect();
+    let pods: Vec<_> = observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod)).collect();
     let in_service: Vec<_> = pods.iter().filter(|(_, pod)| pod.voter_label && !pod.deleting).collect();
     for (name, pod) in &in_service {
         let manifest = role_labels(desired, name, pod, false, pod.in_budget);

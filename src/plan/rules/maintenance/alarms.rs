@@ -5,7 +5,7 @@ use quorate_etcd::membership::Call;
 use crate::actions::Draft;
 use crate::cluster::Cluster;
 use crate::facts::alarms::outlived_alarm;
-use crate::steps::change::{ChangeCause, change};
+use crate::steps::change::{ChangeCause, plan_membership_change};
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.settled() else { return };
@@ -13,5 +13,5 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let member = roster.members().find(|member| member.id == id).map(|member| &member.name);
     let guest = roster.guests.iter().find(|guest| guest.listed.id == id).map(|guest| &guest.name);
     let why = member.or(guest).map_or(ChangeCause::AlarmOfRemoved(id), |name| ChangeCause::SpaceFreed(name));
-    change(roster, plan, vec![Call::Disarm(id, alarm)], why);
+    plan_membership_change(roster, plan, vec![Call::Disarm(id, alarm)], why);
 }

@@ -4,7 +4,7 @@ use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::desired::settings;
 use crate::facts::canary::{failure, has_passed, runs_spec, tries_spec};
-use crate::facts::restart_cause::cause;
+use crate::facts::restart_cause::find_restart_cause;
 use crate::observed::Inputs;
 
 /// Deletes the canary Pod when it is of no use any more: the spec was edited again, also in a way that only lets the Pod
@@ -14,8 +14,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = inputs;
     let Some(pod) = observed.trial.as_ref().filter(|pod| !pod.deleting) else { return };
     let current = Some(settings::hash(desired));
-    let waits =
-        observed.pods.iter().any(|(name, pod)| pod.settings != current || cause(inputs, name, pod).is_some());
+    let waits = observed
+        .pods
+        .iter()
+        .any(|(name, pod)| pod.settings != current || find_restart_cause(inputs, name, pod).is_some());
     let verified = has_passed(inputs) || observed.pods.keys().any(|name| runs_spec(inputs, name));
     let in_vain = pod.ended() && failure(pod).is_none();
     let of_backup = pod.starts_from.is_some();

@@ -14,7 +14,7 @@
 //! **Invariants:**
 //! - One member at a time: the status has one record, which is written before anything is done.
 //! - Neither the leader nor a member in the Service is asked, except the only one: on request, or while etcd refuses writes.
-//! - A failure costs nothing but the attempt, and a record ends within [`LONGEST`].
+//! - A failure costs nothing but the attempt, and a record ends within [`MAX_DURATION`].
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::{Defragment, DefragmentationStatus};
@@ -28,7 +28,7 @@ use crate::actions::wait::Wait;
 use crate::actions::{Draft, Plan, Step};
 use crate::cluster::Cluster;
 use crate::desired::mebibytes;
-use crate::facts::defragmentation::{RARELY, is_requested, must_restart, recorded};
+use crate::facts::defragmentation::{RARELY, is_requested, must_restart, recorded_defragmentation};
 use crate::facts::maintenance::{is_closed, is_full, nears_quota};
 use crate::facts::restart_cause::is_replaced_instead;
 use crate::facts::roster::{Member, Roster};
@@ -36,21 +36,21 @@ use crate::facts::safety;
 use crate::facts::safety::Disruption;
 use crate::observed::record::Record;
 use crate::observed::{Inputs, Request};
-use crate::steps::change::{ChangeCause, change};
+use crate::steps::change::{ChangeCause, plan_membership_change};
 use crate::waits;
 use crate::waits::Interruption;
 
 /// The same while the database nears its quota.
-const SOMETIMES: SignedDuration = SignedDuration::from_hours(1);
+const INTERVAL_NEAR_QUOTA: SignedDuration = SignedDuration::from_hours(1);
 /// The same while etcd refuses writes.
-const OFTEN: SignedDuration = SignedDuration::from_mins(1);
+const INTERVAL_WHILE_FULL: SignedDuration = SignedDuration::from_mins(1);
 /// Time for a restart, a snapshot and the request.
-const LONGEST: SignedDuration = SignedDuration::from_hours(1);
+const MAX_DURATION: SignedDuration = SignedDuration::from_hours(1);
 /// Space for etcd's log during a long copy: five segments that it keeps, the current and the next one. etcd ends if it cannot write one.
-const LOG: u64 = 7 * 64_000_000;
+const WAL_RESERVE_BYTES: u64 = 7 * 64_000_000;
 
 /// The size of a database, and its free part.
-fn sizes(answer: &Answer) -> (u64, u64) {
+fn total_and_free_bytes(answer: &Answer) -> (u64, u64) {
     let [size, used] =
         [answer.db_size_bytes, answer.db_used_bytes].map(|bytes| u64::try_from(bytes).unwrap_or_default());
     (size, size.saturating_sub(used))
@@ -64,16 +64,16 @@ fn needs_restart(roster: &Roster, member: &Member) -> bool {
 fn is_due(roster: &Roster, member: &Member) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let (Some(answer), Some(pod)) = (member.answer, member.pod) else { return false };
-    let (size, free) = sizes(answer);
+    let (size, free) = total_and_free_bytes(answer);
     // The first release restarted no member for free space, and an upgrade of Quorate must not either.
     let may_restart = pod.drains || pod.defragments || !needs_restart(roster, member);
     let (part, pause) = match () {
         () if is_requested(roster.inputs, &member.name) => return true,
         () if free < much_free_space(desired.quota_bytes) => return false,
         () if desired.spec.maintenance.defragment == Defragment::Disabled || !may_restart => return false,
-        () if is_full(observed) => (size / 10, OFTEN),
+        () if is_full(observed) => (size / 10, INTERVAL_WHILE_FULL),
         () if roster.voters.len() == 1 => return false,
-        () if nears_quota(roster.inputs) => (size / 5, SOMETIMES),
+        () if nears_quota(roster.inputs) => (size / 5, INTERVAL_NEAR_QUOTA),
         () if is_closed(roster.inputs) => return false,
         () => (size / 20 * 9, RARELY),
     };
@@ -83,19 +83,22 @@ fn is_due(roster: &Roster, member: &Member) -> bool {
 
 /// The size that a member's volume needs, if it is smaller. etcd copies the pages in use into a new file.
 fn lacking_space(member: &Member) -> Option<u64> {
-    let (size, free) = sizes(member.answer?);
-    let needed =
-        size.saturating_add(size - free).saturating_add(if member.answer?.is_large() { LOG } else { 0 });
+    let (size, free) = total_and_free_bytes(member.answer?);
+    let needed = size.saturating_add(size - free).saturating_add(if member.answer?.is_large() {
+        WAL_RESERVE_BYTES
+    } else {
+        0
+    });
     (member.volume?.bytes()? < needed).then_some(needed)
 }
 
 /// Records the next member, if the plan has nothing else to do.
-pub(crate) fn begin(cluster: &Cluster, plan: &mut Draft) {
-    let begun = cluster.settled().and_then(|roster| beginning(roster, plan));
+pub(crate) fn record_next_member(cluster: &Cluster, plan: &mut Draft) {
+    let begun = cluster.settled().and_then(|roster| plan_to_begin(roster, plan));
     plan.replace(begun);
 }
 
-fn beginning(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
+fn plan_to_begin(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
     let observed = roster.inputs.observed;
     if observed.record.defragmentation.is_some() {
         return None;
@@ -138,7 +141,7 @@ fn check_beginning(roster: &Roster, member: &Member, plan: &Plan) -> Result<(), 
     let interruption =
         if needs_restart(roster, member) { Interruption::Restart } else { Interruption::Defragmentation };
     waits::check_problems(plan, interruption)?;
-    safety::allows(roster, Disruption::Restart)?;
+    safety::check_disruption(roster, Disruption::Restart)?;
     if !plan.replacements.is_empty() {
         return Err(Wait::OtherStep);
     }
@@ -163,7 +166,7 @@ fn hands_over(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
     let successor = roster.successor(|other| other.id != member.id && Some(member.id) == roster.leader);
     let Some(successor) = successor else { return false };
     let why = ChangeCause::LeaderDefragments { successor: &successor.name, leader: &member.name };
-    change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
+    plan_membership_change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
     true
 }
 
@@ -172,27 +175,31 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let observed = cluster.inputs.observed;
     plan.report_all(observed.record.defragmentation.as_ref().map(|record| State::Begun(&record.member)));
     let Some(roster) = cluster.settled() else { return };
-    let Some(member) = roster.voters.iter().find(|member| recorded(observed, &member.name).is_some()) else {
+    let Some(member) =
+        roster.voters.iter().find(|member| recorded_defragmentation(observed, &member.name).is_some())
+    else {
         return;
     };
     let is_drained = roster.voters.len() == 1
         || member.pod.is_some_and(|pod| !pod.voter_label && !must_restart(observed, &member.name, pod));
-    let is_safe = safety::allows(roster, Disruption::Defragmentation(member)).is_ok();
+    let is_safe = safety::check_disruption(roster, Disruption::Defragmentation(member)).is_ok();
     if is_drained && is_safe && observed.defragmentation.is_none() && !hands_over(roster, member, plan) {
         plan.step.get_or_insert(Step::Defragment(member.name.clone()));
     }
 }
 
 /// Ends the record.
-pub(crate) fn end(cluster: &Cluster, plan: &mut Draft) {
-    plan.replace(ending(cluster.inputs, cluster.roster.as_ref()));
+pub(crate) fn end_defragmentation(cluster: &Cluster, plan: &mut Draft) {
+    plan.replace(plan_to_end(cluster.inputs, cluster.roster.as_ref()));
 }
 
-fn ending(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
+fn plan_to_end(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     let DefragmentationStatus { member: name, since, .. } = observed.record.defragmentation.as_ref()?;
-    let is_late =
-        since.parse().ok().is_none_or(|since: Timestamp| observed.now.duration_since(since).abs() >= LONGEST);
+    let is_late = since
+        .parse()
+        .ok()
+        .is_none_or(|since: Timestamp| observed.now.duration_since(since).abs() >= MAX_DURATION);
     let is_voter = observed.record.members.contains_key(name) && !observed.record.joining.contains(name);
     let idle = roster.and_then(|roster| Some((roster, roster.member(name).filter(|member| member.healthy)?)));
     let never_restarts = (is_replaced_instead(inputs, name)
@@ -205,9 +212,9 @@ fn ending(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
         _ if is_late => Some(State::Failed { name, why: "it has not finished within an hour" }),
         (None, Some((_, member)))
             if !is_requested(inputs, name)
-                && member
-                    .answer
-                    .is_some_and(|answer| sizes(answer).1 < much_free_space(desired.quota_bytes)) =>
+                && member.answer.is_some_and(|answer| {
+                    total_and_free_bytes(answer).1 < much_free_space(desired.quota_bytes)
+                }) =>
         {
             Some(State::Done(name))
         }

@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::facts::safety;
 use crate::facts::safety::Disruption;
 use crate::observed::Inputs;
-use crate::steps::change::{ChangeCause, change};
+use crate::steps::change::{ChangeCause, plan_membership_change};
 use crate::versions::{can_go_down, going_down};
 use crate::waits;
 
@@ -31,8 +31,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if plan.step.is_none()
         && waits::check_edit(roster.inputs).is_ok()
         && !observed.reads_keys
-        && safety::allows(roster, Disruption::Restart).is_ok()
+        && safety::check_disruption(roster, Disruption::Restart).is_ok()
     {
-        change(roster, plan, vec![call], why);
+        plan_membership_change(roster, plan, vec![call], why);
     }
 }

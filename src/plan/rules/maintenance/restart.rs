@@ -20,7 +20,7 @@ use crate::desired::settings;
 use crate::facts::canary::{has_less, has_passed, runs_spec};
 use crate::facts::defragmentation::must_restart;
 use crate::facts::loaded_files::needs_renewed_ca_now;
-use crate::facts::restart_cause::{RestartCause, cause, is_replaced_instead};
+use crate::facts::restart_cause::{RestartCause, find_restart_cause, is_replaced_instead};
 use crate::facts::roster::Roster;
 use crate::facts::safety::Disruption;
 use crate::facts::upgrade_backup::{awaited_backup, holds_back};
@@ -29,13 +29,13 @@ use crate::manifests::trial::{trial, with_resources_of_member};
 use crate::observed::Inputs;
 use crate::observed::drift::marks_of_resources;
 use crate::observed::member_pod::MemberPod;
-use crate::steps::change::{ChangeCause, change};
+use crate::steps::change::{ChangeCause, plan_membership_change};
 use crate::versions::can_open;
 use crate::waits::Interruption;
 use crate::{names, waits};
 
 /// How many entries a reconcile writes. It takes about a second.
-const MOST_ENTRIES: u32 = 2_000;
+const MAX_ENTRIES: u32 = 2_000;
 
 /// A member that must restart.
 #[derive(Clone, Copy)]
@@ -57,7 +57,7 @@ fn list_due(inputs: Inputs<'_>) -> Vec<Due<'_>> {
     let Inputs { desired, observed } = inputs;
     let due = observed.record.members.keys().filter_map(|name| {
         let pod = observed.pods.get(name).filter(|pod| !pod.deleting)?;
-        Some(Due { name, pod, cause: cause(inputs, name, pod)? })
+        Some(Due { name, pod, cause: find_restart_cause(inputs, name, pod)? })
     });
     let mut due: Vec<Due> = due.collect();
     due.sort_by_key(|member| names::serial(&desired.name, member.name));
@@ -78,7 +78,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
     let roster = check_members(cluster, plan);
     if let Ok(roster) = roster {
         if next.is_none() || leaves || next_pod.is_err() {
-            plan.ensure.extend(resize(roster, due));
+            plan.ensure.extend(resize_in_place(roster, due));
         }
         let was_refused_slot = delay.is_err() && !observed.slot_holders.is_empty();
         if next.is_some() && can_open && !is_verified && !was_refused_slot {
@@ -112,7 +112,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
     match roster.successor(|member| member.name != next.name) {
         Some(successor) if is_leader(cluster, next.name) => {
             let why = ChangeCause::LeaderRestarts { successor: &successor.name, leader: next.name };
-            change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
+            plan_membership_change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
         }
         Some(_) | None => plan.step = Some(Step::Restart(next.pod.precondition(next.name, next.cause))),
     }
@@ -142,7 +142,7 @@ fn is_leader(cluster: &Cluster, name: &str) -> bool {
 fn check_members<'a>(cluster: &'a Cluster, plan: &Plan) -> Result<&'a Roster<'a>, Wait> {
     waits::check_problems(plan, Interruption::Restart)?;
     let roster = cluster.settled().ok_or(Wait::MemberList)?;
-    safety::allows(roster, Disruption::Restart)?;
+    safety::check_disruption(roster, Disruption::Restart)?;
     waits::check_other_work(cluster.inputs, plan, Interruption::Restart)?;
     Ok(roster)
 }
@@ -177,7 +177,7 @@ fn prepare_upgrade(roster: &Roster, plan: &mut Plan) -> Result<(), Wait> {
         return Err(Wait::Backup);
     }
     if let Some(lacking) = entries_before_3_7(roster) {
-        change(roster, plan, vec![Call::Nudge(lacking.min(MOST_ENTRIES))], "");
+        plan_membership_change(roster, plan, vec![Call::Nudge(lacking.min(MAX_ENTRIES))], "");
         return Err(Wait::Snapshots);
     }
     Ok(())
@@ -204,7 +204,7 @@ fn is_leaving(inputs: Inputs, plan: &Plan, name: &str) -> bool {
 
 /// Gives a member the resources of the spec while it runs. With less memory than etcd needs, it would end: so one member
 /// after the other, the leader last. One that waits for other resources gets these instead.
-fn resize(roster: &Roster, due: &[Due]) -> Option<Ensure> {
+fn resize_in_place(roster: &Roster, due: &[Due]) -> Option<Ensure> {
     let Inputs { desired, observed } = roster.inputs;
     let leads = |member: &Due| roster.leader.as_ref() == observed.record.members.get(member.name);
     let due = due.iter().filter(|member| member.cause == RestartCause::Resources);
@@ -216,17 +216,17 @@ fn resize(roster: &Roster, due: &[Due]) -> Option<Ensure> {
     Some(Ensure::Resize {
         pod: pod.precondition(name, ""),
         after: pod.unrecorded.is_none().then_some(pod.generation),
-        resources: changed(&json!(has), &json!(desired.spec.resources)),
+        resources: diff_as_patch(&json!(has), &json!(desired.spec.resources)),
         annotations: marks_of_resources(desired, pod),
     })
 }
 
 /// A patch that turns `from` into `to`: what is missing there is removed.
-fn changed(from: &Value, to: &Value) -> Value {
+fn diff_as_patch(from: &Value, to: &Value) -> Value {
     let (Some(had), Some(wanted)) = (from.as_object(), to.as_object()) else { return to.clone() };
     let removed = had.keys().filter(|key| !wanted.contains_key(*key)).map(|key| (key.clone(), Value::Null));
     let kept = wanted.iter().map(|(key, value)| {
-        let value = had.get(key).map_or_else(|| value.clone(), |before| changed(before, value));
+        let value = had.get(key).map_or_else(|| value.clone(), |before| diff_as_patch(before, value));
         (key.clone(), value)
     });
     removed.chain(kept).collect()

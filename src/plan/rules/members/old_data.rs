@@ -4,7 +4,7 @@ use quorate_api::consistency::RemovalCheckState;
 
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::facts::owned::owns;
+use crate::facts::owned::owns_pod;
 use crate::facts::roster::Roster;
 use crate::facts::witnesses::messages::{Disputed, removal_waits};
 use crate::names;
@@ -25,7 +25,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let holds = record.dispute.is_some() || observed.is_not_compared || cannot_verify;
     // A new operator has not compared yet.
     let releases = !holds && roster.is_some_and(Roster::has_equal_voters);
-    for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns(desired, pod) && !pod.deleting) {
+    for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod) && !pod.deleting) {
         let was_wiped = observed.volumes.get(name).is_some_and(|volume| volume.incarnation > 0);
         if was_wiped && if pod.holds_old_data { releases } else { holds } {
             plan.ensure.push(Ensure::Annotate {

@@ -3,8 +3,8 @@
 use crate::actions::deletion::PodDeletion;
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
-use crate::facts::owned::owns;
-use crate::facts::replacement::{Running, intent, is_given_up};
+use crate::facts::owned::owns_pod;
+use crate::facts::replacement::{Running, intent_to_record, is_given_up};
 use crate::facts::roster::Roster;
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
@@ -20,7 +20,7 @@ fn mark_what_ends(roster: &Roster, plan: &mut Plan) {
     let Some(volume) = member.volume.filter(|volume| volume.deleting && volume.identity.is_some()) else {
         return;
     };
-    let intent = intent(roster, &member.name, volume);
+    let intent = intent_to_record(roster, &member.name, volume);
     if volume.intent != intent {
         let known = volumes::VolumeRecord { intent, ..volumes::VolumeRecord::of(volume) };
         let manifest = volumes::record(desired, &member.name, volume, &known);
@@ -54,7 +54,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                 let manifest = volumes::record(desired, name, volume, &known);
                 plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
             }
-            Some(pod) if !pod.deleting && owns(desired, pod) => {
+            Some(pod) if !pod.deleting && owns_pod(desired, pod) => {
                 plan.step.get_or_insert(Step::DeletePod(pod.precondition(name, PodDeletion::MemberRemoved)));
             }
             Some(_) | None => {}

@@ -17,7 +17,7 @@ use crate::actions::{Draft, Ensure, Plan, Step, Unlisted};
 use crate::cluster::Cluster;
 use crate::desired::duration_or;
 use crate::facts::bootstrap::next_serial_by_volumes;
-use crate::facts::owned::{is_labelled, is_ours, owns};
+use crate::facts::owned::{is_labelled, is_ours, owns_pod};
 use crate::facts::replacement::{Running, is_asked_for, is_given_up};
 use crate::facts::roster::Roster;
 use crate::facts::scaling::Joiners;
@@ -46,7 +46,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     };
     let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
     for (name, pod) in leftover_pods {
-        if owns(desired, pod) && !pod.deleting {
+        if owns_pod(desired, pod) && !pod.deleting {
             // The budget counts it as missing, and so permits no eviction until it is gone.
             plan.step.take_if(|step| {
                 pod.in_budget && !pod.ready && matches!(step, Step::Drain { .. } | Step::Restart(_))
@@ -59,7 +59,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     {
         let listed = volume.identity.is_some_and(|(_, id)| roster.lists(id));
         if !listed && !volume.deleting {
-            retire(roster, name, volume, plan);
+            retire_volume(roster, name, volume, plan);
         }
     }
     record_next_serial(roster, plan);
@@ -81,7 +81,7 @@ fn record_next_serial(roster: &Roster, plan: &mut Plan) {
     }
 }
 
-fn retire(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
+fn retire_volume(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     // A wiped volume still contains the old data of its former member, and one that existed before its claim may
     // contain any data. A learner from before a restore may have the only copy of the last writes.

@@ -15,7 +15,7 @@ use quorate_api::illness::Illness;
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::illness::{PROBATION, SlowMember, disconnected_lately, is_examined, own_note};
-use crate::facts::owned::owns;
+use crate::facts::owned::owns_pod;
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::Disruption;
 use crate::facts::{defragmentation, safety};
@@ -25,25 +25,25 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::silence::SilenceNote;
 
 /// How long the guard checks by default. That is also the time in which the member leaves the Service.
-const CHECK: Duration = Duration::from_secs(2);
+const DEFAULT_CHECK_DURATION: Duration = Duration::from_secs(2);
 /// How long an order is valid. The clock of the node decides, which may be some seconds off.
-const VALID: SignedDuration = SignedDuration::from_secs(15);
+const ORDER_VALIDITY: SignedDuration = SignedDuration::from_secs(15);
 /// It is renewed after this time, because the kubelet may miss a change.
-const RENEWED: SignedDuration = SignedDuration::from_secs(5);
+const ORDER_RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let Some(roster) = cluster.settled() else {
-        return plan
-            .ensure
-            .extend(observed.pods.iter().filter_map(|(name, pod)| withdrawal(cluster.inputs, name, pod)));
+        return plan.ensure.extend(
+            observed.pods.iter().filter_map(|(name, pod)| withdraw_order(cluster.inputs, name, pod)),
+        );
     };
     let has_order = |member: &&Member| {
         !member.healthy && member.pod.and_then(own_note).is_some_and(|note| observed.now < note.until)
     };
     let mut ordered = roster.voters.iter().find(has_order).map(|member| member.id);
     for member in &roster.voters {
-        let Some(pod) = member.pod.filter(|pod| owns(desired, pod) && !pod.deleting) else { continue };
+        let Some(pod) = member.pod.filter(|pod| owns_pod(desired, pod) && !pod.deleting) else { continue };
         let (name, uid) = (member.name.clone(), pod.uid.clone());
         let annotate = |value| Ensure::Annotate {
             pod: name.clone(),
@@ -55,25 +55,28 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             plan.ensure.extend(pod.silence.map(|_| annotate(String::new())));
             continue;
         }
-        let Some(cause) = cause(roster, member) else {
+        let Some(cause) = known_cause(roster, member) else {
             // An order has become possible, as by an edit of the spec. Without its note the member is examined again.
             let was_spared =
                 own_note(pod).is_some_and(|note| !note.is_order()) && !is_examined(observed, &name);
             if was_spared && ordered.is_none() && check_seconds(roster, member, pod).is_some() {
                 plan.ensure.push(annotate(String::new()));
             }
-            plan.ensure.extend(withdrawal(roster.inputs, &name, pod));
+            plan.ensure.extend(withdraw_order(roster.inputs, &name, pod));
             continue;
         };
         let before = own_note(pod).filter(|note| observed.now.duration_since(note.since) < PROBATION);
         let since = before.map_or(observed.now, |note| note.since);
         let note = SilenceNote { cause, since, until: since, check_seconds: 0 };
         match check_seconds(roster, member, pod).filter(|_| *ordered.get_or_insert(member.id) == member.id) {
-            Some(_) if before.is_some_and(|note| note.until > observed.now + (VALID - RENEWED)) => {}
+            Some(_)
+                if before.is_some_and(|note| {
+                    note.until > observed.now + (ORDER_VALIDITY - ORDER_RENEWAL_INTERVAL)
+                }) => {}
             Some(check_seconds) => plan.ensure.push(Ensure::Disconnect {
                 member: name,
                 uid,
-                order: SilenceNote { until: observed.now + VALID, check_seconds, ..note },
+                order: SilenceNote { until: observed.now + ORDER_VALIDITY, check_seconds, ..note },
                 witnesses: roster
                     .voters
                     .iter()
@@ -81,16 +84,16 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                     .map(|other| other.name.clone())
                     .collect(),
             }),
-            None if before.is_some() => plan.ensure.extend(withdrawal(roster.inputs, &name, pod)),
+            None if before.is_some() => plan.ensure.extend(withdraw_order(roster.inputs, &name, pod)),
             None => plan.ensure.push(annotate(note.text())),
         }
     }
 }
 
 /// Lets an order expire now, because this observation does not support it.
-fn withdrawal(Inputs { desired, observed }: Inputs, name: &str, pod: &MemberPod) -> Option<Ensure> {
+fn withdraw_order(Inputs { desired, observed }: Inputs, name: &str, pod: &MemberPod) -> Option<Ensure> {
     let note =
-        own_note(pod).filter(|note| observed.now < note.until && owns(desired, pod) && !pod.deleting)?;
+        own_note(pod).filter(|note| observed.now < note.until && owns_pod(desired, pod) && !pod.deleting)?;
     let value = SilenceNote { until: observed.now, ..note }.text();
     Some(Ensure::Annotate {
         pod: name.to_owned(),
@@ -101,7 +104,7 @@ fn withdrawal(Inputs { desired, observed }: Inputs, name: &str, pod: &MemberPod)
 }
 
 /// Why a member does not vote, if that is known from this observation.
-fn cause(roster: &Roster, member: &Member) -> Option<Illness> {
+fn known_cause(roster: &Roster, member: &Member) -> Option<Illness> {
     let Inputs { observed, .. } = roster.inputs;
     let slow = SlowMember::current(observed)
         .filter(|slow| slow.name == member.name && slow.loses_clients(roster.inputs) && member.is_down());
@@ -112,11 +115,17 @@ fn cause(roster: &Roster, member: &Member) -> Option<Illness> {
 /// How long the guard checks before it stops etcd; `None` if it must not.
 fn check_seconds(roster: &Roster, member: &Member, pod: &MemberPod) -> Option<u16> {
     let Inputs { desired, observed } = roster.inputs;
-    let check = desired.spec.repair.disconnect_after.as_deref().map_or(Ok(CHECK), parse_duration).ok()?;
+    let check = desired
+        .spec
+        .repair
+        .disconnect_after
+        .as_deref()
+        .map_or(Ok(DEFAULT_CHECK_DURATION), parse_duration)
+        .ok()?;
     let may_stop = pod.takes_orders
         && roster.guests.is_empty()
         && disconnected_lately(observed, pod).is_none()
         && !defragmentation::may_be_working(observed, &member.name, pod)
-        && safety::allows(roster, Disruption::Absence(member)).is_ok();
+        && safety::check_disruption(roster, Disruption::Absence(member)).is_ok();
     u16::try_from(check.as_secs()).ok().filter(|_| may_stop)
 }

@@ -18,10 +18,10 @@ use quorate_etcd::MemberId;
 use quorate_etcd::vitals::Slow;
 
 use crate::actions::wait::Wait;
-use crate::actions::{Draft, Plan, Step, store};
+use crate::actions::{Draft, Plan, Step, plan_to_store};
 use crate::cluster::Cluster;
-use crate::facts::illness::{PROBATION, SlowMember, SlowRestart, avoided, measured};
-use crate::facts::owned::owns;
+use crate::facts::illness::{PROBATION, SlowMember, SlowRestart, avoided_member, measured_slow_voter};
+use crate::facts::owned::owns_pod;
 use crate::facts::restart_cause::is_replaced_instead;
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety;
@@ -32,19 +32,21 @@ use crate::steps::change::ChangeCause;
 use crate::waits;
 use crate::waits::Interruption;
 
-pub(crate) fn record(cluster: &Cluster, plan: &mut Draft) {
+pub(crate) fn record_slow_member(cluster: &Cluster, plan: &mut Draft) {
     let observed = cluster.inputs.observed;
-    let slow = next(observed);
-    plan.replace((slow != observed.record.slow).then(|| store(Record { slow, ..observed.record.clone() })));
+    let slow = next_record(observed);
+    plan.replace(
+        (slow != observed.record.slow).then(|| plan_to_store(Record { slow, ..observed.record.clone() })),
+    );
 }
 
-fn next(observed: &Observed) -> Option<SlowMemberStatus> {
+fn next_record(observed: &Observed) -> Option<SlowMemberStatus> {
     // A verdict needs two others to compare with.
     if observed.record.members.len() < 3 {
         return None;
     }
-    let found =
-        measured(observed).and_then(|(slow, cause)| Some((&slow.member, begun(observed, slow, cause)?)));
+    let found = measured_slow_voter(observed)
+        .and_then(|(slow, cause)| Some((&slow.member, new_record(observed, slow, cause)?)));
     let Some(SlowMember { name, record, .. }) = SlowMember::recorded(observed) else { return Some(found?.1) };
     let is_past = |time: &str| {
         time.parse().ok().is_none_or(|time: Timestamp| observed.now.duration_since(time) >= PROBATION)
@@ -63,7 +65,7 @@ fn next(observed: &Observed) -> Option<SlowMemberStatus> {
 }
 
 /// The record of a voter that was found slow.
-fn begun(observed: &Observed, slow: &Slow, cause: Illness) -> Option<SlowMemberStatus> {
+fn new_record(observed: &Observed, slow: &Slow, cause: Illness) -> Option<SlowMemberStatus> {
     let id = observed.record.members.get(&slow.member)?;
     let milliseconds = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     // An upgrade of Quorate restarts no member.
@@ -82,7 +84,7 @@ fn begun(observed: &Observed, slow: &Slow, cause: Illness) -> Option<SlowMemberS
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let Some(slow) = SlowMember::current(observed).filter(|slow| slow.yields(cluster.inputs)) else { return };
-    if let Some((name, id)) = successor(cluster, slow.name) {
+    if let Some((name, id)) = next_leader(cluster, slow.name) {
         let why = ChangeCause::LeaderIsSlow { successor: name, leader: slow.name }.to_string();
         plan.step.get_or_insert(Step::Resign { member: slow.name.to_owned(), successor: id, why });
         return;
@@ -93,10 +95,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     };
     let due = member.pod.filter(|pod| {
         slow.restart(observed, pod) == SlowRestart::Due
-            && avoided(cluster.inputs) == Some(slow.name)
+            && avoided_member(cluster.inputs) == Some(slow.name)
             && pod.running
             && !pod.deleting
-            && owns(desired, pod)
+            && owns_pod(desired, pod)
             && slow.loses_clients(roster.inputs)
     });
     let Some(pod) = due else { return };
@@ -114,13 +116,13 @@ fn check_restart(roster: &Roster, member: &Member, plan: &Plan) -> Result<(), Wa
     }
     waits::check_no_edit_waits(roster.inputs)?;
     waits::check_next_pod(roster.inputs.observed, &member.name)?;
-    safety::allows(roster, Disruption::RestartOfSlow(member))?;
+    safety::check_disruption(roster, Disruption::RestartOfSlow(member))?;
     if plan.step.is_some() { Err(Wait::OtherStep) } else { Ok(()) }
 }
 
 /// The member that takes the leadership, if the slow one leads or may do so. While no read with quorum ends in time, that is one
 /// whose syncs show that it follows the log.
-fn successor<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
+fn next_leader<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
     let Observed { record, pods, .. } = cluster.inputs.observed;
     let examination = &cluster.inputs.observed.internal().vitals;
     let id = *record.members.get(slow).filter(|_| record.guests.is_empty())?;

@@ -21,7 +21,7 @@ use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
 use crate::facts::aliases::{self, TEST_NAME};
-use crate::facts::owned::owns;
+use crate::facts::owned::owns_pod;
 use crate::facts::roster::Guest;
 use crate::kind::ObjectKind;
 use crate::manifests::{metadata, network};
@@ -30,7 +30,7 @@ use crate::observed::Inputs;
 use crate::observed::alias::AliasState;
 use crate::observed::guests::PodName;
 use crate::observed::member_pod::MemberPod;
-use crate::steps::objects::want;
+use crate::steps::objects::ensure_object;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
@@ -50,21 +50,22 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         } else if *service == desired.name && desired.goal() == Some(Goal::Give) {
             let guests = roster.iter().flat_map(|roster| &roster.guests).filter(|guest| guest.healthy);
             let endpoints = guests.filter_map(guest_ip).map(|ip| json!({"addresses": [ip]}));
-            publish(inputs, service, state, endpoints.collect(), plan);
-        } else if let Some(uid) = aliases::slice(inputs, service).and_then(uid) {
+            publish_endpoints(inputs, service, state, endpoints.collect(), plan);
+        } else if let Some(uid) = aliases::slice(inputs, service).and_then(uid_of) {
             plan.ensure.push(Ensure::EndAlias { name: names::slice(&desired.name, service), uid });
         }
     }
 }
 
-fn uid(object: &Value) -> Option<String> {
+fn uid_of(object: &Value) -> Option<String> {
     Some(object.pointer("/metadata/uid")?.as_str()?.to_owned())
 }
 
 /// Deletes the Services of hostnames that have left the spec and the slice.
 fn end_addresses(inputs: Inputs, service: &str, alias: Option<&Alias>, plan: &mut Plan) {
     let wanted = alias.iter().flat_map(|alias| &alias.hostnames).map(String::as_str);
-    let published = aliases::published(aliases::slice(inputs, service)).map(|(hostname, _)| hostname);
+    let published =
+        aliases::published_hostnames(aliases::slice(inputs, service)).map(|(hostname, _)| hostname);
     let kept: Vec<String> = wanted
         .chain(published)
         .map(|hostname| network::address_name(inputs.desired, service, hostname))
@@ -72,7 +73,7 @@ fn end_addresses(inputs: Inputs, service: &str, alias: Option<&Alias>, plan: &mu
     for ((kind, name), object) in &inputs.observed.children {
         let alias = object.pointer("/metadata/labels").and_then(|labels| labels.get(names::ALIAS)?.as_str());
         if *kind == ObjectKind::Service && alias == Some(service) && !kept.contains(name) {
-            plan.ensure.extend(uid(object).map(|uid| Ensure::EndAddress { name: name.clone(), uid }));
+            plan.ensure.extend(uid_of(object).map(|uid| Ensure::EndAddress { name: name.clone(), uid }));
         }
     }
 }
@@ -114,7 +115,7 @@ fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &
     let mut serving = observed
         .pods
         .values()
-        .filter(|pod| owns(desired, pod) && pod.voter_label && pod.ready && !pod.deleting);
+        .filter(|pod| owns_pod(desired, pod) && pod.voter_label && pod.ready && !pod.deleting);
     if is_new && has_others {
         return;
     }
@@ -128,18 +129,28 @@ fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &
         };
         Some(serving.filter_map(endpoint).collect())
     } else {
-        named(inputs, alias, state, plan).filter(|_| !is_new || serving.next().is_some())
+        endpoints_with_hostnames(inputs, alias, state, plan).filter(|_| !is_new || serving.next().is_some())
     };
     if let Some(endpoints) = endpoints {
-        publish(inputs, service, state, endpoints, plan);
+        publish_endpoints(inputs, service, state, endpoints, plan);
     }
 }
 
 /// The endpoints with hostnames. `None` while one has no address yet, so that no name is withdrawn for that.
-fn named(inputs: Inputs, alias: &Alias, state: &AliasState, plan: &mut Plan) -> Option<Vec<Value>> {
+fn endpoints_with_hostnames(
+    inputs: Inputs,
+    alias: &Alias,
+    state: &AliasState,
+    plan: &mut Plan,
+) -> Option<Vec<Value>> {
     let Inputs { desired, observed } = inputs;
     for hostname in &alias.hostnames {
-        want(observed, ObjectKind::Service, network::address(inputs, &alias.service, hostname), plan);
+        ensure_object(
+            observed,
+            ObjectKind::Service,
+            network::addressed_service(inputs, &alias.service, hostname),
+            plan,
+        );
     }
     let endpoint = |hostname: &str| {
         let name = if hostname == TEST_NAME {
@@ -150,10 +161,16 @@ fn named(inputs: Inputs, alias: &Alias, state: &AliasState, plan: &mut Plan) -> 
         let ip = observed.children.get(&(ObjectKind::Service, name))?.pointer("/spec/clusterIP")?;
         Some(json!({"addresses": [ip], "hostname": hostname}))
     };
-    aliases::hostnames(inputs, alias, state).into_iter().map(endpoint).collect()
+    aliases::wanted_hostnames(inputs, alias, state).into_iter().map(endpoint).collect()
 }
 
-fn publish(inputs: Inputs, service: &str, state: &AliasState, mut endpoints: Vec<Value>, plan: &mut Plan) {
+fn publish_endpoints(
+    inputs: Inputs,
+    service: &str,
+    state: &AliasState,
+    mut endpoints: Vec<Value>,
+    plan: &mut Plan,
+) {
     let Inputs { desired, observed } = inputs;
     let name = names::slice(&desired.name, service);
     let first = endpoints.first().and_then(|endpoint| endpoint.pointer("/addresses/0")?.as_str());
@@ -180,7 +197,7 @@ fn publish(inputs: Inputs, service: &str, state: &AliasState, mut endpoints: Vec
         "ports": state.ports.iter().flatten().map(port).collect::<Value>(),
         "endpoints": endpoints,
     });
-    want(observed, ObjectKind::EndpointSlice, manifest, plan);
+    ensure_object(observed, ObjectKind::EndpointSlice, manifest, plan);
 }
 
 /// The Service of an alias that does not exist. It has no selector.

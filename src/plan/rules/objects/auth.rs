@@ -28,7 +28,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if !desired.tls() {
         return;
     }
-    plan.report(pending(wanted, is, is_closed(observed)));
+    plan.report(pending_finding(wanted, is, is_closed(observed)));
     // Only a certificate that is not root's would lock the operator out. No other problem holds protection back.
     let is_root =
         |problem: &SecretProblem| desired.secrets().is_some_and(|own| own.operator == problem.secret);
@@ -39,7 +39,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-fn pending(wanted: bool, is: &str, is_closed: bool) -> Finding {
+fn pending_finding(wanted: bool, is: &str, is_closed: bool) -> Finding {
     let when = if wanted {
         "on as soon as the cluster has quorum and the operator's certificate can be used"
     } else {

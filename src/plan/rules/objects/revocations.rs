@@ -6,21 +6,21 @@ use serde_json::Value;
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::facts::access::{awaits_revocations, revocations};
-use crate::facts::owned::owns;
+use crate::facts::access::{awaits_revocations, revocations_config_map};
+use crate::facts::owned::owns_pod;
 use crate::names;
 use crate::observed::Inputs;
 use crate::tls::revocation::{ISSUED, Ledger, listed_version};
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    let Some(stored) = revocations(cluster.inputs) else {
+    let Some(stored) = revocations_config_map(cluster.inputs) else {
         plan.ensure
             .extend(awaits_revocations(cluster.inputs).then(|| Ensure::Revocations(Ledger::default())));
         return;
     };
     let Ok(mut ledger) = Ledger::of(stored) else {
-        return plan.report(damaged(&names::revocations(&desired.name)));
+        return plan.report(damaged_ledger_finding(&names::revocations_config_map(&desired.name)));
     };
     ledger.end_mirrors(desired.mirror_consent.as_ref(), observed.now);
     let version = listed_version(stored);
@@ -39,7 +39,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 /// Kubelets otherwise need up to two minutes to update the file.
 fn notify_kubelets(Inputs { desired, observed }: Inputs, value: &str, plan: &mut Draft) {
     let pods = observed.pods.iter().filter(|(_, pod)| {
-        owns(desired, pod) && !pod.deleting && pod.checks_revocations && pod.revoked.as_deref() != Some(value)
+        owns_pod(desired, pod)
+            && !pod.deleting
+            && pod.checks_revocations
+            && pod.revoked.as_deref() != Some(value)
     });
     plan.ensure.extend(pods.map(|(name, pod)| Ensure::Annotate {
         pod: name.clone(),
@@ -49,7 +52,7 @@ fn notify_kubelets(Inputs { desired, observed }: Inputs, value: &str, plan: &mut
     }));
 }
 
-fn damaged(name: &str) -> Finding {
+fn damaged_ledger_finding(name: &str) -> Finding {
     Finding::waiting(
         Reason::SecretDamaged,
         format!(

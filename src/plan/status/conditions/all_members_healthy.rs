@@ -8,7 +8,7 @@ use quorate_api::replacement::Phase;
 use crate::facts::replacement::Running;
 use crate::observed::Observed;
 use crate::observed::member_volume::Intent;
-use crate::status::summary::{BesideGuests, Summary, WARNINGS, citing, statement_of};
+use crate::status::summary::{BesideGuests, Summary, WARNINGS, condition_from_finding, statement_of};
 
 pub(crate) fn all_members(summary: &Summary) -> Statement {
     if let Some(BesideGuests { stage, healthy, voters, count }) = summary.beside_guests() {
@@ -21,7 +21,7 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         );
     }
     if let Some(stopped) = &summary.stopped {
-        return citing(ALL_MEMBERS_HEALTHY, false, stopped);
+        return condition_from_finding(ALL_MEMBERS_HEALTHY, false, stopped);
     }
     let desired = summary.inputs.desired;
     let (healthy, wanted) = (summary.healthy.len(), summary.names.len().max(desired.replicas));
@@ -72,7 +72,7 @@ pub(super) fn with_warning(summary: &Summary, statement: Statement) -> Statement
     if !statement.status {
         return statement;
     }
-    let mut statement = citing(ALL_MEMBERS_HEALTHY, false, warning);
+    let mut statement = condition_from_finding(ALL_MEMBERS_HEALTHY, false, warning);
     // No other condition has this message.
     if let Some(defragmentation) = summary.first_of(&[Reason::DefragmentationFailed]) {
         statement.message = format!("{} {}", statement.message, defragmentation.message);

@@ -4,14 +4,14 @@ use quorate_api::condition::{CERTIFICATES_VALID, Statement};
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
-use crate::facts::access::bypass;
+use crate::facts::access::describe_auth_bypass;
 use crate::facts::loaded_files::{describe_tls_failures, with_former_token_key};
 use crate::mode::Work;
 use crate::observed::Inputs;
-use crate::status::summary::{Summary, citing, statement_of};
+use crate::status::summary::{Summary, condition_from_finding, statement_of};
 use crate::tls::credentials::{Acceptance, LeafState, RotationStage, SecretState};
 
-pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
+pub(crate) fn certificates_condition(summary: &Summary) -> Option<Statement> {
     let Inputs { desired, observed } = summary.inputs;
     if !desired.tls() {
         return None;
@@ -21,14 +21,14 @@ pub(crate) fn certificates(summary: &Summary) -> Option<Statement> {
         summary.first_of(&[Reason::SecretDamaged, Reason::CertificateRefused, Reason::CertificateExpired]);
     let of_clients = describe_tls_failures(summary.inputs)
         .map(|message| Finding::waiting(Reason::CertificateRefused, message))
-        .or_else(|| Some(Finding::waiting(Reason::NotEnforced, bypass(summary.inputs)?)))
+        .or_else(|| Some(Finding::waiting(Reason::NotEnforced, describe_auth_bypass(summary.inputs)?)))
         .or_else(|| Some(Finding::waiting(Reason::SecretDamaged, observed.credentials.file_warning.clone()?)))
         .or_else(|| users_ca(summary.inputs))
         .or_else(|| changed_token_key(summary.inputs));
     if let Some(found) =
         broken.or(of_clients.as_ref()).or_else(|| summary.first_of(&[Reason::CertificateExpiring]))
     {
-        return Some(citing(CERTIFICATES_VALID, false, found));
+        return Some(condition_from_finding(CERTIFICATES_VALID, false, found));
     }
     let before = &desired.spec.tls.rotation.renew_before;
     if desired.secrets().is_some() {

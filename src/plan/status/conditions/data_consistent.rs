@@ -10,7 +10,7 @@ use crate::names::COMPARE;
 use crate::observed::Inputs;
 use crate::observed::internal::EarlyComparison;
 
-pub(crate) fn statement(before: &EtcdClusterStatus, inputs: Inputs) -> Option<Statement> {
+pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
     let of = |reason, message| {

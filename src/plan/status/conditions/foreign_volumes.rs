@@ -4,7 +4,7 @@ use quorate_api::backup::RestoredFrom;
 use quorate_api::condition::{FOREIGN_VOLUMES, STALLED, Statement};
 use quorate_api::reason::Reason;
 
-use crate::facts::existing_volumes::question;
+use crate::facts::existing_volumes::ask_about_volumes;
 use crate::facts::owned::is_labelled;
 use crate::observed::Inputs;
 use crate::observed::member_volume::Volume;
@@ -13,7 +13,7 @@ use crate::status::summary::statement_of;
 
 pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
-    if let Some(question) = question(inputs).filter(|_| observed.record.bootstrap.is_none()) {
+    if let Some(question) = ask_about_volumes(inputs).filter(|_| observed.record.bootstrap.is_none()) {
         return Some(statement_of(FOREIGN_VOLUMES, true, question.reason, question.message));
     }
     let of_ours = |volume: &&Volume| is_labelled(desired, volume);
@@ -57,7 +57,7 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
 
 /// Reports a cluster that has started empty beside the volumes of another one: under an earlier release, or after `startFrom` was
 /// removed. Only the user knows whether that was intended.
-pub(crate) fn undecided(inputs: Inputs, from: Option<&RestoredFrom>) -> Option<Statement> {
+pub(crate) fn undecided_volumes_condition(inputs: Inputs, from: Option<&RestoredFrom>) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;
     let is_restored = bootstrap.incarnation >= INCARNATIONS

@@ -18,17 +18,22 @@ use quorate_api::condition::{
 use quorate_api::reason::Reason;
 
 use self::all_members_healthy::{all_members, with_warning};
-use self::certificates_valid::certificates;
+use self::certificates_valid::certificates_condition;
 use self::foreign_volumes::foreign_volumes;
-use self::progress::{progress, standstill};
+use self::progress::{progress_condition, stalled_condition};
 use self::quorum_safe::quorum_safe;
-use self::ready::ready;
+use self::ready::ready_condition;
 use self::up_to_date::up_to_date;
-use super::summary::{Summary, WARNINGS, citing};
+use super::summary::{Summary, WARNINGS, condition_from_finding};
 
-pub(super) fn statements(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Vec<Statement> {
-    let (ready, members) = (ready(before, summary, now), all_members(summary));
-    let progress = standstill(before, summary).or_else(|| progress(before, summary, &ready, &members, now));
+pub(super) fn all_conditions(
+    before: &EtcdClusterStatus,
+    summary: &Summary,
+    now: Timestamp,
+) -> Vec<Statement> {
+    let (ready, members) = (ready_condition(before, summary, now), all_members(summary));
+    let progress = stalled_condition(before, summary)
+        .or_else(|| progress_condition(before, summary, &ready, &members, now));
     let quorum_safe = quorum_safe(summary, &ready);
     let all = [
         // A cluster that is stopped on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
@@ -37,10 +42,11 @@ pub(super) fn statements(before: &EtcdClusterStatus, summary: &Summary, now: Tim
         Some(up_to_date(summary)),
         Some(quorum_safe),
         // Members are not compared with each other beside guests.
-        data_consistent::statement(before, summary.inputs).filter(|_| summary.beside_guests().is_none()),
-        certificates(summary),
+        data_consistent::consistency_condition(before, summary.inputs)
+            .filter(|_| summary.beside_guests().is_none()),
+        certificates_condition(summary),
         foreign_volumes(summary.inputs),
-        summary.handover_stage().map(|stage| citing(HANDOVER, true, stage)),
+        summary.handover_stage().map(|stage| condition_from_finding(HANDOVER, true, stage)),
         progress,
     ];
     all.into_iter().flatten().collect()
@@ -53,7 +59,7 @@ pub(crate) fn set_summary(status: &mut EtcdClusterStatus, headline: Option<&Stat
 }
 
 /// The most serious statement, if there is a problem.
-pub(crate) fn worst(statements: &[Statement]) -> Option<&Statement> {
+pub(crate) fn worst_condition(statements: &[Statement]) -> Option<&Statement> {
     let of = |type_: &str| statements.iter().find(|statement| statement.type_ == type_);
     of(PAUSED)
         .or_else(|| of(STALLED))

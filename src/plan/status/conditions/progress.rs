@@ -5,12 +5,12 @@ use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::condition::{PAUSED, RECONCILING, STALLED, Statement};
 use quorate_api::reason::Reason;
 
-use super::foreign_volumes::undecided;
+use super::foreign_volumes::undecided_volumes_condition;
 use crate::observed::Inputs;
-use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
+use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
 
 /// Reports what needs a user's action.
-pub(crate) fn standstill(before: &EtcdClusterStatus, summary: &Summary) -> Option<Statement> {
+pub(crate) fn stalled_condition(before: &EtcdClusterStatus, summary: &Summary) -> Option<Statement> {
     let desired = summary.inputs.desired;
     if desired.spec.paused {
         return Some(statement_of(
@@ -21,13 +21,13 @@ pub(crate) fn standstill(before: &EtcdClusterStatus, summary: &Summary) -> Optio
         ));
     }
     if let Some(finding) = summary.stalled() {
-        return Some(citing(STALLED, true, finding));
+        return Some(condition_from_finding(STALLED, true, finding));
     }
-    undecided(summary.inputs, before.restored_from.as_ref())
+    undecided_volumes_condition(summary.inputs, before.restored_from.as_ref())
 }
 
 /// Reports what the operator is doing, and whether it has taken too long; or that the members are stopped.
-pub(super) fn progress(
+pub(super) fn progress_condition(
     before: &EtcdClusterStatus,
     summary: &Summary,
     ready: &Statement,
@@ -36,9 +36,9 @@ pub(super) fn progress(
 ) -> Option<Statement> {
     let Inputs { desired, observed } = summary.inputs;
     if summary.stopped.is_some() && observed.pods.is_empty() && summary.refused().is_none() {
-        return summary.at_rest().map(|stopped| citing(PAUSED, true, stopped));
+        return summary.at_rest().map(|stopped| condition_from_finding(PAUSED, true, stopped));
     }
-    let (work, restarts_members) = work(summary, ready, members)?;
+    let (work, restarts_members) = current_work(summary, ready, members)?;
     let of = |type_: &str| before.conditions.iter().find(|condition| condition.type_ == type_);
     let was_overdue =
         of(STALLED).is_some_and(|stalled| stalled.reason == Reason::ProgressDeadlineExceeded.to_string());
@@ -58,8 +58,8 @@ pub(super) fn progress(
 }
 
 /// What the operator works on, and whether Pods are created for that on purpose.
-fn work(summary: &Summary, ready: &Statement, members: &Statement) -> Option<(Statement, bool)> {
-    let of = |finding| citing(RECONCILING, true, finding);
+fn current_work(summary: &Summary, ready: &Statement, members: &Statement) -> Option<(Statement, bool)> {
+    let of = |finding| condition_from_finding(RECONCILING, true, finding);
     if let Some(BesideGuests { stage, .. }) = summary.beside_guests() {
         let trouble = summary.findings.iter().find(|finding| {
             finding.member.is_some() && finding.reason != Reason::Recovering

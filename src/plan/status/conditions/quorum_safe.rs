@@ -7,7 +7,7 @@ use quorate_etcd::quorum::{margin, quorum};
 use crate::facts::rebalance;
 use crate::observed::Inputs;
 use crate::observed::topology::single_point_of_failure;
-use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
+use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
 
 pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
     let at_risk = |message| statement_of(QUORUM_SAFE, false, Reason::OneFailureFromOutage, message);
@@ -23,10 +23,10 @@ pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
         return if margin(voters, healthy) > Some(0) { safe(count) } else { at_risk(count) };
     }
     if let Some(stopped) = &summary.stopped {
-        return citing(QUORUM_SAFE, false, stopped);
+        return condition_from_finding(QUORUM_SAFE, false, stopped);
     }
     if let Some(stop) = summary.planned_stop() {
-        return citing(QUORUM_SAFE, false, &stop);
+        return condition_from_finding(QUORUM_SAFE, false, &stop);
     }
     let (healthy, voters) = (summary.healthy.len(), summary.voters);
     let names: Vec<&str> = summary.healthy.iter().map(|(name, _)| *name).collect();
@@ -60,6 +60,6 @@ const ALONE_WITH_SURGE: &str = "The only member is a single point of failure. A 
 fn shared_place(inputs: Inputs, healthy: &[&str], voters: usize) -> Option<String> {
     let shared = single_point_of_failure(inputs, healthy, voters)?;
     let (place, members) = (shared.words(), shared.members.join(", "));
-    let next = rebalance::outlook(inputs, shared.what, shared.members.last()?);
+    let next = rebalance::describe_outlook(inputs, shared.what, shared.members.last()?);
     Some(format!("{members} run {place}: if it fails, writes stop. {next}"))
 }

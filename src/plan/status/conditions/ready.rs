@@ -11,13 +11,13 @@ use crate::actions::finding::{Finding, WAITS};
 use crate::facts::access::is_closed;
 use crate::facts::loaded_files::describe_tls_failures;
 use crate::observed::Inputs;
-use crate::status::summary::{BesideGuests, Summary, citing, statement_of};
+use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
 
 /// Members that wake up or were adopted have lost no quorum while they start, for at most so long.
-const STARTING: SignedDuration = SignedDuration::from_mins(2);
+const STARTUP_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 
 /// Reports members that start on their kept volumes, unless something is known to be wrong with them.
-fn starting(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Option<Statement> {
+fn starting_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Option<Statement> {
     let desired = summary.inputs.desired;
     let message = "The members start on their kept volumes, as soon as their former Pods have ended.";
     let starts = match before.conditions.iter().find(|condition| condition.type_ == READY) {
@@ -32,7 +32,8 @@ fn starting(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Op
             desired.adopt.is_some() || desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
         }
         Some(ready) => {
-            was_starting(before, &ready.reason) && now.duration_since(ready.last_transition_time.0) < STARTING
+            was_starting(before, &ready.reason)
+                && now.duration_since(ready.last_transition_time.0) < STARTUP_GRACE_PERIOD
         }
     };
     let usual = [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken];
@@ -44,7 +45,7 @@ fn starting(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Op
     (starts && all_is_usual).then(|| statement_of(READY, false, Reason::Recovering, message.to_owned()))
 }
 
-/// Whether [`starting`] made the `Ready` condition of this status. [`ready`] gives the reason Recovering, too, but only while a
+/// Whether [`starting_condition`] made the `Ready` condition of this status. [`ready_condition`] gives the reason Recovering, too, but only while a
 /// member is healthy, or during the bootstrap, when no member counts as unhealthy yet.
 fn was_starting(status: &EtcdClusterStatus, reason_of_ready: &str) -> bool {
     reason_of_ready == Reason::Recovering.to_string()
@@ -52,18 +53,18 @@ fn was_starting(status: &EtcdClusterStatus, reason_of_ready: &str) -> bool {
         && status.members.iter().any(|member| member.unhealthy_since.is_some())
 }
 
-pub(super) fn ready(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Statement {
-    if let Some(outage) = outage(before, summary, now) {
+pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Statement {
+    if let Some(outage) = outage_condition(before, summary, now) {
         return outage;
     }
     if let Some(alarm) = summary.first_of(&[Reason::NoSpaceAlarm, Reason::CorruptAlarm]) {
-        return citing(READY, false, alarm);
+        return condition_from_finding(READY, false, alarm);
     }
     let (healthy, voters) = (summary.healthy.len(), summary.voters);
     if let Some(pending) =
         summary.first_of(&[Reason::AuthPending]).filter(|_| is_closed(summary.inputs.observed))
     {
-        return citing(READY, false, pending);
+        return condition_from_finding(READY, false, pending);
     }
     if !summary.served {
         let message = format!(
@@ -84,7 +85,7 @@ pub(super) fn ready(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
 }
 
 /// Why no member serves, if none does.
-fn outage(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Option<Statement> {
+fn outage_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Option<Statement> {
     let Inputs { desired, observed } = summary.inputs;
     if let Some(BesideGuests { stage, .. }) = summary.beside_guests() {
         let serves =
@@ -94,7 +95,7 @@ fn outage(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Opti
         return (!serves).then(|| statement_of(READY, false, reason, stage.message.clone()));
     }
     if let Some(stopped) = &summary.stopped {
-        return Some(citing(READY, false, stopped));
+        return Some(condition_from_finding(READY, false, stopped));
     }
     if desired.deleting {
         let message =
@@ -108,11 +109,14 @@ fn outage(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Opti
         let message =
             format!("The bootstrap of {} is under way.", counted(summary.names.len().max(1), "member"));
         return Some(match summary.stalled().or_else(|| summary.refused()).or_else(of_member) {
-            Some(finding) => citing(READY, false, finding),
+            Some(finding) => condition_from_finding(READY, false, finding),
             None => statement_of(READY, false, Reason::Bootstrapping, message),
         });
     }
-    summary.healthy.is_empty().then(|| starting(before, summary, now).unwrap_or_else(|| no_service(summary)))
+    summary
+        .healthy
+        .is_empty()
+        .then(|| starting_condition(before, summary, now).unwrap_or_else(|| no_service(summary)))
 }
 
 /// The reason why no member has answered a linearizable read.
@@ -120,17 +124,17 @@ fn no_service(summary: &Summary) -> Statement {
     let (answering, voters) = (summary.answering, summary.voters);
     let needed = quorum(voters);
     if let Some(stop) = summary.planned_stop() {
-        return citing(READY, false, summary.first_of(&WAITS).unwrap_or(&stop));
+        return condition_from_finding(READY, false, summary.first_of(&WAITS).unwrap_or(&stop));
     }
     let causes = [Reason::AllMembersLost, Reason::QuorumLost, Reason::CertificateRefused, Reason::VolumeFull];
     if let Some(cause) = causes.iter().find_map(|cause| summary.first_of(&[*cause])) {
-        return citing(READY, false, cause);
+        return condition_from_finding(READY, false, cause);
     }
     // A slow leader delays the reads of all members. That the others sync shows that they follow it.
     let examination = &summary.inputs.observed.internal().vitals;
     let has_quorum = examination.slow.is_some() && examination.fast.len() + 1 >= needed;
     if let Some(slow) = summary.first_of(&[Reason::MemberSlow]).filter(|_| has_quorum) {
-        return citing(READY, false, slow);
+        return condition_from_finding(READY, false, slow);
     }
     if answering >= needed {
         return statement_of(

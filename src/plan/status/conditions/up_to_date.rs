@@ -8,10 +8,10 @@ use crate::actions::finding::Finding;
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
-use crate::status::summary::{Summary, citing, statement_of};
+use crate::status::summary::{Summary, condition_from_finding, statement_of};
 
 /// Everything that the spec asks for and that is not done yet, so that one wish hides no other.
-fn waiting(summary: &Summary) -> Vec<(Reason, String)> {
+fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
     let Inputs { desired, observed } = summary.inputs;
     let of = |finding: &Finding| (finding.reason, finding.message.clone());
     let mut waiting =
@@ -62,9 +62,9 @@ pub(super) fn up_to_date(summary: &Summary) -> Statement {
 fn of_spec(summary: &Summary) -> Statement {
     let Inputs { desired, observed } = summary.inputs;
     if let Some(guests) = summary.beside_guests() {
-        return citing(UP_TO_DATE, false, guests.stage);
+        return condition_from_finding(UP_TO_DATE, false, guests.stage);
     }
-    let waiting = waiting(summary);
+    let waiting = pending_changes(summary);
     if let Some((reason, _)) = waiting.first() {
         let messages: Vec<&str> = waiting.iter().map(|(_, message)| message.as_str()).collect();
         return statement_of(UP_TO_DATE, false, *reason, messages.join(" "));

@@ -402,7 +402,7 @@ impl Drop for Guard {
             let killed = kill_process_group(self.pid(), Signal::KILL);
             assert!(killed.is_ok() || thread::panicking(), "{killed:?}");
             drop(self.child.wait());
-            wait_until("etcd is gone", || lock::take(&self.volume).is_ok());
+            wait_until("etcd is gone", || lock::take_lock(&self.volume).is_ok());
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::actions::deletion::{PodDeletion, VolumeDeletion};
 use crate::actions::retired::Retired;
 use crate::actions::{Ensure, Plan, Step};
-use crate::facts::owned::{is_labelled, owns};
+use crate::facts::owned::{is_labelled, owns_pod};
 use crate::kind::ObjectKind;
 use crate::manifests::volume as volumes;
 use crate::observed::Inputs;
@@ -18,9 +18,9 @@ pub(crate) fn rule(inputs: Inputs) -> Option<Plan> {
     let pod = observed
         .pods
         .iter()
-        .find(|(name, pod)| !wanted.contains(name) && owns(desired, pod) && !pod.deleting);
+        .find(|(name, pod)| !wanted.contains(name) && owns_pod(desired, pod) && !pod.deleting);
     if let Some((name, pod)) = pod {
-        return Some(step(Step::DeletePod(pod.precondition(name, PodDeletion::FailedBootstrap))));
+        return Some(plan_with_step(Step::DeletePod(pod.precondition(name, PodDeletion::FailedBootstrap))));
     }
     // A volume with an identity is kept, because users need it to find out why the bootstrap has failed.
     let left = |(name, volume): &(&String, &Volume)| {
@@ -39,9 +39,9 @@ pub(crate) fn rule(inputs: Inputs) -> Option<Plan> {
         let ensure = vec![Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest }];
         return Some(Plan { ensure, findings: vec![finding], ..Plan::default() });
     }
-    Some(step(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::FailedBootstrap), None)))
+    Some(plan_with_step(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::FailedBootstrap), None)))
 }
 
-fn step(step: Step) -> Plan {
+fn plan_with_step(step: Step) -> Plan {
     Plan { step: Some(step), ..Plan::default() }
 }

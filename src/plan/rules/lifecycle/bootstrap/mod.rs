@@ -10,10 +10,10 @@ use quorate_api::reason::Reason;
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::actions::finding::Finding;
-use crate::actions::{Draft, Plan, store};
+use crate::actions::{Draft, Plan, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::access;
-use crate::facts::bootstrap::{next_serial, start, token};
+use crate::facts::bootstrap::{bootstrap_token, new_bootstrap_record, next_serial};
 use crate::facts::existing_volumes;
 use crate::facts::owned::is_ours;
 use crate::mode::Work;
@@ -27,10 +27,10 @@ use crate::steps::objects::taken_names;
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Some(bootstrap) = &inputs.observed.record.bootstrap else {
-        let asked = || existing_volumes::question(inputs).map(stop);
+        let asked = || existing_volumes::ask_about_volumes(inputs).map(stalled_plan);
         // A cluster that joins guests is recorded by the rule `handover`.
         let first = || (!cluster.permits(Work::Handover)).then(|| first_members(inputs));
-        return plan.replace(adopted(inputs).or_else(asked).or_else(first));
+        return plan.replace(adopt_existing_volumes(inputs).or_else(asked).or_else(first));
     };
     let clean_up = || {
         let mut plan = failed::rule(inputs)?;
@@ -42,7 +42,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         cancelled_restore(inputs)
             .or_else(|| pre_bound::pre_bound(inputs, bootstrap))
             .or_else(|| repeated_bootstrap(inputs, bootstrap))
-            .or_else(|| formed(inputs))
+            .or_else(|| record_formed_cluster(inputs))
             .or_else(clean_up),
     );
 }
@@ -57,9 +57,9 @@ fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     };
     let is_back = desired.spec.start_from.is_none()
         && !observed.record.member_names(&desired.name).iter().any(has_begun);
-    let gone = || stop(Start::FormerDataGone);
+    let gone = || stalled_plan(Start::FormerDataGone);
     // The Pod of a failed restore keeps its volume, which would be taken for a former member's.
-    let back = || failed::rule(inputs).or_else(|| adopted(inputs)).unwrap_or_else(gone);
+    let back = || failed::rule(inputs).or_else(|| adopt_existing_volumes(inputs)).unwrap_or_else(gone);
     (observed.record.gives_data_up() && is_back).then(back)
 }
 
@@ -69,16 +69,16 @@ fn first_members(inputs: Inputs) -> Plan {
     let desired = inputs.desired;
     let replicas = if desired.spec.start_from.is_some() { 1 } else { desired.replicas };
     let replicas = i32::try_from(replicas).unwrap_or_default();
-    store(Record { bootstrap: Some(start(inputs, 0, replicas)), ..Record::default() })
+    plan_to_store(Record { bootstrap: Some(new_bootstrap_record(inputs, 0, replicas)), ..Record::default() })
 }
 
-fn stop(why: impl Into<Finding>) -> Plan {
+fn stalled_plan(why: impl Into<Finding>) -> Plan {
     Plan { findings: vec![why.into()], ..Plan::default() }
 }
 
 /// Adopts existing volumes if no bootstrap is recorded: those that the user has chosen, or this cluster's
 /// own if the status was lost. Their members are the members of the cluster.
-fn adopted(inputs: Inputs) -> Option<Plan> {
+fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     // Members that have left the cluster, or have never voted in it, do not count.
     let is_member = |volume: &Volume| match volume.state {
@@ -92,17 +92,16 @@ fn adopted(inputs: Inputs) -> Option<Plan> {
     };
     let own: BTreeMap<_, _> =
         of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
-    let (uid, volumes) = match desired
-        .adopt
-        .as_ref()
-        .or_else(|| existing_volumes::chosen(inputs).filter(|_| observed.record.bootstrap.is_none()))
-    {
-        _ if !own.is_empty() => (&desired.uid, own),
-        Some(adopt) => (adopt, of(adopt)),
-        None => return None,
-    };
+    let (uid, volumes) =
+        match desired.adopt.as_ref().or_else(|| {
+            existing_volumes::uid_to_adopt(inputs).filter(|_| observed.record.bootstrap.is_none())
+        }) {
+            _ if !own.is_empty() => (&desired.uid, own),
+            Some(adopt) => (adopt, of(adopt)),
+            None => return None,
+        };
     if volumes.is_empty() {
-        return Some(stop(Start::NothingToAdopt { cluster: &desired.name, uid }));
+        return Some(stalled_plan(Start::NothingToAdopt { cluster: &desired.name, uid }));
     }
     let members: BTreeMap<String, MemberId> =
         volumes.iter().filter_map(|(name, volume)| Some(((*name).clone(), volume.identity?.1))).collect();
@@ -111,17 +110,23 @@ fn adopted(inputs: Inputs) -> Option<Plan> {
     let cluster_id = clusters.iter().next().copied();
     if members.len() != volumes.len() || clusters.len() != 1 {
         let volumes = volumes.keys().map(|name| name.as_str()).collect();
-        return Some(stop(Start::MixedVolumes { volumes, uid }));
+        return Some(stalled_plan(Start::MixedVolumes { volumes, uid }));
     }
     let serials = members.keys().filter_map(|name| names::serial(&desired.name, name)).collect();
     let record = &observed.record;
     let incarnation = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
-    let token = token(desired, incarnation);
+    let token = bootstrap_token(desired, incarnation);
     let adopted = Some(uid).filter(|uid| **uid != desired.uid).or(desired.adopt.as_ref()).cloned();
     let awaits_auth = access::is_closed(observed);
     let bootstrap = BootstrapStatus { incarnation, serials, token, beside: Vec::new(), adopted, awaits_auth };
     let grown_quota = record.grown_quota;
-    Some(store(Record { bootstrap: Some(bootstrap), cluster_id, members, grown_quota, ..Record::default() }))
+    Some(plan_to_store(Record {
+        bootstrap: Some(bootstrap),
+        cluster_id,
+        members,
+        grown_quota,
+        ..Record::default()
+    }))
 }
 
 /// Repeats a bootstrap that has failed before the cluster was recorded. The new members are created beside the old
@@ -151,17 +156,17 @@ fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Pla
         .or_else(ends)
         .or_else(|| (clusters.len() > 1).then_some(BootstrapFailure::ClusterIdsDiffer))?;
     if (bootstrap.incarnation + 1) % INCARNATIONS == 0 {
-        return Some(stop(Start::FailedTooOften(why)));
+        return Some(stalled_plan(Start::FailedTooOften(why)));
     }
     let replicas = i32::try_from(bootstrap.serials.len()).unwrap_or_default();
-    let bootstrap = start(inputs, bootstrap.incarnation + 1, replicas);
-    let mut plan = store(Record { bootstrap: Some(bootstrap), ..Record::default() });
+    let bootstrap = new_bootstrap_record(inputs, bootstrap.incarnation + 1, replicas);
+    let mut plan = plan_to_store(Record { bootstrap: Some(bootstrap), ..Record::default() });
     plan.report(Start::Repeated(why));
     Some(plan)
 }
 
 /// Records the cluster when all volumes of the bootstrap have the same cluster ID.
-fn formed(inputs: Inputs) -> Option<Plan> {
+fn record_formed_cluster(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     let mut members = BTreeMap::new();
     let mut cluster_id = None;
@@ -173,7 +178,7 @@ fn formed(inputs: Inputs) -> Option<Plan> {
     }
     cluster_id?;
     let next_serial = next_serial(inputs, &members);
-    Some(store(Record { cluster_id, members, next_serial, ..observed.record.clone() }))
+    Some(plan_to_store(Record { cluster_id, members, next_serial, ..observed.record.clone() }))
 }
 
 #[derive(Debug, thiserror::Error)]

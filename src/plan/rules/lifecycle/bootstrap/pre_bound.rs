@@ -24,11 +24,11 @@ pub(crate) fn pre_bound(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<P
     let stamps: BTreeMap<&str, &Stamp> = names
         .iter()
         .filter_map(|name| Some((name.as_str(), observed.pods.get(name)?.refusal()?.stamp.as_ref()?)))
-        .filter(|(_, stamp)| identity(stamp).is_some())
+        .filter(|(_, stamp)| stored_identity(stamp).is_some())
         .collect();
     let (_, first) = stamps.first_key_value().filter(|_| !desired.begins_empty)?;
     if bootstrap.adopted.as_ref() == Some(&first.cluster_uid) {
-        return Some(adopt(inputs, &stamps));
+        return Some(adopt_pre_bound_volumes(inputs, &stamps));
     }
     let agree = stamps.iter().all(|(name, stamp)| {
         (stamp.member.as_str(), &stamp.cluster_uid, &stamp.cluster_id)
@@ -54,18 +54,18 @@ pub(crate) fn pre_bound(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<P
     Some(Plan { findings: vec![question.into()], ..Plan::default() })
 }
 
-fn identity(stamp: &Stamp) -> Option<(ClusterId, MemberId)> {
+fn stored_identity(stamp: &Stamp) -> Option<(ClusterId, MemberId)> {
     stamp.cluster_id.as_ref()?.parse().ok().zip(stamp.member_id.as_ref()?.parse().ok())
 }
 
-fn adopt(Inputs { desired, observed }: Inputs, stamps: &BTreeMap<&str, &Stamp>) -> Plan {
+fn adopt_pre_bound_volumes(Inputs { desired, observed }: Inputs, stamps: &BTreeMap<&str, &Stamp>) -> Plan {
     let mut plan = Plan::default();
     for (name, stamp) in stamps {
         let Some(volume) = observed.volumes.get(*name).filter(|volume| volume.identity.is_none()) else {
             continue;
         };
         let known = VolumeRecord {
-            identity: identity(stamp),
+            identity: stored_identity(stamp),
             started: true,
             state: VolumeState::Member,
             incarnation: stamp.incarnation,

@@ -37,11 +37,11 @@ pub(super) enum Stage<'a> {
         "{healthy} of {voters} guests are healthy: add or start the others, one at a time. No member leaves before that. A guest that was removed needs an empty volume, the cluster state existing, and etcdctl member add, unless its start script does that."
     )]
     AwaitsGuests { healthy: usize, voters: u8 },
-    #[error("The handover waits for the end of an election{}.", cause(*.0))]
+    #[error("The handover waits for the end of an election{}.", first_guest_error(*.0))]
     Election(Option<&'a str>),
-    #[error("The handover waits for {}, which cannot serve{}. If that lasts, find the cause and repair it.", .0.join(" and "), cause(*.1))]
+    #[error("The handover waits for {}, which cannot serve{}. If that lasts, find the cause and repair it.", .0.join(" and "), first_guest_error(*.1))]
     Unhealthy(Vec<&'a str>, Option<&'a str>),
-    #[error("The etcd has no quorum, or a member that matches none of spec.handover.peers. If guests were stopped, scale their StatefulSet up again or start them on their volumes; no write is lost{}.", cause(*.0))]
+    #[error("The etcd has no quorum, or a member that matches none of spec.handover.peers. If guests were stopped, scale their StatefulSet up again or start them on their volumes; no write is lost{}.", first_guest_error(*.0))]
     NoQuorum(Option<&'a str>),
     #[error(
         "Another client has removed {name}, such as a hook of helm upgrade or another operator. Turn that off. Then, to continue: kubectl -n {namespace} delete pod,pvc {name}."
@@ -73,7 +73,7 @@ fn in_namespace(name: &str, desired: &Desired) -> String {
 }
 
 /// The first error of a guest.
-fn cause(why: Option<&str>) -> String {
+fn first_guest_error(why: Option<&str>) -> String {
     why.map(|why| format!(" ({why})")).unwrap_or_default()
 }
 

@@ -30,11 +30,11 @@ use quorate_etcd::MemberId;
 use quorate_etcd::membership::Call;
 
 use self::messages::{Stage, scale_down};
-use crate::actions::{Draft, Ensure, Plan, store};
+use crate::actions::{Draft, Ensure, Plan, plan_to_store};
 use crate::cluster::Cluster;
-use crate::facts::bootstrap::{next_serial, start};
+use crate::facts::bootstrap::{new_bootstrap_record, next_serial};
 use crate::facts::handover::{
-    guests_keep_quorum, knows_of_removal, leaving, removed_by_others, wants_another,
+    guests_keep_quorum, knows_of_removal, next_leaving_voter, removed_by_others, wants_another,
 };
 use crate::facts::refusal::Refusal;
 use crate::facts::roster::{Guest, Member, Roster, Unwanted};
@@ -44,16 +44,16 @@ use crate::mode::Mode;
 use crate::observed::Inputs;
 use crate::observed::guests::client_url;
 use crate::observed::record::Record;
-use crate::steps::change::{ChangeCause, Departure, change};
+use crate::steps::change::{ChangeCause, Departure, plan_membership_change};
 use crate::steps::{join, leave};
 
 /// After this time every guest should have dialled a learner that runs.
-const DIALLING: SignedDuration = SignedDuration::from_secs(20);
+const GUEST_DIAL_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 /// How many entries a reconcile writes to move the guests' log on.
-const MOST_ENTRIES: u32 = 2_000;
+const MAX_ENTRIES: u32 = 2_000;
 
 /// Reports a handover that has no guests, and a deletion that waits for them.
-pub(crate) fn report(cluster: &Cluster, plan: &mut Draft) {
+pub(crate) fn report_without_guests(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let Some((handover, goal)) = desired.spec.handover.as_ref().zip(desired.goal()) else { return };
     let refusal = refusal::of_recorded(cluster.inputs);
@@ -76,12 +76,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Some(goal) = inputs.desired.goal() else { return };
     if cluster.mode == Mode::HandoverCheck {
-        return begin(inputs, plan);
+        return begin_handover(inputs, plan);
     }
     if let Some(roster) = cluster.settled() {
-        return match decision(roster) {
-            Some(record) => plan.replace(Some(store(record))),
-            None => advance(roster, goal, plan),
+        return match decision_to_record(roster) {
+            Some(record) => plan.replace(Some(plan_to_store(record))),
+            None => advance_handover(roster, goal, plan),
         };
     }
     match (refusal::of_recorded(inputs), cluster.roster.as_ref().and_then(removed_by_others)) {
@@ -100,15 +100,15 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 }
 
 /// Records the guests' cluster, if nothing stands against it.
-fn begin(inputs: Inputs, plan: &mut Draft) {
+fn begin_handover(inputs: Inputs, plan: &mut Draft) {
     let Inputs { desired, observed } = inputs;
     let refusals = refusal::before_first_member(desired, &observed.guests);
     let entry = observed.guests.entry.as_ref().and_then(|entry| entry.as_ref().ok());
     let is_blocked = !refusals.is_empty() || plan.findings.iter().any(|finding| finding.stalled);
     if let Some(entry) = entry.filter(|_| !is_blocked && observed.guests.keys.is_some()) {
         let listed = entry.quorum.iter().flat_map(|quorum| &quorum.members);
-        plan.replace(Some(store(Record {
-            bootstrap: Some(start(inputs, 0, 0)),
+        plan.replace(Some(plan_to_store(Record {
+            bootstrap: Some(new_bootstrap_record(inputs, 0, 0)),
             cluster_id: Some(entry.cluster_id),
             guests: listed.map(|member| (member.id, client_url(member))).collect(),
             next_serial: next_serial(inputs, &BTreeMap::new()),
@@ -117,22 +117,22 @@ fn begin(inputs: Inputs, plan: &mut Draft) {
     } else if desired.goal() == Some(Goal::Give) {
         plan.report(Stage::Given(desired));
     } else if refusals.is_empty() || plan.ensure.contains(&Ensure::Authority) {
-        plan.report(comparing(inputs));
+        plan.report(comparison_stage(inputs));
     } else {
         plan.report_all(refusals);
     }
 }
 
-fn comparing(inputs: Inputs<'_>) -> Stage<'_> {
+fn comparison_stage(inputs: Inputs<'_>) -> Stage<'_> {
     inputs.observed.internal().guest_keys_error.as_deref().map_or(Stage::Comparing, Stage::NotCompared)
 }
 
 /// What must be recorded before the next step.
-fn decision(roster: &Roster) -> Option<Record> {
+fn decision_to_record(roster: &Roster) -> Option<Record> {
     let record = &roster.inputs.observed.record;
-    let next = unwanted_learner(roster).map(|(learner, _)| learner).or_else(|| leaving(roster));
+    let next = unwanted_learner(roster).map(|(learner, _)| learner).or_else(|| next_leaving_voter(roster));
     let differs = roster.learners.iter().find(|learner| has_other_data(roster, learner));
-    let replay = record.replay.or_else(|| Some((differs?.id, applied(roster))));
+    let replay = record.replay.or_else(|| Some((differs?.id, applied_index(roster))));
     // One that is back in the Service stays, also when it loses its Pod later.
     let serves = |member: &Member| member.healthy && member.pod.is_some_and(|pod| pod.voter_label);
     let earlier =
@@ -141,7 +141,7 @@ fn decision(roster: &Roster) -> Option<Record> {
     (new != *record).then_some(new)
 }
 
-fn applied(roster: &Roster) -> u64 {
+fn applied_index(roster: &Roster) -> u64 {
     roster.inputs.observed.serving().map(|answer| answer.applied_index).min().unwrap_or_default()
 }
 
@@ -156,7 +156,7 @@ fn entries_to_discard(roster: &Roster, learner: &Member) -> Option<u64> {
     let Inputs { desired, observed } = roster.inputs;
     let (_, found_at) = observed.record.replay.filter(|(id, _)| *id == learner.id)?;
     let entries = if desired.version.minor == quorate_etcd::version::Minor::V3_5 { 105_001 } else { 15_001 };
-    Some((found_at + entries).saturating_sub(applied(roster)))
+    Some((found_at + entries).saturating_sub(applied_index(roster)))
 }
 
 /// Whether the voters agree, and the learner has other keys.
@@ -171,61 +171,61 @@ fn has_other_data(roster: &Roster, learner: &Member) -> bool {
 fn are_equal(roster: &Roster, with: Option<MemberId>, plan: &mut Plan) -> bool {
     let keys = roster.inputs.observed.guests.keys.as_ref();
     let Some(keys) = keys.filter(|keys| with.is_none_or(|id| keys.contains_key(&id))) else {
-        plan.report(comparing(roster.inputs));
+        plan.report(comparison_stage(roster.inputs));
         return false;
     };
-    let differ = refusal::differing(keys);
+    let differ = refusal::refusal_for_differing_keys(keys);
     let are_equal = differ.is_none();
     plan.report_all(differ);
     are_equal
 }
 
-fn advance(roster: &Roster, goal: Goal, plan: &mut Plan) {
+fn advance_handover(roster: &Roster, goal: Goal, plan: &mut Plan) {
     let desired = roster.inputs.desired;
     if let Some((learner, why)) = unwanted_learner(roster) {
         plan.report(Stage::Leaves(&learner.name));
-        return change(
+        return plan_membership_change(
             roster,
             plan,
             vec![Call::Remove(learner.id)],
             ChangeCause::LearnerRemoved { name: &learner.name, why: &why },
         );
     }
-    if let Some(member) = leaving(roster) {
+    if let Some(member) = next_leaving_voter(roster) {
         plan.report(Stage::Leaves(&member.name));
-        return leave::leave(roster, &[member], Departure::HandedOver(&member.name), plan);
+        return leave::remove_voters(roster, &[member], Departure::HandedOver(&member.name), plan);
     }
     let voters = desired.spec.handover.as_ref().map_or(0, |handover| handover.voters);
     match goal {
         Goal::Give if roster.voters.is_empty() => plan.report(Stage::Given(desired)),
-        Goal::Give if roster.healthy_guests() >= usize::from(voters) => plan.report(unhealthy(roster)),
+        Goal::Give if roster.healthy_guests() >= usize::from(voters) => plan.report(unhealthy_stage(roster)),
         Goal::Give => plan.report(Stage::AwaitsGuests { healthy: roster.healthy_guests(), voters }),
-        Goal::Try | Goal::Take if wants_another(roster) => join(roster, goal, plan),
+        Goal::Try | Goal::Take if wants_another(roster) => add_member(roster, goal, plan),
         Goal::Try if roster.guests.len() <= roster.voters.len() => plan.report(Stage::Outvoted),
         Goal::Try if roster.all_healthy() => plan.report(Stage::Trying(desired)),
-        Goal::Try => plan.report(unhealthy(roster)),
-        Goal::Take => take(roster, plan),
+        Goal::Try => plan.report(unhealthy_stage(roster)),
+        Goal::Take => remove_guests(roster, plan),
     }
 }
 
-fn unhealthy<'a>(roster: &'a Roster) -> Stage<'a> {
+fn unhealthy_stage<'a>(roster: &'a Roster) -> Stage<'a> {
     let guests = roster.guests.iter().filter(|guest| !guest.healthy).map(|guest| guest.name.as_str());
     let own = roster.voters.iter().filter(|member| !member.healthy).map(|member| member.name.as_str());
     let (names, why): (Vec<&str>, _) = (guests.chain(own).collect(), refusal::first_silence(roster.inputs));
     if names.is_empty() { Stage::Election(why) } else { Stage::Unhealthy(names, why) }
 }
 
-fn join(roster: &Roster, goal: Goal, plan: &mut Plan) {
+fn add_member(roster: &Roster, goal: Goal, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     if !roster.all_healthy() || roster.healthy_guests() < roster.guests.len() {
-        return plan.report(unhealthy(roster));
+        return plan.report(unhealthy_stage(roster));
     }
     let refusals = refusal::of_guests(roster.inputs, roster.listed);
     if !refusals.is_empty() {
         return plan.report_all(refusals);
     }
     if let Some(learner) = roster.learners.first() {
-        return promote(roster, learner, goal, plan);
+        return promote_learner(roster, learner, goal, plan);
     }
     let joiners = Joiners::of(roster);
     join::new_volumes(roster.inputs, &joiners, plan);
@@ -240,19 +240,19 @@ fn join(roster: &Roster, goal: Goal, plan: &mut Plan) {
         .filter(|name| observed.volumes.get(*name).is_some_and(|volume| volume.identity.is_none()))
     {
         let why = ChangeCause::Join { voters: roster.voters.len(), wanted: desired.replicas, names: &[name] };
-        change(roster, plan, vec![Call::AddLearner(desired.peer_url(name))], why);
+        plan_membership_change(roster, plan, vec![Call::AddLearner(desired.peer_url(name))], why);
     }
 }
 
-fn promote(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Plan) {
+fn promote_learner(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     let name = learner.name.as_str();
     if let Some(entries) = entries_to_discard(roster, learner) {
         plan.report(Stage::DiscardsLog(name));
-        return change(
+        return plan_membership_change(
             roster,
             plan,
-            vec![Call::Nudge(u32::try_from(entries).unwrap_or(MOST_ENTRIES).clamp(2, MOST_ENTRIES))],
+            vec![Call::Nudge(u32::try_from(entries).unwrap_or(MAX_ENTRIES).clamp(2, MAX_ENTRIES))],
             "",
         );
     }
@@ -266,10 +266,12 @@ fn promote(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Plan) {
     };
     let undialled = roster.guests.iter().find(|guest| !has_dialled(guest));
     if join::is_silent(observed, learner) {
-        change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeLearner(name));
+        plan_membership_change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeLearner(name));
     }
-    let has_waited =
-        learner.pod.and_then(|pod| pod.running_since).is_some_and(|since| since + DIALLING <= observed.now);
+    let has_waited = learner
+        .pod
+        .and_then(|pod| pod.running_since)
+        .is_some_and(|since| since + GUEST_DIAL_TIMEOUT <= observed.now);
     if let Some(guest) = undialled.filter(|_| has_waited) {
         return plan.report(Refusal::Undialled { guest: guest.name.clone(), url: desired.peer_url(name) });
     }
@@ -289,15 +291,15 @@ fn promote(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Plan) {
     }
     plan.report(joins());
     if join::is_counted(roster, &[learner.id]) && budget::is_in_force(roster) {
-        change(roster, plan, vec![Call::Promote(learner.id)], ChangeCause::Promote(&[name]));
+        plan_membership_change(roster, plan, vec![Call::Promote(learner.id)], ChangeCause::Promote(&[name]));
     }
 }
 
 /// All members vote: the guests go one at a time.
-fn take(roster: &Roster, plan: &mut Plan) {
+fn remove_guests(roster: &Roster, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     if roster.voters.iter().any(|member| !member.healthy) || roster.leader.is_none() {
-        return plan.report(unhealthy(roster));
+        return plan.report(unhealthy_stage(roster));
     }
     if !are_equal(roster, None, plan) {
         return;
@@ -311,7 +313,7 @@ fn take(roster: &Roster, plan: &mut Plan) {
     match roster.guests.iter().filter(must_yield).find(|guest| Some(guest.listed.id) == roster.leader) {
         Some(guest) => {
             plan.report(Stage::MovesLeader);
-            change(
+            plan_membership_change(
                 roster,
                 plan,
                 vec![Call::MoveLeader(successor.id)],
@@ -324,7 +326,7 @@ fn take(roster: &Roster, plan: &mut Plan) {
             if is_silent
                 && observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(&next.listed.id))
             {
-                change(
+                plan_membership_change(
                     roster,
                     plan,
                     vec![Call::Remove(next.listed.id)],
@@ -333,8 +335,8 @@ fn take(roster: &Roster, plan: &mut Plan) {
             }
         }
         // A guest that was not named may only restart.
-        None if roster.healthy_guests() < roster.guests.len() => plan.report(unhealthy(roster)),
-        None => plan.report(aliases::unverified(roster.inputs).map_or_else(
+        None if roster.healthy_guests() < roster.guests.len() => plan.report(unhealthy_stage(roster)),
+        None => plan.report(aliases::first_unverified_name(roster.inputs).map_or_else(
             || Stage::Stop {
                 guest: &next.name,
                 command: scale_down(next, &desired.namespace),

@@ -50,60 +50,60 @@ use crate::actions::{Draft, Plan};
 use crate::cluster::Cluster;
 use crate::facts::alarms::outlived_alarm;
 use crate::facts::defragmentation::may_be_working;
-use crate::facts::replacement::{is_marked, replaced_now, wanted, wipe_of_discarded};
+use crate::facts::replacement::{is_marked, replaced_now, wanted_voters, wipe_of_discarded};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::{Disruption, Stays};
 use crate::facts::scaling::{
-    Joiners, adds_first, learners_at_once, leaving, ready_to_vote, waits_for_its_turn,
+    Joiners, adds_first, learners_at_once, next_leaving_voters, ready_to_vote, waits_for_its_turn,
 };
 use crate::facts::{budget, safety, witnesses};
 use crate::observed::Inputs;
-use crate::steps::change::{ChangeCause, Departure, change};
+use crate::steps::change::{ChangeCause, Departure, plan_membership_change};
 use crate::steps::join::{is_counted, is_silent, new_volumes};
-use crate::steps::leave::leave;
+use crate::steps::leave::remove_voters;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.settled() else { return };
     let joiners = Joiners::of(roster);
     if let Some((learner, why)) = joiners.unwanted.first() {
         let why = ChangeCause::LearnerRemoved { name: &learner.name, why };
-        change(roster, plan, vec![Call::Remove(learner.id)], why);
+        plan_membership_change(roster, plan, vec![Call::Remove(learner.id)], why);
         return;
     }
     // It is disarmed first, because etcd refuses writes until then.
     if outlived_alarm(roster).is_some() {
         return;
     }
-    depose(roster, plan);
+    move_leadership_from_discarded(roster, plan);
     if let Some(member) = replaced_now(roster) {
         let why = Departure::Replaced(&member.name);
         plan.report(Scaling::ReplacedLeaves(why));
-        leave(roster, &[member], why, plan);
+        remove_voters(roster, &[member], why, plan);
         return;
     }
-    if let Some(member) = witnesses::leaver(roster) {
+    if let Some(member) = witnesses::discarded_voter_to_remove(roster) {
         if wipe_of_discarded(roster).is_none_or(|wipe| member.intent() == Some(wipe)) {
             let why = if member.discarded {
                 Departure::Discarded(&member.name)
             } else {
                 Departure::Replaced(&member.name)
             };
-            leave(roster, &[member], why, plan);
+            remove_voters(roster, &[member], why, plan);
         }
         return;
     }
-    match roster.voters.len().cmp(&wanted(roster)) {
-        std::cmp::Ordering::Less => grow(roster, &joiners, plan),
-        std::cmp::Ordering::Greater => shrink(roster, plan),
+    match roster.voters.len().cmp(&wanted_voters(roster)) {
+        std::cmp::Ordering::Less => scale_up(roster, &joiners, plan),
+        std::cmp::Ordering::Greater => scale_down(roster, plan),
         std::cmp::Ordering::Equal => {
-            nudge(roster, plan);
+            nudge_returned_voter(roster, plan);
             update_peer_url(roster, plan);
         }
     }
 }
 
 /// Takes the leadership from a member whose data are discarded, because a voter that lags would get them (W-4).
-fn depose(roster: &Roster, plan: &mut Plan) {
+fn move_leadership_from_discarded(roster: &Roster, plan: &mut Plan) {
     let leader = roster
         .voters
         .iter()
@@ -111,7 +111,7 @@ fn depose(roster: &Roster, plan: &mut Plan) {
     if let Some((leader, next)) = leader.zip(roster.successor(|_| true)) {
         let why =
             ChangeCause::LeaderLeaves { successor: &next.name, why: Departure::Discarded(&leader.name) };
-        change(roster, plan, vec![Call::MoveLeader(next.id)], why);
+        plan_membership_change(roster, plan, vec![Call::MoveLeader(next.id)], why);
     }
 }
 
@@ -129,9 +129,9 @@ fn update_peer_url(roster: &Roster, plan: &mut Plan) {
     let listens = |member: &Member| member.pod.is_some_and(|pod| pod.peer_ports == ports);
     if ports != PeerPorts::Single
         && roster.voters.iter().all(listens)
-        && safety::allows(roster, Disruption::Restart).is_ok()
+        && safety::check_disruption(roster, Disruption::Restart).is_ok()
     {
-        change(
+        plan_membership_change(
             roster,
             plan,
             vec![Call::Update(id, url.clone())],
@@ -142,12 +142,12 @@ fn update_peer_url(roster: &Roster, plan: &mut Plan) {
 
 /// A voter that was away may get the whole database when it returns. In a cluster without writes it then does not serve
 /// until one more entry is written (seen on 3.6.16 and 3.7.3).
-fn nudge(roster: &Roster, plan: &mut Plan) {
+fn nudge_returned_voter(roster: &Roster, plan: &mut Plan) {
     let returns = |member: &&Member| {
         let since = member.pod.filter(|pod| !pod.deleting).and_then(|pod| pod.running_since);
         let runs = since.map(|since| roster.inputs.observed.now.duration_since(since));
         // After a while, once a minute is enough. Observations are up to 4 s apart while a member does not answer.
-        let is_time = |runs: jiff::SignedDuration| runs < OFTEN || runs.as_secs() % 60 < 5;
+        let is_time = |runs: jiff::SignedDuration| runs < MAX_RUNTIME_FOR_NUDGE || runs.as_secs() % 60 < 5;
         // The samples of a slow member write entries.
         let is_slow = roster.inputs.observed.internal().vitals.is_slow(&member.name);
         !member.healthy
@@ -155,14 +155,14 @@ fn nudge(roster: &Roster, plan: &mut Plan) {
             && !member
                 .pod
                 .is_some_and(|pod| pod.ready && may_be_working(roster.inputs.observed, &member.name, pod))
-            && runs.is_some_and(|runs| runs >= RETURNED && is_time(runs))
+            && runs.is_some_and(|runs| runs >= MIN_RUNTIME_FOR_NUDGE && is_time(runs))
     };
     if let Some(member) = roster.voters.iter().find(returns) {
-        change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeVoter(&member.name));
+        plan_membership_change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeVoter(&member.name));
     }
 }
 
-fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
+fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
     let under_way = voters.is_multiple_of(2);
@@ -170,12 +170,12 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     let safe = if under_way { roster.healthy() + 1 > quorum(voters + 1) } else { roster.all_healthy() };
     if !safe {
         plan.report(Scaling::CannotGrow { voters, wanted: desired.replicas, healthy: roster.healthy() });
-        nudge(roster, plan);
+        nudge_returned_voter(roster, plan);
         return;
     }
     if observed.record.dispute.is_some() && !(under_way && observed.record.is_tie()) {
         plan.report(Scaling::Held { voters, wanted: desired.replicas, why: Stays::DataDiffer });
-        return nudge(roster, plan);
+        return nudge_returned_voter(roster, plan);
     }
     new_volumes(roster.inputs, joiners, plan);
     let limit = learners_at_once(roster);
@@ -191,7 +191,12 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     let pair_is_known = joiners.lacking == 0 || limit == 1;
     if !new.is_empty() && pair_is_known {
         let calls = new.iter().map(|name| Call::AddLearner(desired.peer_url(name))).collect();
-        change(roster, plan, calls, ChangeCause::Join { voters, wanted: desired.replicas, names: &new });
+        plan_membership_change(
+            roster,
+            plan,
+            calls,
+            ChangeCause::Join { voters, wanted: desired.replicas, names: &new },
+        );
         return;
     }
     let ready = ready_to_vote(roster, joiners);
@@ -200,11 +205,11 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
         let mut names: Vec<&str> = promoted.map(|learner| learner.name.as_str()).collect();
         names.sort_unstable();
         let why = ChangeCause::Promote(&names);
-        change(roster, plan, ready.into_iter().map(Call::Promote).collect(), why);
+        plan_membership_change(roster, plan, ready.into_iter().map(Call::Promote).collect(), why);
         return;
     }
     if let Some(silent) = roster.learners.iter().find(|member| is_silent(observed, member)) {
-        change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeLearner(&silent.name));
+        plan_membership_change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeLearner(&silent.name));
     }
     let states = joiners.names.iter().map(|name| joiner_state(roster, name));
     let states = states.chain((joiners.lacking > 0).then_some(JoinerState::NoVolume)).collect();
@@ -212,9 +217,9 @@ fn grow(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
 }
 
 /// A voter that has run for this time, and does not serve, may wait for a log entry.
-const RETURNED: jiff::SignedDuration = jiff::SignedDuration::from_secs(5);
+const MIN_RUNTIME_FOR_NUDGE: jiff::SignedDuration = jiff::SignedDuration::from_secs(5);
 /// After this time it probably does not serve for another reason.
-const OFTEN: jiff::SignedDuration = jiff::SignedDuration::from_mins(3);
+const MAX_RUNTIME_FOR_NUDGE: jiff::SignedDuration = jiff::SignedDuration::from_mins(3);
 
 fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
     let Some(learner) = roster.learners.iter().find(|member| member.name == name) else {
@@ -229,10 +234,10 @@ fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
     }
 }
 
-fn shrink(roster: &Roster, plan: &mut Plan) {
+fn scale_down(roster: &Roster, plan: &mut Plan) {
     let desired = roster.inputs.desired;
     let (voters, wanted) = (roster.voters.len(), desired.replicas);
-    let leaving = leaving(roster);
+    let leaving = next_leaving_voters(roster);
     let names: Vec<&str> = leaving.iter().map(|member| member.name.as_str()).collect();
     if leaving.is_empty() {
         let is_held = roster.all_healthy() || roster.inputs.observed.record.is_tie();
@@ -244,5 +249,5 @@ fn shrink(roster: &Roster, plan: &mut Plan) {
         return;
     }
     plan.report(Scaling::Shrinking { voters, wanted, names: &names });
-    leave(roster, &leaving, Departure::ScaledDown { names: &names, wanted }, plan);
+    remove_voters(roster, &leaving, Departure::ScaledDown { names: &names, wanted }, plan);
 }

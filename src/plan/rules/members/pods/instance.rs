@@ -47,7 +47,10 @@ impl<'a> Instance<'a> {
             listed: roster.and_then(|roster| roster.member(name)),
             joins,
             leaves: leaving.iter().any(|member| member.name == name),
-            own: joins.then(|| of_joiner(inputs)).flatten().or_else(|| last_good::instead(inputs)),
+            own: joins
+                .then(|| of_joiner(inputs))
+                .flatten()
+                .or_else(|| last_good::spec_with_verified_settings(inputs)),
         }
     }
 
@@ -131,7 +134,7 @@ impl<'a> Instance<'a> {
     fn rests(&self) -> bool {
         access::is_closed(self.inputs.observed)
             || defragmentation::is_withdrawn(self.inputs, self.name)
-            || illness::avoided(self.inputs) == Some(self.name)
+            || illness::avoided_member(self.inputs) == Some(self.name)
     }
 
     /// Whether the PodDisruptionBudget must select its Pod: each voter, and a learner that is promoted next, once the

@@ -14,14 +14,14 @@ use serde_json::Value;
 
 use self::instance::Instance;
 use self::messages::MemberState;
-use self::volume::{record, usable_volume};
+use self::volume::{update_volume_record, usable_volume};
 use crate::actions::deletion::{PodDeletion, VolumeDeletion};
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
-use crate::facts::owned::{is_labelled, is_ours, owns};
+use crate::facts::owned::{is_labelled, is_ours, owns_pod};
 use crate::facts::replacement::Running;
 use crate::facts::roster::Roster;
-use crate::facts::scaling::{Joiners, learners_at_once, leaving, waits_for_its_turn};
+use crate::facts::scaling::{Joiners, learners_at_once, next_leaving_voters, waits_for_its_turn};
 use crate::facts::{access, rebalance, replacement, safety};
 use crate::kind::ObjectKind;
 use crate::manifests::backup_store::mark as mark_of_backup;
@@ -53,19 +53,19 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         });
         return;
     }
-    let leaving = roster.map(leaving).unwrap_or_default();
+    let leaving = roster.map(next_leaving_voters).unwrap_or_default();
     for name in &names {
-        member(&Instance::of(inputs, roster, &leaving, name), plan);
+        plan_member(&Instance::of(inputs, roster, &leaving, name), plan);
     }
     for name in roster.map(waiting_for_their_turn).unwrap_or_default() {
-        member(&Instance::of(inputs, roster, &leaving, &name), plan);
+        plan_member(&Instance::of(inputs, roster, &leaving, &name), plan);
     }
 }
 
 /// Requests larger volumes for members that are stopped. Some storage drivers enlarge only volumes that no Pod uses.
 pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    if observed.pods.values().any(|pod| owns(desired, pod)) {
+    if observed.pods.values().any(|pod| owns_pod(desired, pod)) {
         return;
     }
     // The other problems of a volume are reported when its member should run.
@@ -73,7 +73,7 @@ pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
     for name in observed.record.members.keys() {
         let member = Instance::of(cluster.inputs, None, &[], name);
         if let Some(volume) = usable_volume(&member, &mut unreported) {
-            record(&member, volume, &mut unreported);
+            update_volume_record(&member, volume, &mut unreported);
         }
     }
     plan.ensure.extend(unreported.ensure);
@@ -97,33 +97,33 @@ fn waiting_for_their_turn(roster: &Roster) -> Vec<String> {
     joiners.names.into_iter().filter(|name| roster.member(name).is_none() && is_new(name)).collect()
 }
 
-fn member(member: &Instance, plan: &mut Plan) {
+fn plan_member(member: &Instance, plan: &mut Plan) {
     // If the volume cannot be used, an existing Pod stays: it may wait in vain, but does no harm.
-    let Some(volume) = usable_volume(member, plan) else { return ending(member, plan) };
-    record(member, volume, plan);
+    let Some(volume) = usable_volume(member, plan) else { return handle_deleted_volume(member, plan) };
+    update_volume_record(member, volume, plan);
     match member.pod {
         // A member that is down and leaves next is not started again.
         None if member.leaves => {}
         None if member.roster.is_some_and(|roster| waits_for_its_turn(roster, member.name)) => {}
-        None => create(member, volume, plan),
-        Some(pod) => existing(member, pod, volume, plan),
+        None => create_pod(member, volume, plan),
+        Some(pod) => handle_existing_pod(member, pod, volume, plan),
     }
 }
 
 /// A member whose volume is being deleted serves until it leaves.
-fn ending(member: &Instance, plan: &mut Plan) {
+fn handle_deleted_volume(member: &Instance, plan: &mut Plan) {
     let volume = member.volume.filter(|volume| is_ours(member.inputs.desired, volume));
     if let (Some(volume), Some(pod)) = (volume, member.pod)
-        && !adopt(member, pod, plan)
-        && owns(member.inputs.desired, pod)
+        && !adopt_orphaned_pod(member, pod, plan)
+        && owns_pod(member.inputs.desired, pod)
         && !pod.deleting
     {
-        label(member, pod, volume, plan);
+        update_labels(member, pod, volume, plan);
     }
 }
 
 /// Sets the labels by which the client Service and the PodDisruptionBudget select the Pod.
-fn label(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
+fn update_labels(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
     // A Pod that is deleted next is not changed before, because its kubelet would then need a second longer to end it.
     if member.leaves && member.listed.is_some_and(|listed| !listed.healthy) {
         return;
@@ -137,8 +137,8 @@ fn label(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
     }
 }
 
-fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
-    let Some(manifest) = manifest(member, volume) else { return };
+fn create_pod(member: &Instance, volume: &Volume, plan: &mut Plan) {
+    let Some(manifest) = pod_manifest(member, volume) else { return };
     plan.ensure.push(Ensure::Create { kind: ObjectKind::Pod, manifest });
     if member.inputs.observed.record.cluster_id.is_some() && !member.joins {
         plan.report(MemberState::PodRecreated { name: member.name });
@@ -149,11 +149,11 @@ fn create(member: &Instance, volume: &Volume, plan: &mut Plan) {
 pub fn next_pod(inputs: Inputs, name: &str) -> Option<Value> {
     let roster = Roster::of(inputs);
     let member = Instance::of(inputs, roster.as_ref(), &[], name);
-    manifest(&member, member.volume?)
+    pod_manifest(&member, member.volume?)
 }
 
 /// The Pod for the volume, as soon as its certificates exist.
-fn manifest(member: &Instance, volume: &Volume) -> Option<Value> {
+fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
     let (Inputs { desired, observed }, name) = (member.inputs, member.name);
     if desired.tls() && !certificates_exist(observed, name) {
         return None;
@@ -182,16 +182,17 @@ fn manifest(member: &Instance, volume: &Volume) -> Option<Value> {
         high_water: if volume.started { observed.record.high_water.get(name).copied() } else { None },
         checked: observed.record.dispute.is_none() && !matches!(volume.intent, Some(Intent::Compare(_))),
         node_selector: &volume.node_selector,
-        avoids: &rebalance::avoided(member.inputs, volume),
+        avoids: &rebalance::places_to_avoid(member.inputs, volume),
         replaces: Running::waiting_for(observed, volume).map(|running| running.name),
         database_bytes: if volume.incarnation > 0 { member.database_bytes() } else { None },
         votes: !member.joins,
         serves: member.serves_from_start(volume) && !member.has_quorum_alone(),
-        checks_revocations: desired.tls() && access::revocations(member.inputs).is_some_and(has_list),
+        checks_revocations: desired.tls()
+            && access::revocations_config_map(member.inputs).is_some_and(has_list),
         is_template: false,
         volume_bytes: volume.bytes(),
         placed: volume.bound,
-        starts_from: backup(member, volume),
+        starts_from: backup_to_start_from(member, volume),
     };
     Some(match observed.internal().next_pods.memory_limits.get(name) {
         Some(admitted) => pods::pod_for_memory_limit(member.desired(), &identity, *admitted),
@@ -200,7 +201,7 @@ fn manifest(member: &Instance, volume: &Volume) -> Option<Value> {
 }
 
 /// The backup from which a member bootstraps the cluster. Once etcd has run on its volume, it has its own data.
-fn backup<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'a StartFrom> {
+fn backup_to_start_from<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'a StartFrom> {
     let Inputs { desired, observed } = member.inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;
     // Several members could restore different backups.
@@ -214,7 +215,7 @@ fn certificates_exist(observed: &Observed, member: &str) -> bool {
 }
 
 /// Adopts a Pod that has lost its owner. Returns whether it is such a one.
-fn adopt(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bool {
+fn adopt_orphaned_pod(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bool {
     let desired = member.inputs.desired;
     let was_ours = pod
         .cluster_uid
@@ -222,18 +223,18 @@ fn adopt(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bool {
         .is_some_and(|uid| *uid == desired.uid || Some(uid) == desired.adopt.as_ref());
     let is_orphan = pod.owner_uid.is_none() && was_ours && !pod.deleting;
     if is_orphan && would_select(member.inputs) {
-        let manifest = pods::adoption(desired, member.name, pod);
+        let manifest = pods::adoption_patch(desired, member.name, pod);
         plan.ensure.push(Ensure::Apply { kind: ObjectKind::Pod, manifest });
     }
     is_orphan
 }
 
-fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
+fn handle_existing_pod(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
     let (desired, name) = (member.inputs.desired, member.name);
-    if adopt(member, pod, plan) {
+    if adopt_orphaned_pod(member, pod, plan) {
         return;
     }
-    if !owns(desired, pod) {
+    if !owns_pod(desired, pod) {
         plan.report(MemberState::PodForeign { name });
         return;
     }
@@ -241,7 +242,7 @@ fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan
         plan.report(MemberState::PodDeleting { name });
         return;
     }
-    label(member, pod, volume, plan);
+    update_labels(member, pod, volume, plan);
     if pod.settings.is_none() {
         plan.ensure.push(Ensure::Annotate {
             pod: name.to_owned(),
@@ -250,7 +251,7 @@ fn existing(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan
             value: mark(desired, pod),
         });
     }
-    if let Some(why) = replaceable(member, pod, volume) {
+    if let Some(why) = delete_if_replaceable(member, pod, volume) {
         plan.step.get_or_insert(why);
     }
 }
@@ -278,7 +279,7 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
 }
 
 /// Plans to delete a Pod that does not serve, if a new one is better.
-fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
+fn delete_if_replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
     let (Inputs { observed, .. }, name) = (member.inputs, member.name);
     let delete = |why: PodDeletion| Some(Step::DeletePod(pod.precondition(name, why)));
     // Until the status names the version of the data, the Pod may be the only sign of it (I-13).
@@ -291,7 +292,7 @@ fn replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<St
         return None;
     }
     let not_restored = pod.lacks_backup.is_some() || pod.failure() == Some(Failure::RestoreFailed);
-    if not_restored && pod.starts_from != backup(member, volume).map(mark_of_backup) {
+    if not_restored && pod.starts_from != backup_to_start_from(member, volume).map(mark_of_backup) {
         return delete(PodDeletion::BackupEdited);
     }
     if pod.lacks_guard {

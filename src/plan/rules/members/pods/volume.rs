@@ -55,7 +55,7 @@ pub(crate) fn usable_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Optio
 
 /// Updates the record on the member's volume: its owner, the member's IDs as soon as the member has reported them,
 /// whether it votes, and the requested size.
-pub(crate) fn record(member: &Instance, volume: &Volume, plan: &mut Plan) {
+pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mut Plan) {
     let (desired, name) = (member.inputs.desired, member.name);
     let reported = if volume.started { None } else { reported_identity(member, plan) };
     // The ID of a new member is recorded at once. If the member is removed before it starts, no other member may use
@@ -64,8 +64,9 @@ pub(crate) fn record(member: &Instance, volume: &Volume, plan: &mut Plan) {
     let started = volume.started || (reported.is_some() && reported == identity);
     let votes = volume.state == VolumeState::Member || member.will_vote(identity);
     let state = if started && votes { VolumeState::Member } else { VolumeState::Joining };
-    let size = size(member.inputs, name, volume, plan);
-    let intent = member.roster.map_or(volume.intent, |roster| replacement::intent(roster, name, volume));
+    let size = size_to_request(member.inputs, name, volume, plan);
+    let intent =
+        member.roster.map_or(volume.intent, |roster| replacement::intent_to_record(roster, name, volume));
     let unchanged = is_labelled(desired, volume)
         && volume.owned == volumes::is_owned(desired, volume)
         && (volume.identity, volume.started) == (identity, started)
@@ -118,16 +119,16 @@ fn reported_identity(member: &Instance, plan: &mut Plan) -> Option<(ClusterId, M
 }
 
 /// The size to request: that of the spec or for a larger quota, if the volume can grow to it.
-fn size(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan) -> String {
+fn size_to_request(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan) -> String {
     let Inputs { desired, observed } = inputs;
     let has = parse_bytes(&volume.requested).unwrap_or(u64::MAX);
     let refused = observed.internal().volumes.get(name).and_then(|details| details.refused_bytes);
     let of_spec_bytes = parse_bytes(&desired.spec.storage.size).unwrap_or(has);
-    let needed = of_spec_bytes.max(quota_growth::needed(inputs).unwrap_or(0));
+    let needed = of_spec_bytes.max(quota_growth::needed_volume_bytes(inputs).unwrap_or(0));
     if refused == Some(has) && needed <= has {
         return size_after_refusal(name, volume, needed, plan);
     }
-    let for_quota = quota_growth::needed(inputs).filter(|bytes| *bytes > has).map(mebibytes);
+    let for_quota = quota_growth::needed_volume_bytes(inputs).filter(|bytes| *bytes > has).map(mebibytes);
     let of_spec = Some(desired.spec.storage.size.clone()).filter(|size| volume.is_smaller_than(size));
     let is_for_quota = for_quota.is_some();
     let larger = |size: &String| parse_bytes(size).unwrap_or_default();

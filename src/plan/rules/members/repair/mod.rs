@@ -29,7 +29,7 @@ use self::messages::{AGAIN, Doubt, Obstacle, common_cause};
 use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
 use crate::facts::canary::has_less;
-use crate::facts::diagnosis::{Diagnosis, Symptom, counts, diagnose, is_urgent};
+use crate::facts::diagnosis::{Diagnosis, Symptom, counts_toward_hourly_limit, diagnose_member, is_urgent};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::Disruption;
 use crate::facts::{rebalance, safety, witnesses};
@@ -43,12 +43,12 @@ use crate::{names, waits};
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.settled() else { return };
     let Inputs { desired, observed } = roster.inputs;
-    if observed.record.is_tie() || witnesses::leaver(roster).is_some() {
+    if observed.record.is_tie() || witnesses::discarded_voter_to_remove(roster).is_some() {
         return;
     }
     let mut found: Vec<Diagnosis> =
-        roster.voters.iter().filter_map(|member| diagnose(roster.inputs, member)).collect();
-    if let Some((member, crowded)) = rebalance::leaver(roster)
+        roster.voters.iter().filter_map(|member| diagnose_member(roster.inputs, member)).collect();
+    if let Some((member, crowded)) = rebalance::member_to_move(roster)
         && !found.iter().any(|one| one.member.id == member.id)
     {
         let (volume, why) = (ReplacementVolume::New, Symptom::SharesPlace(crowded));
@@ -77,7 +77,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     // The replacement of a healthy member waits for those of unhealthy ones.
     if unfinished.clone().any(|replacement| of_it(replacement) || is_urgent(roster, replacement)) {
         if unfinished.clone().any(of_it) {
-            unstall(plan, next.member);
+            clear_stall_of_replaced(plan, next.member);
         }
         return;
     }
@@ -87,15 +87,15 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if next.cause == ReplacementCause::Down && !is_examined {
         return;
     }
-    if let Some(obstacle) = obstacle(roster, next) {
+    if let Some(obstacle) = find_obstacle(roster, next) {
         // With `spec.repair.mode: Manual` the message about the member itself comes first. Otherwise it is the reason
         // why the operator does not replace it.
         let place = if desired.spec.repair.mode == RepairMode::Manual { plan.findings.len() } else { 0 };
         plan.findings.insert(place, obstacle.against(next));
         return;
     }
-    unstall(plan, next.member);
-    let manifest = manifest(roster.inputs, next);
+    clear_stall_of_replaced(plan, next.member);
+    let manifest = replacement_manifest(roster.inputs, next);
     // Many clusters may have the same edit.
     plan.ensure.push(if next.cause == ReplacementCause::StorageEdited {
         Ensure::Move { manifest }
@@ -105,7 +105,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 }
 
 /// Members that are being replaced need no user.
-fn unstall(plan: &mut Plan, member: &Member) {
+fn clear_stall_of_replaced(plan: &mut Plan, member: &Member) {
     for finding in
         plan.findings.iter_mut().filter(|finding| finding.member.as_deref() == Some(member.name.as_str()))
     {
@@ -114,7 +114,7 @@ fn unstall(plan: &mut Plan, member: &Member) {
 }
 
 /// The reason why the member is not replaced now.
-fn obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> {
+fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> {
     let Inputs { desired, observed } = roster.inputs;
     let (member, voters) = (found.member, roster.voters.len());
     let command = format!("kubectl quorate replace {} {}", desired.name, member.name);
@@ -122,11 +122,11 @@ fn obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> 
         return Some(Obstacle::Manual { command });
     }
     let joins_first = found.cause.strategy() == ReplacementStrategy::AddFirst;
-    if joins_first && safety::allows(roster, Disruption::Choice).is_err() {
+    if joins_first && safety::check_disruption(roster, Disruption::Choice).is_err() {
         let is_edit = member.volume.is_some_and(|volume| volume.is_outdated(desired));
         return Some(Obstacle::NotAllHealthy { voters, is_edit });
     }
-    if !joins_first && safety::allows(roster, Disruption::Absence(member)).is_err() {
+    if !joins_first && safety::check_disruption(roster, Disruption::Absence(member)).is_err() {
         return Some(Obstacle::NoQuorum { beside: roster.healthy_beside(member), voters });
     }
     if let Some(failed) = failed_lately(observed, member) {
@@ -141,17 +141,18 @@ fn obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> 
     if member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {
         return Some(Obstacle::RequestsTooMuch { command });
     }
-    if let Some(doubt) = doubt(observed, member) {
+    if let Some(doubt) = why_it_may_still_run(observed, member) {
         return Some(Obstacle::MayVote { doubt, command });
     }
-    if safety::allows(roster, Disruption::OnlyFailure(member)).is_err() {
+    if safety::check_disruption(roster, Disruption::OnlyFailure(member)).is_err() {
         return Some(Obstacle::AnotherDown { voters });
     }
     rate_limit(roster.inputs, command)
 }
 
 fn rate_limit(Inputs { desired, observed }: Inputs, command: String) -> Option<Obstacle<'static>> {
-    let recent = observed.replacements.iter().filter(|replacement| counts(observed, replacement));
+    let recent =
+        observed.replacements.iter().filter(|replacement| counts_toward_hourly_limit(observed, replacement));
     let (recent, most) = (recent.count(), desired.spec.repair.max_per_hour);
     (i32::try_from(recent).unwrap_or(i32::MAX) >= most).then_some(Obstacle::RateLimit {
         recent,
@@ -180,7 +181,7 @@ fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Repl
 
 /// The reason why a member may still run and vote, although its kubelet does not report. The other members know: they
 /// have no connection with a member that has ended.
-fn doubt<'a>(observed: &'a Observed, member: &Member) -> Option<Doubt<'a>> {
+fn why_it_may_still_run<'a>(observed: &'a Observed, member: &Member) -> Option<Doubt<'a>> {
     observed.out_of_sight.contains(&member.name).then_some(())?;
     let others = || observed.peers.iter().filter(|(name, _)| **name != member.name);
     let reaches = |peers: &Result<BTreeSet<MemberId>, String>| {
@@ -195,7 +196,7 @@ fn doubt<'a>(observed: &'a Observed, member: &Member) -> Option<Doubt<'a>> {
     Some(Doubt::NoMetrics(others().find_map(|(_, peers)| peers.as_ref().err()).map(String::as_str)))
 }
 
-fn manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
+fn replacement_manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
     let Inputs { desired, observed } = inputs;
     let name = &found.member.name;
     let incarnation = found.member.volume.map_or(0, |volume| volume.incarnation);

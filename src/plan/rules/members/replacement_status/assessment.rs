@@ -69,12 +69,12 @@ impl Assessment {
     /// An event if the phase has changed.
     pub(super) fn note(&self, replacement: &Replacement) -> Option<(Reason, String)> {
         (self.phase != replacement.phase() || replacement.status.phase.is_none())
-            .then(|| (reason(self.phase), format!("{}: {}", replacement.name, self.message)))
+            .then(|| (reason_for_phase(self.phase), format!("{}: {}", replacement.name, self.message)))
             .filter(|(reason, _)| *reason != Reason::ReplacementPending)
     }
 }
 
-fn reason(phase: Phase) -> Reason {
+fn reason_for_phase(phase: Phase) -> Reason {
     match phase {
         Phase::Pending => Reason::ReplacementPending,
         Phase::Running => Reason::Replacing,
@@ -131,17 +131,21 @@ pub(crate) fn new_status(
             last.finished_at = Some(time.clone());
         }
     }
-    status.conditions =
-        condition::set(&replacement.status.conditions, &statements(assessment), replacement.generation, now);
+    status.conditions = condition::set(
+        &replacement.status.conditions,
+        &kstatus_conditions(assessment),
+        replacement.generation,
+        now,
+    );
     status
 }
 
 /// The conditions for kstatus: InProgress, then Current or Failed.
-fn statements(assessment: &Assessment) -> Vec<Statement> {
+fn kstatus_conditions(assessment: &Assessment) -> Vec<Statement> {
     let statement = |type_, status| Statement {
         type_,
         status,
-        reason: reason(assessment.phase),
+        reason: reason_for_phase(assessment.phase),
         message: assessment.message.clone(),
     };
     match assessment.phase {

@@ -19,20 +19,20 @@ use quorate_api::replacement::{EtcdMemberReplacementStatus, Phase, ReplacementVo
 
 use self::assessment::{Assessment, new_status};
 use self::messages::{Outcome, Rejection, Wait};
-use self::preflight::{consider, is_left_to_a_user};
-use self::progress::{new_member, progress, votes};
+use self::preflight::{assess_pending, is_left_to_a_user};
+use self::progress::{assess_running, new_member, new_member_votes};
 use crate::actions::finding::Finding;
 use crate::actions::{Draft, Plan, StatusUpdate};
 use crate::cluster::Cluster;
-use crate::facts::diagnosis::{counts, is_urgent};
-use crate::facts::replacement::{How, Running, is_one_of_several, named};
+use crate::facts::diagnosis::{counts_toward_hourly_limit, is_urgent};
+use crate::facts::replacement::{How, Running, find_named_member, is_one_of_several};
 use crate::facts::roster::Roster;
 use crate::mode::Work;
 use crate::observed::replacement::Replacement;
 use crate::observed::{Inputs, Observed};
 
 /// Number of finished repairs that are kept.
-const KEPT: usize = 10;
+const MAX_KEPT_REPAIRS: usize = 10;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
@@ -56,12 +56,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             Phase::Running if roster.is_some_and(|roster| is_one_of_several(roster)) => {
                 Assessment::pending(Wait::CommonCause)
             }
-            Phase::Running => progress(inputs, roster, replacement, deferred),
+            Phase::Running => assess_running(inputs, roster, replacement, deferred),
             Phase::Pending => Assessment {
                 member: roster
-                    .and_then(|roster| named(roster, replacement).ok())
+                    .and_then(|roster| find_named_member(roster, replacement).ok())
                     .map(|member| (member.name.clone(), member.id)),
-                ..consider(inputs, roster, replacement, busy, deferred)
+                ..assess_pending(inputs, roster, replacement, busy, deferred)
                     .unwrap_or_else(|why| Assessment::refused(replacement, &why))
             },
             Phase::Complete | Phase::Rejected | Phase::Failed => continue,
@@ -77,7 +77,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             });
         }
     }
-    forget(observed, plan);
+    delete_old_repairs(observed, plan);
     if let Some(Running { name, object, .. }) =
         Running::of(observed).filter(|_| cluster.permits(Work::Health))
     {
@@ -88,14 +88,15 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 }
 
 /// Deletes finished repairs. The newest are kept for users, and all that count for `maxPerHour`.
-fn forget(observed: &Observed, plan: &mut Plan) {
+fn delete_old_repairs(observed: &Observed, plan: &mut Plan) {
     let over = observed
         .replacements
         .iter()
         .filter(|replacement| replacement.cause.is_repair() && replacement.phase().is_over());
     let over: Vec<&Replacement> = over.filter(|replacement| !replacement.deleting).collect();
-    let old = over.len().saturating_sub(KEPT);
-    let old = over.into_iter().take(old).filter(|replacement| !counts(observed, replacement));
+    let old = over.len().saturating_sub(MAX_KEPT_REPAIRS);
+    let old =
+        over.into_iter().take(old).filter(|replacement| !counts_toward_hourly_limit(observed, replacement));
     plan.forgotten.extend(old.map(|replacement| replacement.name.clone()));
 }
 
@@ -111,14 +112,14 @@ fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacemen
             How::SameVolume => other.spec.volume == ReplacementVolume::Keep,
             How::AddFirst => false,
         };
-        let can_start = named(roster, other).is_ok_and(|member| {
+        let can_start = find_named_member(roster, other).is_ok_and(|member| {
             let is_covered = member.id == running.id && does_as_much;
             !is_covered && !is_left_to_a_user(roster, other, member)
         });
         is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting && can_start
     };
     let new = new_member(roster, &running);
-    let votes = votes(roster, &running, new.as_deref());
+    let votes = new_member_votes(roster, &running, new.as_deref());
     let begun = running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
     !is_urgent(roster, replacement) && observed.replacements.iter().any(waits) && !begun
 }

@@ -9,7 +9,7 @@ use super::assessment::{Assessment, Resolved, has_usable_volume};
 use super::messages::{Accepted, NoNode, Outcome, Rejection, Wait};
 use crate::facts::diagnosis;
 use crate::facts::diagnosis::is_superseded;
-use crate::facts::replacement::{NotNamed, is_another_bad, named};
+use crate::facts::replacement::{NotNamed, find_named_member, is_another_bad};
 use crate::facts::roster::{Member, Roster};
 use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::{Inputs, Observed};
@@ -17,9 +17,9 @@ use crate::observed::{Inputs, Observed};
 /// Space that a volume needs in addition to twice the database: for the log, and for a snapshot that is being received.
 const SPARE_BYTES: u64 = 512 * 1024 * 1024;
 /// A member that has not answered for this time is down, even if its Pod is ready.
-const CLEAR: SignedDuration = SignedDuration::from_secs(30);
+const DOWN_AFTER_SILENCE: SignedDuration = SignedDuration::from_secs(30);
 /// How long a new repair waits for its member's failure to be reported again.
-const CONFIRMATION: SignedDuration = SignedDuration::from_secs(30);
+const CONFIRMATION_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Whether a repair waits, because another member has bad data, too.
 pub(crate) fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member) -> bool {
@@ -28,7 +28,7 @@ pub(crate) fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, memb
 }
 
 /// Decides whether a pending replacement starts now.
-pub(crate) fn consider(
+pub(crate) fn assess_pending(
     inputs: Inputs,
     roster: Option<&Roster>,
     replacement: &Replacement,
@@ -45,7 +45,7 @@ pub(crate) fn consider(
     let Some(roster) = roster.filter(|roster| roster.has_quorum() && roster.unknown_ids.is_empty()) else {
         return Ok(Assessment::pending(Wait::NoQuorum { cluster: &desired.name }));
     };
-    let member = match (named(roster, replacement), replacement.member_id()) {
+    let member = match (find_named_member(roster, replacement), replacement.member_id()) {
         (Err(NotNamed::NotAMember { .. }), Some(id)) => return Ok(already_gone(replacement, id, busy)),
         (found, _) => found.map_err(Rejection::Member)?,
     };
@@ -80,7 +80,7 @@ pub(crate) fn consider(
     let refused = |why: Rejection| {
         if waits { Ok(Assessment::pending(Wait::Preflight(&why))) } else { Err(why) }
     };
-    preflight(roster, replacement, member).or_else(refused)
+    run_preflight_checks(roster, replacement, member).or_else(refused)
 }
 
 /// A user's replacement ends only after the running one, which may be adding the successor. A repair ends at once, because the
@@ -106,19 +106,24 @@ fn may_fail_again(observed: &Observed, member: &Member, replacement: &Replacemen
     replacement.cause == ReplacementCause::BadData
         && !member.healthy
         && member.pod.is_some_and(|pod| !pod.deleting)
-        && observed.now.duration_since(replacement.created) < CONFIRMATION
+        && observed.now.duration_since(replacement.created) < CONFIRMATION_TIMEOUT
 }
 
 /// Whether a member has only just stopped answering, although its Pod is ready.
 fn is_late(observed: &Observed, member: &Member) -> bool {
-    let lately = member.unhealthy_since.is_none_or(|since| observed.now.duration_since(since) < CLEAR);
+    let lately =
+        member.unhealthy_since.is_none_or(|since| observed.now.duration_since(since) < DOWN_AFTER_SILENCE);
     !member.healthy && lately && member.pod.is_some_and(|pod| pod.ready && !pod.deleting)
 }
 
-fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Result<Assessment, Rejection> {
+fn run_preflight_checks(
+    roster: &Roster,
+    replacement: &Replacement,
+    member: &Member,
+) -> Result<Assessment, Rejection> {
     let observed = roster.inputs.observed;
     let name = &member.name;
-    let (strategy, mut volume) = resolve(replacement, member);
+    let (strategy, mut volume) = resolve_defaults(replacement, member);
     if replacement.cause.is_repair() && !has_usable_volume(roster.inputs, name) {
         volume = ReplacementVolume::New;
     }
@@ -134,7 +139,7 @@ fn preflight(roster: &Roster, replacement: &Replacement, member: &Member) -> Res
         Some(no_node) if !joins_first => return Err(Rejection::NoNode(no_node)),
         no_node => no_node,
     };
-    storage(roster, replacement)?;
+    check_storage(roster, replacement)?;
     let why = replacement.why.as_deref();
     let accepted = Accepted { name, why, strategy, volume, beside, others: voters - 1, no_node };
     let mut assessment = Assessment::new(Phase::Running, "Preflight", accepted);
@@ -150,7 +155,7 @@ fn missing_node(observed: &Observed, replacement: &Replacement) -> Option<NoNode
 }
 
 /// Determines order and volume if the replacement does not set them.
-fn resolve(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, ReplacementVolume) {
+fn resolve_defaults(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, ReplacementVolume) {
     let spec = &replacement.spec;
     let strategy = spec.strategy.resolve(member.healthy, spec.volume);
     let can_be_kept = member.has_bad_data()
@@ -166,7 +171,7 @@ fn resolve(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, 
 }
 
 /// Checks that the storage class of the new volume exists, and that the data fit into it.
-fn storage(roster: &Roster, replacement: &Replacement) -> Result<(), Rejection> {
+fn check_storage(roster: &Roster, replacement: &Replacement) -> Result<(), Rejection> {
     let Inputs { desired, observed } = roster.inputs;
     let Some(storage) = &replacement.spec.storage else { return Ok(()) };
     if let Some(class) =

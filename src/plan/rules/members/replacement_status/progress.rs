@@ -18,7 +18,7 @@ use crate::observed::{Inputs, Observed};
 const TIME_LIMIT: SignedDuration = SignedDuration::from_hours(1);
 
 /// The progress of a running replacement.
-pub(crate) fn progress(
+pub(crate) fn assess_running(
     inputs: Inputs,
     roster: Option<&Roster>,
     replacement: &Replacement,
@@ -31,7 +31,7 @@ pub(crate) fn progress(
         return Assessment::new(Phase::Running, known_step(&step), Progress::Interrupted(until));
     };
     let new = new_member(roster, &running);
-    let mut assessment = at(roster, &running, new.as_deref());
+    let mut assessment = assess_current_phase(roster, &running, new.as_deref());
     assessment.new_member = new;
     if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| assessment.phase == Phase::Running) {
         assessment.strategy = Some(ReplacementStrategy::RemoveFirst);
@@ -47,8 +47,8 @@ pub(crate) fn progress(
         assessment.volume = Some(ReplacementVolume::New);
         let why = if held { Progress::VolumeHeld(running.name) } else { Progress::VolumeGone(running.name) };
         assessment.message = why.to_string();
-    } else if assessment.phase == Phase::Running && overdue(observed, replacement) {
-        late(roster, &running, &mut assessment);
+    } else if assessment.phase == Phase::Running && is_overdue(observed, replacement) {
+        handle_timeout(roster, &running, &mut assessment);
     }
     assessment
 }
@@ -90,16 +90,16 @@ pub(crate) fn new_member(roster: &Roster, replacement: &Running) -> Option<Strin
 }
 
 /// Whether the new member already votes. If the volume is used again, it has the name of the old one.
-pub(crate) fn votes(roster: &Roster, replacement: &Running, new: Option<&str>) -> bool {
+pub(crate) fn new_member_votes(roster: &Roster, replacement: &Running, new: Option<&str>) -> bool {
     new.is_some_and(|new| {
         roster.voters.iter().any(|member| member.name == new && member.id != replacement.id)
     })
 }
 
-fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
+fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
     let Inputs { desired, observed } = roster.inputs;
     let old = replacement.member(roster);
-    let votes = votes(roster, replacement, new);
+    let votes = new_member_votes(roster, replacement, new);
     let voters = roster.voters.len();
     let whole = voters >= desired.replicas;
     let name = replacement.name;
@@ -124,7 +124,7 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
     if let Some(old) = old.filter(|_| replacement.how != How::AddFirst || votes) {
         // A new member that votes already is one voter more than the list will have.
         let list = if replacement.how == How::AddFirst { voters - 1 } else { voters };
-        if let Err(why) = safety::allows(roster, Disruption::Leave { member: old, list }) {
+        if let Err(why) = safety::check_disruption(roster, Disruption::Leave { member: old, list }) {
             return running("RemoveOld", Progress::Stays(name, why));
         }
         if replacement.how == How::SameVolume && observed.pods.contains_key(name) {
@@ -171,7 +171,7 @@ fn at(roster: &Roster, replacement: &Running, new: Option<&str>) -> Assessment {
     assessment
 }
 
-fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
+fn is_overdue(observed: &Observed, replacement: &Replacement) -> bool {
     let limit = duration_or(&replacement.spec.time_limit, TIME_LIMIT);
     let begun: Option<Timestamp> = replacement.status.started_at.as_ref().and_then(|at| at.parse().ok());
     // The time starts at the creation of the replacement at the earliest, even if the clock of an earlier operator was
@@ -180,7 +180,7 @@ fn overdue(observed: &Observed, replacement: &Replacement) -> bool {
 }
 
 /// After the time limit the replacement is undone while that is possible; otherwise it continues with another volume.
-fn late(roster: &Roster, replacement: &Running, assessment: &mut Assessment) {
+fn handle_timeout(roster: &Roster, replacement: &Running, assessment: &mut Assessment) {
     let timeout = if replacement.member(roster).is_some() {
         assessment.phase = Phase::Failed;
         Timeout::Undone(replacement.name)

@@ -11,7 +11,7 @@ use crate::manifests::owner;
 use crate::observed::Inputs;
 
 /// Adds the owners that the Secret lacks.
-pub(crate) fn missing(Inputs { desired, observed }: Inputs) -> Option<Ensure> {
+pub(crate) fn add_missing_owners(Inputs { desired, observed }: Inputs) -> Option<Ensure> {
     let owners = observed.credentials.owners.as_ref()?;
     let is_kept = desired.spec.storage.on_delete == OnDelete::Retain && observed.record.cluster_id.is_some();
     let has = |uid: &str| owners.references.iter().any(|owner| owner.uid == uid);

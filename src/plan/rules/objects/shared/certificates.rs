@@ -9,7 +9,7 @@ use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
 use crate::facts::loaded_files::with_other_peer_ca;
-use crate::facts::owned::owns;
+use crate::facts::owned::owns_pod;
 use crate::kind::ObjectKind;
 use crate::mode::Work;
 use crate::names;
@@ -21,7 +21,7 @@ use crate::tls::rotation;
 
 /// Plans the certificates. The CAs are created once, before anything trusts them, and later replaced in stages;
 /// leaf certificates are renewed as often as needed. Returns the certificates that clients must trust.
-pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String> {
+pub(super) fn plan_certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String> {
     let inputs = cluster.inputs;
     let Inputs { desired, observed } = inputs;
     let secret = names::authority(&desired.name);
@@ -30,14 +30,14 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
     }
     let gains_tls =
         desired.gains_tls() && observed.pods.values().all(|pod| pod.peer_ports == PeerPorts::Single);
-    let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns(desired, pod);
+    let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns_pod(desired, pod);
     match &observed.credentials.authority {
         SecretState::Usable(_) if ca_owners::may_be_collected(inputs) => {
-            plan.ensure.extend(ca_owners::missing(inputs));
+            plan.ensure.extend(ca_owners::add_missing_owners(inputs));
             None
         }
         SecretState::Usable(authority) => {
-            leafs(inputs, plan);
+            plan_leaf_certificates(inputs, plan);
             if let Some((kept, why)) = kept_ca_problem(inputs, Some(&authority.client.pair.certificate)) {
                 plan.report(TlsProblem::KeptCaDiffers { kept, why, secret: &secret });
             }
@@ -45,7 +45,9 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
 
             let change = rotation::due(desired, &observed.credentials, &members)
                 .filter(|_| cluster.permits(Work::CaRotation));
-            plan.ensure.extend(change.map(Ensure::ChangeAuthority).or_else(|| ca_owners::missing(inputs)));
+            plan.ensure.extend(
+                change.map(Ensure::ChangeAuthority).or_else(|| ca_owners::add_missing_owners(inputs)),
+            );
             Some(authority.client.trust(authority.stage))
         }
         SecretState::Damaged(why) => {
@@ -65,7 +67,7 @@ pub(super) fn certificates(cluster: &Cluster, plan: &mut Plan) -> Option<String>
                 return None;
             }
             plan.ensure.push(Ensure::Authority);
-            leafs(inputs, plan);
+            plan_leaf_certificates(inputs, plan);
             None
         }
         // Pods of a deleted EtcdCluster of this name end later than its Secrets.
@@ -93,7 +95,7 @@ fn kept_ca_problem<'a>(inputs: Inputs<'a>, present: Option<&str>) -> Option<(&'a
     Some((&inputs.desired.spec.tls.ca_secret_ref.as_ref()?.name, why))
 }
 
-fn leafs(inputs: Inputs, plan: &mut Plan) {
+fn plan_leaf_certificates(inputs: Inputs, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     for leaf in wanted(desired, &holders(desired, &observed.record, &observed.volumes)) {
         if observed.taken.contains_key(&(ObjectKind::Secret, leaf.secret.clone())) {
@@ -115,7 +117,7 @@ pub(crate) fn refresh_in_pods(cluster: &Cluster, plan: &mut Draft) {
         else {
             continue;
         };
-        let ours = owns(desired, pod) && !pod.deleting;
+        let ours = owns_pod(desired, pod) && !pod.deleting;
         let annotated = pod.certificates.as_ref() == Some(&stored.version);
         let older = pod.created.is_some_and(|created| created < stored.issued);
         if ours && !annotated && older {

@@ -4,14 +4,14 @@ mod ca_owners;
 pub(crate) mod certificates;
 mod user_cas;
 
-use self::certificates::{certificates, secret_problem, unknown_ca};
+use self::certificates::{plan_certificates, secret_problem, unknown_ca};
 use self::user_cas::{ca_problems, note_loaded_files};
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::budget;
 use crate::manifests::network;
 use crate::observed::Inputs;
-use crate::steps::objects::{taken_names, want};
+use crate::steps::objects::{ensure_object, taken_names};
 use crate::tls::pem;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -26,14 +26,14 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         plan.report_all(unknown_ca(inputs));
         observed.credentials.trust.clone().filter(|trust| pem::is_loadable(trust.as_bytes()))
     } else if desired.tls() {
-        certificates(cluster, plan)
+        plan_certificates(cluster, plan)
     } else {
         None
     };
     plan.findings.extend(taken_names(inputs));
-    for (kind, manifest) in network::all(inputs, &budget::wanted(inputs, roster), trust.as_deref()) {
+    for (kind, manifest) in network::all(inputs, &budget::wanted_budget(inputs, roster), trust.as_deref()) {
         let (planned, removal) = (plan.ensure.len(), network::without_former_keys(observed, kind, &manifest));
-        want(observed, kind, manifest, plan);
+        ensure_object(observed, kind, manifest, plan);
         // The patch names the resourceVersion, which an apply would change.
         if plan.ensure.len() == planned {
             plan.ensure.extend(removal.map(|manifest| Ensure::Apply { kind, manifest }));

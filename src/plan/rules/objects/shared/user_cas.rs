@@ -12,7 +12,7 @@ use crate::facts::loaded_files::{
     awaiting_renewed_ca, cuts_off_after_restart, refused_after_restart, started_before_their_ca,
     with_expired_peer_ca,
 };
-use crate::facts::owned::owns;
+use crate::facts::owned::owns_pod;
 use crate::names;
 use crate::observed::Inputs;
 use crate::tls::chains::Chain;
@@ -24,7 +24,7 @@ pub(super) fn note_loaded_files(Inputs { desired, observed }: Inputs<'_>) -> Vec
     let files = &observed.internal().files;
     let Some(in_secrets) = &files.in_secrets else { return Vec::new() };
     let mut notes = Vec::new();
-    for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns(desired, pod) && !pod.deleting) {
+    for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod) && !pod.deleting) {
         let before = files.loaded.get(name);
         let note = LoadedFiles::updated(before, in_secrets, pod.running_since, observed.now);
         if before != Some(&note) {
