@@ -76,7 +76,7 @@ fn snapshots(folder: &Path) -> usize {
     names(folder).iter().filter(|name| name.ends_with(".json")).count()
 }
 
-/// The last revision in the folder's files with changes.
+/// The last revision in the directory's files with changes.
 fn kept(folder: &Path) -> i64 {
     // The time comes after it.
     let end = |name: &String| name.strip_suffix(".log")?.rsplit('-').nth(1)?.parse().ok();
@@ -124,7 +124,7 @@ fn run(mut command: Command) -> f64 {
     begun.elapsed().as_secs_f64()
 }
 
-/// `quorate backup save` against `etcdctl snapshot save`, and what writers feel of them. It leaves `ours.db` in the folder.
+/// `quorate backup save` against `etcdctl snapshot save`, and what writers feel of them. It leaves `ours.db` in the directory.
 async fn saves(plan: &Plan, folder: &Path, table: &mut Table) {
     let etcd = filled(Settings::of(MINOR).members(3), plan).await;
     let urls = [0, 1, 2].map(|member| etcd.url(etcd.address(member)));
@@ -158,7 +158,7 @@ async fn saves(plan: &Plan, folder: &Path, table: &mut Table) {
     table.compare("p99 of puts during it, against a backup by `etcdctl`, ms", &against_theirs, MEANWHILE);
 }
 
-/// From a backup in a folder to a member that serves it. Both sides copy it first, as from a store.
+/// From a backup in a directory to a member that serves it. Both sides copy it first, as from a store.
 async fn restores(plan: &Plan, folder: &Path, table: &mut Table) {
     let mut etcd = Etcd::start(Settings::of(MINOR).durable().flag("quota-backend-bytes", 8_u64 << 30)).await;
     let mut serves = async |copy: Command, flags: &[&str]| {
@@ -180,7 +180,7 @@ async fn restores(plan: &Plan, folder: &Path, table: &mut Table) {
     table.compare("from that backup to a member that serves, s", &runs, TOOLS);
 }
 
-/// When each revision was the last one in the folder, until it has so many more.
+/// When each revision was the last one in the directory, until it has so many more.
 async fn looks(folder: std::path::PathBuf, more: u32) -> Vec<(i64, Instant)> {
     let (mut seen, end) = (vec![(kept(&folder), Instant::now())], kept(&folder) + i64::from(more));
     while let Some((_, at)) = seen.last().filter(|(last, _)| *last < end) {

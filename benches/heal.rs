@@ -357,7 +357,7 @@ impl<'a> Patient<'a> {
         found.unwrap()
     }
 
-    /// The folder on this machine that holds a member's volume.
+    /// The directory on this machine that holds a member's volume.
     async fn volume(&self, member: &str) -> PathBuf {
         let claim: PersistentVolumeClaim = self.api().get(member).await.unwrap();
         let name = claim.spec.and_then(|spec| spec.volume_name).unwrap();

@@ -1,4 +1,4 @@
-//! `cargo bench --bench restore [-- small]`: backups, restores and a drill of 4 GiB, and of a tenth of that, with a real S3 server on
+//! `cargo bench --bench restore [-- small]`: backups, restores and a restore test of 4 GiB, and of a tenth of that, with a real S3 server on
 //! loopback. It needs `weed` (seaweedfs), `curl` and GNU `time` on the PATH, and 40 GiB in the temporary directory. The results go to
 //! benches/results.md; `small` only tests the bench itself.
 

@@ -129,7 +129,7 @@ impl Bench {
         begun.elapsed().as_secs_f64()
     }
 
-    /// Deletes each Pod when the one before is ready again: no check, no trial, and no client that its etcd waits for.
+    /// Deletes each Pod when the one before is ready again: no check, no canary Pod, and no client that its etcd waits for.
     async fn bare(&self, name: &str) -> f64 {
         let api: Api<Pod> = Api::namespaced(self.client.clone(), NAMESPACE);
         let begun = Instant::now();

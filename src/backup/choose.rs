@@ -1,4 +1,4 @@
-//! Answers which state a user means, for every command, EtcdRestore, `startFrom` and drill.
+//! Answers which state a user means, for every command, EtcdRestore, `startFrom` and restore test.
 //!
 //! **Invariants:**
 //! - The answer is a snapshot's file and a revision. Asked for these two, the store gives the same state for ever, or none.

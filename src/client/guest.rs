@@ -7,7 +7,7 @@ use etcd_client::GetOptions;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::flags::{CLIENT_PORT, GATEWAY_PORT};
 use quorate_etcd::metrics::{Metrics, QUOTA, ROUND_TRIP};
-use quorate_etcd::survey::{GuestMetrics, Inspection, Silence, Tokens};
+use quorate_etcd::survey::{GuestMetrics, Inspection, NoAnswer, Tokens};
 
 use crate::auth::is_on;
 use crate::connect::Dialer;
@@ -32,7 +32,7 @@ pub async fn command_line(address: &Address, identity: Option<&ClientIdentity>) 
 pub(crate) async fn read_metrics(
     address: &Address,
     identity: Option<&ClientIdentity>,
-) -> Result<GuestMetrics, Silence> {
+) -> Result<GuestMetrics, NoAnswer> {
     Ok(parse(&String::from_utf8_lossy(&read_http(address, identity, "/metrics").await?)))
 }
 
@@ -42,7 +42,7 @@ async fn read_http(
     address: &Address,
     identity: Option<&ClientIdentity>,
     path: &str,
-) -> Result<Vec<u8>, Silence> {
+) -> Result<Vec<u8>, NoAnswer> {
     let page = read_from(address, identity, path).await;
     let (Err(_), Some(host)) = (&page, address.dial.strip_suffix(&format!(":{CLIENT_PORT}"))) else {
         return page;
@@ -63,7 +63,7 @@ pub(crate) async fn inspect_guest(
     address: &Address,
     dialer: &Dialer,
     (key, uid): (String, String),
-) -> Result<Inspection, Silence> {
+) -> Result<Inspection, NoAnswer> {
     let asked = async {
         let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
         let failed = |error| error_message(&error);

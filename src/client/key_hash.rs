@@ -9,7 +9,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::read_limits::{LargestEntries, ReadLimits};
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 
 use crate::connect::Dialer;
 use crate::error::{chain, error_message};
@@ -33,7 +33,7 @@ pub async fn hash_keys(
     member: Option<MemberId>,
     largest: Option<&LargestEntries>,
     deadline: Duration,
-) -> Result<KeyHash, Silence> {
+) -> Result<KeyHash, NoAnswer> {
     let hash = async {
         let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
         let used_bytes = status_of(&mut client, member).await?.raft_used_db_size().unsigned_abs();
@@ -57,7 +57,7 @@ pub async fn hash_keys(
 pub(crate) async fn status_of(
     client: &mut Client,
     member: Option<MemberId>,
-) -> Result<StatusResponse, Silence> {
+) -> Result<StatusResponse, NoAnswer> {
     let status = client.status().await.map_err(|error| error_message(&error))?;
     if member.is_some_and(|member| status.header().is_none_or(|header| header.member_id() != member.0)) {
         return Err("its address leads to another member".to_owned());

@@ -13,7 +13,7 @@ use quorate_etcd::hash::{
 };
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::progress::Progress;
-use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
+use quorate_etcd::survey::{Alarm, GuestMetrics, Inspection, ListedMember, NoAnswer, Peers, Survey};
 use quorate_etcd::tls_failure::TlsFailure;
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -98,7 +98,7 @@ impl Members for Dialled {
         member: Address,
         identity: Option<ClientIdentity>,
         revision: i64,
-    ) -> Asked<'_, Result<KeyHash, Silence>> {
+    ) -> Asked<'_, Result<KeyHash, NoAnswer>> {
         Box::pin(
             async move { comparable_hash(&member, &self.dialer(identity), revision, HASH_DEADLINE).await },
         )
@@ -109,7 +109,7 @@ impl Members for Dialled {
         member: Address,
         identity: Option<ClientIdentity>,
         revision: i64,
-    ) -> Asked<'_, Result<KeyHash, Silence>> {
+    ) -> Asked<'_, Result<KeyHash, NoAnswer>> {
         Box::pin(async move {
             let _turn = wait_for_turn(1, true).await;
             hash_keys(&member, &self.dialer(identity), revision, None, None, LONG_DEADLINE).await
@@ -121,7 +121,7 @@ impl Members for Dialled {
         members: Participants,
         identity: Option<ClientIdentity>,
         depth: Depth,
-    ) -> Asked<'_, Result<Compared, Silence>> {
+    ) -> Asked<'_, Result<Compared, NoAnswer>> {
         self.resume_comparison(members, identity, depth, Progress::default())
     }
 
@@ -131,7 +131,7 @@ impl Members for Dialled {
         identity: Option<ClientIdentity>,
         depth: Depth,
         progress: Progress,
-    ) -> Asked<'_, Result<Compared, Silence>> {
+    ) -> Asked<'_, Result<Compared, NoAnswer>> {
         Box::pin(async move {
             let compared = compare(&members, &self.dialer(identity), depth, &progress).await;
             compared.map_err(|error| error.message(|id| name_of(members.get(&id)?)))
@@ -143,7 +143,7 @@ impl Members for Dialled {
         members: BTreeMap<MemberId, WithCredentials>,
         revision: i64,
         progress: Progress,
-    ) -> Asked<'_, Result<Option<Hashes>, Silence>> {
+    ) -> Asked<'_, Result<Option<Hashes>, NoAnswer>> {
         let with_dialer = |(id, WithCredentials { participant, identity, login })| {
             (id, (participant, self.logged_in(login.or(self.login.clone())).dialer(identity)))
         };
@@ -163,7 +163,7 @@ impl Members for Dialled {
         voters: Participants,
         identity: Option<ClientIdentity>,
         seen: Option<i64>,
-    ) -> Asked<'_, Result<Option<CompactionHashes>, Silence>> {
+    ) -> Asked<'_, Result<Option<CompactionHashes>, NoAnswer>> {
         Box::pin(async move {
             let hashes = compaction_hashes(&voters, &self.dialer(identity), seen).await;
             hashes.map_err(|error| error.message(|id| name_of(voters.get(&id)?)))
@@ -174,7 +174,7 @@ impl Members for Dialled {
         &self,
         member: Address,
         identity: Option<ClientIdentity>,
-    ) -> Asked<'_, Result<(), Silence>> {
+    ) -> Asked<'_, Result<(), NoAnswer>> {
         Box::pin(async move {
             let mut client = self.dialer(identity).connect(&member).await.map_err(|error| chain(&error))?;
             match tokio::time::timeout(LONG_DEADLINE, client.defragment()).await {
@@ -188,7 +188,7 @@ impl Members for Dialled {
         Box::pin(async move { metrics(&member).await.ok()?.copies() })
     }
 
-    fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>> {
+    fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, NoAnswer>> {
         Box::pin(async move { listen_for_members(&leader, within).await })
     }
 
@@ -212,7 +212,7 @@ impl Members for Dialled {
         &self,
         member: Address,
         identity: Option<ClientIdentity>,
-    ) -> Asked<'_, Result<GuestMetrics, Silence>> {
+    ) -> Asked<'_, Result<GuestMetrics, NoAnswer>> {
         Box::pin(async move { guest::read_metrics(&member, identity.as_ref()).await })
     }
 
@@ -221,7 +221,7 @@ impl Members for Dialled {
         member: Address,
         identity: Option<ClientIdentity>,
         object: (String, String),
-    ) -> Asked<'_, Result<Inspection, Silence>> {
+    ) -> Asked<'_, Result<Inspection, NoAnswer>> {
         Box::pin(async move { guest::inspect_guest(&member, &self.dialer(identity), object).await })
     }
 

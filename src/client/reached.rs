@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::Address;
-use quorate_etcd::survey::{Answer, Silence, Survey};
+use quorate_etcd::survey::{Answer, NoAnswer, Survey};
 
 use crate::connect::Dialer;
 use crate::survey::survey;
@@ -55,7 +55,7 @@ impl Reached {
     }
 
     fn no_quorum(&self) -> NoQuorum {
-        let state = |(name, answer): (&String, &Result<Answer, Silence>)| match answer {
+        let state = |(name, answer): (&String, &Result<Answer, NoAnswer>)| match answer {
             Ok(_) if self.discarded.contains(name) => format!("{name} has wrong data"),
             Ok(_) => format!("{name} has no quorum"),
             Err(silence) => format!("{name}: {silence}"),

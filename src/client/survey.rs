@@ -11,7 +11,7 @@ use quorate_etcd::address::Address;
 use quorate_etcd::flags::METRICS_PORT;
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::metrics::Metrics;
-use quorate_etcd::survey::{Alarm, Answer, ListedMember, Peers, QuorumAnswer, Silence, Survey};
+use quorate_etcd::survey::{Alarm, Answer, ListedMember, NoAnswer, Peers, QuorumAnswer, Survey};
 use quorate_etcd::version::Minor;
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -39,16 +39,16 @@ pub async fn survey(members: BTreeMap<String, Address>, dialer: &Dialer) -> Surv
     join_all(questions).await.into_iter().collect()
 }
 
-pub(crate) async fn survey_one(address: &Address, dialer: &Dialer) -> Result<Answer, Silence> {
+pub(crate) async fn survey_one(address: &Address, dialer: &Dialer) -> Result<Answer, NoAnswer> {
     tokio::time::timeout(DEADLINE, ask_member(address, dialer)).await.unwrap_or_else(|_| Err(no_answer()))
 }
 
 /// The error of a member that has let the deadline pass.
-pub fn no_answer() -> Silence {
+pub fn no_answer() -> NoAnswer {
     format!("no answer within {}s", DEADLINE.as_secs())
 }
 
-async fn ask_member(address: &Address, dialer: &Dialer) -> Result<Answer, Silence> {
+async fn ask_member(address: &Address, dialer: &Dialer) -> Result<Answer, NoAnswer> {
     let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
     let status = client.status().await.map_err(|error| error_message(&error))?;
     let header = status.header().ok_or("a status without a header")?;
@@ -80,7 +80,7 @@ pub async fn hashes(
     members: BTreeMap<String, Address>,
     dialer: &Dialer,
     revision: i64,
-) -> BTreeMap<String, Result<KeyHash, Silence>> {
+) -> BTreeMap<String, Result<KeyHash, NoAnswer>> {
     let answers = survey(members.clone(), dialer).await;
     if answers.values().flatten().any(Answer::is_large) {
         let read = async |(name, address)| {
@@ -113,7 +113,7 @@ pub(crate) async fn comparable_hash(
     dialer: &Dialer,
     revision: i64,
     deadline: Duration,
-) -> Result<KeyHash, Silence> {
+) -> Result<KeyHash, NoAnswer> {
     let found = hash(address, dialer, revision, None, deadline).await?;
     if found.compact_revision <= 0 {
         return Ok(found);
@@ -137,7 +137,7 @@ pub async fn hash(
     revision: i64,
     member: Option<MemberId>,
     deadline: Duration,
-) -> Result<KeyHash, Silence> {
+) -> Result<KeyHash, NoAnswer> {
     let answer = tokio::time::timeout(deadline, ask_hash(address, dialer, revision, member)).await;
     answer.unwrap_or_else(|_| Err(format!("no hash within {}s", deadline.as_secs())))
 }
@@ -151,7 +151,7 @@ async fn ask_hash(
     dialer: &Dialer,
     revision: i64,
     member: Option<MemberId>,
-) -> Result<KeyHash, Silence> {
+) -> Result<KeyHash, NoAnswer> {
     let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
     let status = status_of(&mut client, member).await?;
     let is_current = status.header().is_some_and(|header| header.revision() == revision);
@@ -175,7 +175,7 @@ pub(crate) async fn ask_for_peers(members: BTreeMap<String, Address>) -> Peers {
 pub(crate) async fn listen_for_members(
     address: &Address,
     within: Duration,
-) -> Result<BTreeSet<MemberId>, Silence> {
+) -> Result<BTreeSet<MemberId>, NoAnswer> {
     let received = async || {
         let metrics = metrics(address).await?;
         // The sync of the new file can hold up its log, like a stalled disk.
@@ -192,7 +192,7 @@ pub(crate) async fn listen_for_members(
 }
 
 /// Reads the metrics of a member that Quorate runs.
-pub async fn metrics(address: &Address) -> Result<Metrics, Silence> {
+pub async fn metrics(address: &Address) -> Result<Metrics, NoAnswer> {
     Ok(Metrics::parse(&String::from_utf8_lossy(&read(&metrics_address(address), "/metrics").await?)))
 }
 
@@ -211,7 +211,7 @@ pub(crate) fn metrics_address(address: &Address) -> String {
 }
 
 /// See server/etcdserver/api/rafthttp/metrics.go.
-fn active_peers(metrics: &Metrics) -> Result<BTreeSet<MemberId>, Silence> {
+fn active_peers(metrics: &Metrics) -> Result<BTreeSet<MemberId>, NoAnswer> {
     let peers = metrics.by_member("etcd_network_active_peers", "Remote");
     if peers.is_empty() {
         return Err("its metrics do not list its peer connections".to_owned());

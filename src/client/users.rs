@@ -14,7 +14,7 @@ use quorate_etcd::hash::Participant;
 use quorate_etcd::key::escaped;
 use quorate_etcd::metrics::Metrics;
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Grant, PermissionKind, Range};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
@@ -49,7 +49,7 @@ pub struct Admin {
     changing_since: Mutex<Option<Instant>>,
 }
 
-async fn with_deadline<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Silence> {
+async fn with_deadline<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, NoAnswer> {
     let answer = tokio::time::timeout(DEADLINE, request).await;
     answer
         .map_err(|_| format!("no answer within {}s", DEADLINE.as_secs()))?
@@ -57,7 +57,7 @@ async fn with_deadline<T>(request: impl Future<Output = Result<T, Error>>) -> Re
 }
 
 impl Admin {
-    pub async fn connect(address: &Address, identity: &ClientIdentity) -> Result<Self, Silence> {
+    pub async fn connect(address: &Address, identity: &ClientIdentity) -> Result<Self, NoAnswer> {
         let client = connect(address, Some(identity)).await.map_err(|error| chain(&error))?;
         Ok(Self {
             client,
@@ -70,7 +70,11 @@ impl Admin {
     }
 
     /// The keys with a prefix and their values, by a linearizable read. It fails in another cluster than `expected`.
-    pub async fn keys(&self, expected: ClusterId, prefix: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Silence> {
+    pub async fn keys(
+        &self,
+        expected: ClusterId,
+        prefix: &[u8],
+    ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, NoAnswer> {
         let found =
             with_deadline(self.client.kv_client().get(prefix, Some(GetOptions::new().with_prefix()))).await?;
         if found.header().map(|header| ClusterId(header.cluster_id())) != Some(expected) {
@@ -80,7 +84,7 @@ impl Admin {
     }
 
     /// Replaces the value of a key, and fails if it has another one than `stored`.
-    pub async fn replace(&self, key: &[u8], stored: &[u8], value: &[u8]) -> Result<(), Silence> {
+    pub async fn replace(&self, key: &[u8], stored: &[u8], value: &[u8]) -> Result<(), NoAnswer> {
         let unchanged = Compare::value(key, CompareOp::Equal, stored);
         let put = Txn::new().when([unchanged]).and_then([TxnOp::put(key, value, None)]);
         let is_done = with_deadline(self.client.kv_client().txn(put)).await?.succeeded();
@@ -98,7 +102,7 @@ impl Admin {
     }
 
     /// The member's revision, and the bytes in use in its database.
-    pub async fn position(&self) -> Result<(i64, u64), Silence> {
+    pub async fn position(&self) -> Result<(i64, u64), NoAnswer> {
         let status = with_deadline(self.client.maintenance_client().status()).await?;
         Ok((
             status.header().map_or(0, etcd_client::ResponseHeader::revision),
@@ -112,7 +116,7 @@ impl Admin {
         prefixes: &[Vec<u8>],
         limits: ReadLimits,
         mut visit: impl FnMut(&[u8], usize, i64),
-    ) -> Result<(), Silence> {
+    ) -> Result<(), NoAnswer> {
         let dialer = Dialer::new(Some(&self.identity));
         let answer = survey_one(&self.address, &dialer).await?;
         let member = [(answer.member_id, (Participant::new(self.address.clone(), &answer, limits), dialer))];
@@ -134,12 +138,12 @@ impl Admin {
         tokio::time::timeout(LONG_DEADLINE, all).await.unwrap_or_else(late)
     }
 
-    pub async fn is_auth_on(&self) -> Result<bool, Silence> {
+    pub async fn is_auth_on(&self) -> Result<bool, NoAnswer> {
         with_deadline(is_on(&self.client)).await
     }
 
     /// All names, and the details of the users and roles with these names.
-    pub async fn read(&self, names: &BTreeSet<String>) -> Result<AuthStore, Silence> {
+    pub async fn read(&self, names: &BTreeSet<String>) -> Result<AuthStore, NoAnswer> {
         let auth = || self.client.auth_client();
         let users: BTreeSet<String> =
             with_deadline(auth().user_list()).await?.users().iter().cloned().collect();
@@ -147,12 +151,12 @@ impl Admin {
             with_deadline(auth().role_list()).await?.roles().iter().cloned().collect();
         let roles_of = names.intersection(&users).cloned().map(|user| async move {
             let found = with_deadline(auth().user_get(user.as_str())).await?;
-            Ok::<_, Silence>((user, found.roles().to_vec()))
+            Ok::<_, NoAnswer>((user, found.roles().to_vec()))
         });
         let roles_of = try_join_all(roles_of.collect::<Vec<_>>()).await?.into_iter().collect();
         let grants_of = names.intersection(&roles).cloned().map(|role| async move {
             let found = with_deadline(auth().role_get(role.as_str())).await?;
-            Ok::<_, Silence>((role, found.permissions().iter().map(grant_of).collect()))
+            Ok::<_, NoAnswer>((role, found.permissions().iter().map(grant_of).collect()))
         });
         let grants_of = try_join_all(grants_of.collect::<Vec<_>>()).await?.into_iter().collect();
         Ok(AuthStore { users, roles, roles_of, grants_of })
@@ -160,7 +164,7 @@ impl Admin {
 
     /// Whether an existing user has this credential. Only a login shows that, so auth must be on. etcd refuses one for a user without
     /// a password with another error than a wrong password.
-    pub async fn has_credential(&self, user: &str, credential: &Credential) -> Result<bool, Silence> {
+    pub async fn has_credential(&self, user: &str, credential: &Credential) -> Result<bool, NoAnswer> {
         let password = match credential {
             Credential::Certificate => "",
             Credential::Password(password) => password,
@@ -179,7 +183,7 @@ impl Admin {
         .await
     }
 
-    pub async fn change(&self, change: &AuthChange) -> Result<(), Silence> {
+    pub async fn change(&self, change: &AuthChange) -> Result<(), NoAnswer> {
         let is_hashed = matches!(change, AuthChange::AddUser(_, Credential::Password(_)));
         let _turn = if is_hashed { Some(self.hashes.acquire().await) } else { None };
         if self.pauses_for_logins {

@@ -16,7 +16,7 @@ use crate::hash::{
     CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials,
 };
 use crate::progress::Progress;
-use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, Peers, Silence, Survey};
+use crate::survey::{Alarm, GuestMetrics, Inspection, ListedMember, NoAnswer, Peers, Survey};
 use crate::tls_failure::TlsFailure;
 use crate::version::Minor;
 use crate::{ClusterId, MemberId};
@@ -105,14 +105,14 @@ pub trait Members: Send + Sync {
         member: Address,
         identity: Option<ClientIdentity>,
         revision: i64,
-    ) -> Asked<'_, Result<KeyHash, Silence>>;
+    ) -> Asked<'_, Result<KeyHash, NoAnswer>>;
     /// Reads all keys of one member at a revision, in pages, and hashes them. It serves its clients meanwhile.
     fn hash_keys(
         &self,
         member: Address,
         identity: Option<ClientIdentity>,
         revision: i64,
-    ) -> Asked<'_, Result<KeyHash, Silence>>;
+    ) -> Asked<'_, Result<KeyHash, NoAnswer>>;
 
     /// Compares the members with each other while they serve. Learners take part only in the comparison of keys.
     fn compare(
@@ -120,7 +120,7 @@ pub trait Members: Send + Sync {
         _members: Participants,
         _identity: Option<ClientIdentity>,
         _depth: Depth,
-    ) -> Asked<'_, Result<Compared, Silence>> {
+    ) -> Asked<'_, Result<Compared, NoAnswer>> {
         // Implementations that were written against a released version lack this method.
         Box::pin(std::future::ready(Err("this client cannot compare members".to_owned())))
     }
@@ -132,7 +132,7 @@ pub trait Members: Send + Sync {
         identity: Option<ClientIdentity>,
         depth: Depth,
         _progress: Progress,
-    ) -> Asked<'_, Result<Compared, Silence>> {
+    ) -> Asked<'_, Result<Compared, NoAnswer>> {
         self.compare(members, identity, depth)
     }
 
@@ -143,7 +143,7 @@ pub trait Members: Send + Sync {
         _members: BTreeMap<MemberId, WithCredentials>,
         _revision: i64,
         _progress: Progress,
-    ) -> Asked<'_, Result<Option<Hashes>, Silence>> {
+    ) -> Asked<'_, Result<Option<Hashes>, NoAnswer>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
@@ -153,7 +153,7 @@ pub trait Members: Send + Sync {
         _voters: Participants,
         _identity: Option<ClientIdentity>,
         _seen: Option<i64>,
-    ) -> Asked<'_, Result<Option<CompactionHashes>, Silence>> {
+    ) -> Asked<'_, Result<Option<CompactionHashes>, NoAnswer>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
@@ -163,11 +163,14 @@ pub trait Members: Send + Sync {
     }
 
     /// Defragments one member. Until it has answered it votes and stores the log, but serves no client.
-    fn defragment(&self, member: Address, identity: Option<ClientIdentity>)
-    -> Asked<'_, Result<(), Silence>>;
+    fn defragment(
+        &self,
+        member: Address,
+        identity: Option<ClientIdentity>,
+    ) -> Asked<'_, Result<(), NoAnswer>>;
 
     /// The members from which the leader receives a message within this time. Followers answer each of its heartbeats.
-    fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>>;
+    fn heard(&self, leader: Address, within: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, NoAnswer>>;
 
     /// Asks every member for its peer connections.
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers>;
@@ -181,7 +184,7 @@ pub trait Members: Send + Sync {
         &self,
         member: Address,
         identity: Option<ClientIdentity>,
-    ) -> Asked<'_, Result<GuestMetrics, Silence>>;
+    ) -> Asked<'_, Result<GuestMetrics, NoAnswer>>;
 
     /// Examines such a member. `object` is the key and the UID of an object of this Kubernetes cluster.
     fn inspect(
@@ -189,7 +192,7 @@ pub trait Members: Send + Sync {
         member: Address,
         identity: Option<ClientIdentity>,
         object: (String, String),
-    ) -> Asked<'_, Result<Inspection, Silence>>;
+    ) -> Asked<'_, Result<Inspection, NoAnswer>>;
 
     /// The IP addresses of a name; none if it does not resolve in time.
     fn resolve(&self, _name: String) -> Asked<'_, Vec<IpAddr>> {

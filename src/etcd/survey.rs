@@ -83,14 +83,14 @@ pub enum Tokens {
 }
 
 /// Why a member did not answer: the chain of errors in one line.
-pub type Silence = String;
+pub type NoAnswer = String;
 
 /// The answer or error of each member, by name.
-pub type Survey = BTreeMap<String, Result<Answer, Silence>>;
+pub type Survey = BTreeMap<String, Result<Answer, NoAnswer>>;
 
 /// The active peer connections of each asked member, by its name. A hung process keeps its connections, so only a
 /// member without any is known to be down.
-pub type Peers = BTreeMap<String, Result<BTreeSet<MemberId>, Silence>>;
+pub type Peers = BTreeMap<String, Result<BTreeSet<MemberId>, NoAnswer>>;
 
 impl Answer {
     /// Whether a hash or a defragmentation of its database would keep its clients waiting.

@@ -12,7 +12,7 @@
 //! **Invariants:**
 //! - The survivor's volume is only read, under its lock, and only if it has the data that the user has given up.
 //! - The etcd on the copy has the old IDs, so it talks to no peer and no client.
-//! - All is written below one scratch folder, which [`crate::restore`] deletes after a crash.
+//! - All is written below one scratch directory, which [`crate::restore`] deletes after a crash.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -33,7 +33,7 @@ use crate::{lock, log};
 
 /// Folder with the database, the snapshots that the log refers to, and a database that the leader has sent.
 const SNAPSHOTS: &str = "data/member/snap";
-/// etcd listens on files in the scratch folder. Without a quota it raises no alarm of its own. [`APPLIED`] needs the log level.
+/// etcd listens on files in the scratch directory. Without a quota it raises no alarm of its own. [`APPLIED`] needs the log level.
 const ALONE: [&str; 8] = [
     "--data-dir=data",
     "--force-new-cluster",

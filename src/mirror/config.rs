@@ -28,7 +28,7 @@ impl MirrorId {
     /// Checks an ID.
     pub fn new(name: &str) -> Result<Self, InvalidMirrorId> {
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        // The key `claims` is beside the mirrors' folders.
+        // The key `claims` is beside the mirrors' directories.
         let good = (1..=MAX_ID_BYTES).contains(&name.len()) && name.bytes().all(fits) && name != "claims";
         if good { Ok(Self(name.to_owned())) } else { Err(InvalidMirrorId(name.to_owned())) }
     }

@@ -9,7 +9,7 @@ use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::membership::Asked;
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential};
 use quorate_mirror::switchover::fenced_keys::fenced_by;
 
@@ -40,7 +40,7 @@ pub trait AuthStoreConnector: Send + Sync {
         &'a self,
         member: RootAccess<'a>,
         has_clients: bool,
-    ) -> Asked<'a, Result<Box<dyn AuthStoreClient>, Silence>>;
+    ) -> Asked<'a, Result<Box<dyn AuthStoreClient>, NoAnswer>>;
 }
 
 pub type KeyValues = Vec<(Vec<u8>, Vec<u8>)>;
@@ -50,37 +50,37 @@ pub type KeyVisitor<'a> = &'a mut (dyn FnMut(&[u8], usize, i64) + Send);
 
 /// A connection to one member. [`Admin`] describes the requests.
 pub trait AuthStoreClient: Send + Sync {
-    fn read<'a>(&'a self, names: &'a BTreeSet<String>) -> Asked<'a, Result<AuthStore, Silence>>;
+    fn read<'a>(&'a self, names: &'a BTreeSet<String>) -> Asked<'a, Result<AuthStore, NoAnswer>>;
 
-    fn change<'a>(&'a self, change: &'a AuthChange) -> Asked<'a, Result<(), Silence>>;
+    fn change<'a>(&'a self, change: &'a AuthChange) -> Asked<'a, Result<(), NoAnswer>>;
 
     fn has_credential<'a>(
         &'a self,
         user: &'a str,
         credential: &'a Credential,
-    ) -> Asked<'a, Result<bool, Silence>>;
+    ) -> Asked<'a, Result<bool, NoAnswer>>;
 
-    fn is_auth_on(&self) -> Asked<'_, Result<bool, Silence>>;
+    fn is_auth_on(&self) -> Asked<'_, Result<bool, NoAnswer>>;
 
     fn auth_revision(&self) -> Asked<'_, Option<u64>>;
 
-    fn keys<'a>(&'a self, expected: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, Silence>>;
+    fn keys<'a>(&'a self, expected: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, NoAnswer>>;
 
     fn replace<'a>(
         &'a self,
         key: &'a [u8],
         stored: &'a [u8],
         value: &'a [u8],
-    ) -> Asked<'a, Result<(), Silence>>;
+    ) -> Asked<'a, Result<(), NoAnswer>>;
 
-    fn position(&self) -> Asked<'_, Result<(i64, u64), Silence>>;
+    fn position(&self) -> Asked<'_, Result<(i64, u64), NoAnswer>>;
 
     fn scan<'a>(
         &'a self,
         prefixes: &'a [Vec<u8>],
         limits: ReadLimits,
         visit: KeyVisitor<'a>,
-    ) -> Asked<'a, Result<(), Silence>>;
+    ) -> Asked<'a, Result<(), NoAnswer>>;
 }
 
 /// gRPC to the members' client ports.
@@ -120,7 +120,7 @@ impl AuthStoreConnector for GrpcConnector {
         &'a self,
         member: RootAccess<'a>,
         has_clients: bool,
-    ) -> Asked<'a, Result<Box<dyn AuthStoreClient>, Silence>> {
+    ) -> Asked<'a, Result<Box<dyn AuthStoreClient>, NoAnswer>> {
         Box::pin(async move {
             let mut admin = Admin::connect(member.address, member.identity).await?;
             admin.pauses_for_logins = has_clients;
@@ -130,11 +130,11 @@ impl AuthStoreConnector for GrpcConnector {
 }
 
 impl AuthStoreClient for Admin {
-    fn read<'a>(&'a self, names: &'a BTreeSet<String>) -> Asked<'a, Result<AuthStore, Silence>> {
+    fn read<'a>(&'a self, names: &'a BTreeSet<String>) -> Asked<'a, Result<AuthStore, NoAnswer>> {
         Box::pin(Admin::read(self, names))
     }
 
-    fn change<'a>(&'a self, change: &'a AuthChange) -> Asked<'a, Result<(), Silence>> {
+    fn change<'a>(&'a self, change: &'a AuthChange) -> Asked<'a, Result<(), NoAnswer>> {
         Box::pin(Admin::change(self, change))
     }
 
@@ -142,11 +142,11 @@ impl AuthStoreClient for Admin {
         &'a self,
         user: &'a str,
         credential: &'a Credential,
-    ) -> Asked<'a, Result<bool, Silence>> {
+    ) -> Asked<'a, Result<bool, NoAnswer>> {
         Box::pin(Admin::has_credential(self, user, credential))
     }
 
-    fn is_auth_on(&self) -> Asked<'_, Result<bool, Silence>> {
+    fn is_auth_on(&self) -> Asked<'_, Result<bool, NoAnswer>> {
         Box::pin(Admin::is_auth_on(self))
     }
 
@@ -154,7 +154,7 @@ impl AuthStoreClient for Admin {
         Box::pin(Admin::auth_revision(self))
     }
 
-    fn keys<'a>(&'a self, expected: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, Silence>> {
+    fn keys<'a>(&'a self, expected: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, NoAnswer>> {
         Box::pin(Admin::keys(self, expected, prefix))
     }
 
@@ -163,11 +163,11 @@ impl AuthStoreClient for Admin {
         key: &'a [u8],
         stored: &'a [u8],
         value: &'a [u8],
-    ) -> Asked<'a, Result<(), Silence>> {
+    ) -> Asked<'a, Result<(), NoAnswer>> {
         Box::pin(Admin::replace(self, key, stored, value))
     }
 
-    fn position(&self) -> Asked<'_, Result<(i64, u64), Silence>> {
+    fn position(&self) -> Asked<'_, Result<(i64, u64), NoAnswer>> {
         Box::pin(Admin::position(self))
     }
 
@@ -176,7 +176,7 @@ impl AuthStoreClient for Admin {
         prefixes: &'a [Vec<u8>],
         limits: ReadLimits,
         visit: KeyVisitor<'a>,
-    ) -> Asked<'a, Result<(), Silence>> {
+    ) -> Asked<'a, Result<(), NoAnswer>> {
         Box::pin(Admin::scan(self, prefixes, limits, visit))
     }
 }

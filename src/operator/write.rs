@@ -225,7 +225,7 @@ where
 }
 
 /// Deletes a Pod whose etcd has only tried something. It has no data worth writing to disk.
-pub(crate) async fn end_trial(
+pub(crate) async fn delete_canary_pod(
     context: &Context,
     namespace: &str,
     name: &str,

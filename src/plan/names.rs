@@ -178,7 +178,7 @@ pub fn serial(cluster: &str, name: &str) -> Option<i32> {
 }
 
 /// The Pod in which an edited spec is tried.
-pub fn trial(cluster: &str) -> String {
+pub fn canary_pod(cluster: &str) -> String {
     format!("{cluster}-trial")
 }
 

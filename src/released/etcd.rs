@@ -28,7 +28,7 @@ pub mod survey {
     pub use quorate_client::error::chain;
     pub use quorate_client::survey::{HASH_DEADLINE, PATIENCE};
     pub use super::login::{hash, hashes, survey};
-    pub use quorate_etcd::survey::{Alarm, Answer, GuestMetrics, Inspection, ListedMember, Peers, QuorumAnswer, Silence, Survey, Tokens};
+    pub use quorate_etcd::survey::{Alarm, Answer, GuestMetrics, Inspection, ListedMember, Peers, QuorumAnswer, NoAnswer as Silence, Survey, Tokens};
 }
 pub mod version { pub use quorate_etcd::version::{InvalidVersion, Minor, Version}; }
 
@@ -63,7 +63,7 @@ mod login {
     use quorate_etcd::hash::{CompactionHashes, Compared, Depth, Hashes, KeyHash, Participants, WithCredentials};
     use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
     use quorate_etcd::progress::Progress;
-    use quorate_etcd::survey::{GuestMetrics, Inspection, Peers, Silence, Survey};
+    use quorate_etcd::survey::{GuestMetrics, Inspection, NoAnswer as Silence, Peers, Survey};
 
     type Addresses = BTreeMap<String, Address>;
     type Identity = Option<ClientIdentity>;

@@ -66,7 +66,7 @@ async fn host() -> IpAddr {
     url.authority().unwrap().as_str().parse::<SocketAddr>().unwrap().ip()
 }
 
-/// The folder and the URL of a server with the bucket `backups`.
+/// The directory and the URL of a server with the bucket `backups`.
 pub(crate) async fn s3_server(secret: Option<&str>) -> (TempDir, String) {
     let root = TempDir::new().unwrap();
     std::fs::create_dir(root.path().join("backups")).unwrap();

@@ -251,7 +251,7 @@ async fn a_user_restarts_a_member_with_one_command() {
     .await;
 }
 
-/// An edit with which etcd does not start is found in the trial Pod, and every member keeps running.
+/// An edit with which etcd does not start is found in the canary Pod, and every member keeps running.
 #[tokio::test]
 async fn an_edit_that_etcd_refuses_stops_no_member() {
     story("trial", async |story| {

@@ -402,7 +402,7 @@ impl Story {
         eventually(&format!("the Pod {name} is Ready"), ready).await;
     }
 
-    /// The folder on the host that holds a member's volume.
+    /// The directory on the host that holds a member's volume.
     pub(crate) async fn volume(&self, member: &str) -> PathBuf {
         let claims = self.api::<PersistentVolumeClaim>();
         let claim = match claims.get_opt(member).await.unwrap() {
@@ -703,7 +703,7 @@ pub(crate) fn kill_in_pod(pod_uid: &str, what: &str) -> usize {
     killed.count()
 }
 
-/// The folders in /proc of a Pod's processes whose command line contains `what`.
+/// The directories in /proc of a Pod's processes whose command line contains `what`.
 pub(crate) fn processes(pod_uid: &str, what: &str) -> Vec<PathBuf> {
     let is_wanted = |path: &PathBuf| {
         let cgroup = fs::read_to_string(path.join("cgroup")).unwrap_or_default();
@@ -713,13 +713,13 @@ pub(crate) fn processes(pod_uid: &str, what: &str) -> Vec<PathBuf> {
     fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path()).filter(is_wanted).collect()
 }
 
-/// Moves a file or a folder, also to another volume: each has a file system of its own.
+/// Moves a file or a directory, also to another volume: each has a file system of its own.
 pub(crate) fn shift(from: &Path, to: &Path) {
     let status = Command::new("mv").arg("--no-target-directory").args([from, to]).status().unwrap();
     assert!(status.success(), "cannot move {} to {}", from.display(), to.display());
 }
 
-/// Copies a folder with everything in it, owners and modes too.
+/// Copies a directory with everything in it, owners and modes too.
 pub(crate) fn copy(from: &Path, to: &Path) {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
     assert!(status.success(), "cannot copy {} to {}", from.display(), to.display());

@@ -313,7 +313,7 @@ async fn what_is_no_whole_snapshot_is_refused_with_the_reason() {
     let (code, said) = quorate(&["backup", "save", "x.db", "--keep", "3", "--endpoints", &urls(&etcd)]);
     assert!(code == Some(3) && said.contains("--keep is for a directory"), "{said}");
     assert_eq!(quorate(&["backup", "save", "x.db"]).0, Some(3), "neither a name nor endpoints");
-    // Of a folder, the damaged one is told.
+    // Of a directory, the damaged one is told.
     std::fs::write(folder.path().join("good.db"), &whole).unwrap();
     let (code, said) = quorate(&["backup", "check", folder.path().to_str().unwrap()]);
     assert!(
@@ -350,7 +350,7 @@ async fn a_killed_backup_leaves_all_others_whole() {
     assert_eq!(said.matches(".db").count(), 2, "{said}");
 }
 
-/// A user who can read the folder reads no value without the key.
+/// A user who can read the directory reads no value without the key.
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn an_encrypted_backup_needs_its_key() {

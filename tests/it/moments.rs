@@ -29,7 +29,7 @@ use tempfile::TempDir;
 use crate::backup::serve;
 use crate::snapshots::Record;
 
-/// What a drill runs.
+/// What a restore test runs.
 const FROM_CHANGES: [&str; 5] = ["backup", "fetch", ".", "new", "--from-changes"];
 
 /// Of each minor version: the changes in a third of its history, and the revisions that are made again.

@@ -37,7 +37,7 @@ struct Member {
 }
 
 impl Member {
-    /// Starts member `number` of those with the addresses `peers`: empty, or from the newest backup in a folder.
+    /// Starts member `number` of those with the addresses `peers`: empty, or from the newest backup in a directory.
     fn start(
         minor: &str,
         [client, listens]: [SocketAddr; 2],

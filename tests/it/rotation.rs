@@ -404,7 +404,7 @@ fn members_that_trust_the_old_authority_are_restarted_one_at_a_time_the_leader_l
     assert_eq!(next([false, false, false]), None);
 }
 
-/// The restart brings the edit, too, so that is tried first; and the trial needs the roll-out in the status.
+/// The restart brings the edit, too, so that is tried first; and the canary Pod needs the roll-out in the status.
 #[test]
 fn an_edit_that_waits_since_an_upgrade_does_not_keep_the_old_authorities() {
     let secrets = in_retiring();

@@ -472,7 +472,7 @@ fn none(complaints: &[String]) {
     assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
 }
 
-/// Rust files in a folder, by their path from the repository's root.
+/// Rust files in a directory, by their path from the repository's root.
 pub(crate) fn sources(folder: &str) -> BTreeMap<String, String> {
     texts().into_iter().filter(|(path, _)| path.starts_with(folder) && path.ends_with(".rs")).collect()
 }

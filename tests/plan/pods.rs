@@ -10,9 +10,9 @@ use quorate_plan::backup::task::{HasTask as _, Task};
 use quorate_plan::backup::{manifests, observed};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::installation::Installation;
+use quorate_plan::manifests::canary::canary_manifest;
 use quorate_plan::manifests::guard::mounted;
 use quorate_plan::manifests::pod::{PodIdentity, pod, template_hash};
-use quorate_plan::manifests::trial::trial;
 use quorate_plan::restore::pods::Model;
 use quorate_plan::{mirror, restore};
 use serde_json::{Value, json};
@@ -81,7 +81,7 @@ fn all_pods() -> Vec<(&'static str, Value)> {
         ("member with a mounted guard", mounted(&member(Value::Null))),
         ("member from a backup", member(json!({"store": {"claimName": "backups"}}))),
         ("member from a survivor", member(json!({"survivor": "main-1", "givesUp": "a1"}))),
-        ("canary", trial(&desired, "main-0", None)),
+        ("canary", canary_manifest(&desired, "main-0", None)),
         ("Job", template(&manifests::job(&task, &cluster, &installation, "first"))),
         ("CronJob", template(&cron_job["spec"]["jobTemplate"])),
         ("follower", template(&manifests::deployment(&task, times, &cluster, &installation))),

@@ -43,7 +43,7 @@ fn edited(spec: &Value) -> Desired {
     desired(&json!({}), spec)
 }
 
-/// The roll-out has begun, and the trial has this Pod.
+/// The roll-out has begun, and the canary Pod has this Pod.
 fn tried(mut observed: Observed, trial: Option<MemberPod>) -> Observed {
     let begun = RollOutStatus { raft_index: Some(100), ..RollOutStatus::default() };
     (observed.roll_out, observed.trial) = (Some(begun), trial);
@@ -109,7 +109,7 @@ fn a_failed_trial_stops_the_roll_out_with_the_words_of_etcd() {
     assert!(reported.stalled && reported.message.contains("-no-such-flag"), "{}", reported.message);
 }
 
-/// By a digest, an image of etcd 3.7 can be named under version 3.6. A drain has made a Pod with it before the trial.
+/// By a digest, an image of etcd 3.7 can be named under version 3.6. A drain has made a Pod with it before the canary Pod.
 #[test]
 fn a_member_with_another_minor_version_than_the_spec_proves_nothing() {
     let spec = edited(&json!({"logLevel": "Warn"}));
@@ -133,7 +133,7 @@ fn a_member_with_another_minor_version_than_the_spec_proves_nothing() {
     );
 }
 
-/// What the etcd container of the trial requests.
+/// What the etcd container of the canary Pod requests.
 fn requested(spec: &Value, observed: &Observed) -> Value {
     let plan = plan(&edited(spec), &tried(observed.clone(), None));
     let tried = plan.ensure.into_iter().find_map(|ensure| {
@@ -708,7 +708,7 @@ fn broken_rule(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'
     plan.ensure.iter().any(is_second).then_some(TWO_RESIZES)
 }
 
-/// The first rule that a planner breaks, whatever the state of the trial, and whichever members have the edit or wait for
+/// The first rule that a planner breaks, whatever the state of the canary Pod, and whichever members have the edit or wait for
 /// resources.
 fn first_broken_rule(planner: Planner) -> Option<&'static str> {
     let (before, cluster) = (edited(&json!({})), running());

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::Request;
 use tower::ServiceExt as _;
 
-/// The folders in `root` as buckets of S3, for the key `me`, or for everyone.
+/// The directories in `root` as buckets of S3, for the key `me`, or for everyone.
 pub fn buckets(root: &Path, secret: Option<&str>) -> Router {
     let mut service = s3s::service::S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).unwrap());
     if let Some(secret) = secret {

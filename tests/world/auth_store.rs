@@ -9,7 +9,7 @@ use quorate_etcd::ClusterId;
 use quorate_etcd::address::Address;
 use quorate_etcd::membership::Asked;
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, MARKER};
 use quorate_mirror::switchover::fenced_keys::fence_ids;
 use quorate_operator::auth_store::{AuthStoreClient, AuthStoreConnector, KeyValues, KeyVisitor, RootAccess};
@@ -42,8 +42,8 @@ impl Connection {
         &self,
         is_write: bool,
         description: &str,
-        execute: impl FnOnce(&mut World) -> Result<T, Silence>,
-    ) -> Result<T, Silence> {
+        execute: impl FnOnce(&mut World) -> Result<T, NoAnswer>,
+    ) -> Result<T, NoAnswer> {
         if self.gate.has_crashed.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
@@ -112,13 +112,13 @@ impl AuthStoreConnector for Connector {
         &'a self,
         member: RootAccess<'a>,
         _: bool,
-    ) -> Asked<'a, Result<Box<dyn AuthStoreClient>, Silence>> {
+    ) -> Asked<'a, Result<Box<dyn AuthStoreClient>, NoAnswer>> {
         Box::pin(async move { Ok(Box::new(self.connection(member)) as Box<dyn AuthStoreClient>) })
     }
 }
 
 impl AuthStoreClient for Connection {
-    fn read<'a>(&'a self, names: &'a BTreeSet<String>) -> Asked<'a, Result<AuthStore, Silence>> {
+    fn read<'a>(&'a self, names: &'a BTreeSet<String>) -> Asked<'a, Result<AuthStore, NoAnswer>> {
         Box::pin(self.send(false, "read users and roles", move |world| {
             let mut store = world.users.etcd.read(names);
             if world.users.bug == Some(ClientBug::AssumesMarkers) {
@@ -128,7 +128,7 @@ impl AuthStoreClient for Connection {
         }))
     }
 
-    fn change<'a>(&'a self, change: &'a AuthChange) -> Asked<'a, Result<(), Silence>> {
+    fn change<'a>(&'a self, change: &'a AuthChange) -> Asked<'a, Result<(), NoAnswer>> {
         let execute = move |world: &mut World| {
             let is_about_user = matches!(change, AuthChange::AddUser(..) | AuthChange::GrantRole { .. });
             if is_about_user && world.users.bug == Some(ClientBug::SkipsNewUsers) {
@@ -144,13 +144,13 @@ impl AuthStoreClient for Connection {
         &'a self,
         user: &'a str,
         credential: &'a Credential,
-    ) -> Asked<'a, Result<bool, Silence>> {
+    ) -> Asked<'a, Result<bool, NoAnswer>> {
         Box::pin(self.send(false, "log in", move |world| {
             Ok(world.users.etcd.users.get(user).is_some_and(|user| user.credential == *credential))
         }))
     }
 
-    fn is_auth_on(&self) -> Asked<'_, Result<bool, Silence>> {
+    fn is_auth_on(&self) -> Asked<'_, Result<bool, NoAnswer>> {
         Box::pin(self.send(false, "auth status", |world| Ok(world.users.etcd.is_enabled)))
     }
 
@@ -160,7 +160,7 @@ impl AuthStoreClient for Connection {
         })
     }
 
-    fn keys<'a>(&'a self, _: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, Silence>> {
+    fn keys<'a>(&'a self, _: ClusterId, prefix: &'a [u8]) -> Asked<'a, Result<KeyValues, NoAnswer>> {
         Box::pin(self.send(false, "read fences", move |world| {
             let all = world.users.etcd.own_keys.clone().into_iter();
             let found: KeyValues = all.filter(|(key, _)| key.starts_with(prefix)).collect();
@@ -176,7 +176,7 @@ impl AuthStoreClient for Connection {
         key: &'a [u8],
         stored: &'a [u8],
         value: &'a [u8],
-    ) -> Asked<'a, Result<(), Silence>> {
+    ) -> Asked<'a, Result<(), NoAnswer>> {
         Box::pin(self.send(true, "correct a fence", move |world| {
             let found = world.users.etcd.own_keys.get_mut(key).filter(|found| *found == stored);
             *found.ok_or("it has changed meanwhile")? = value.to_vec();
@@ -184,7 +184,7 @@ impl AuthStoreClient for Connection {
         }))
     }
 
-    fn position(&self) -> Asked<'_, Result<(i64, u64), Silence>> {
+    fn position(&self) -> Asked<'_, Result<(i64, u64), NoAnswer>> {
         panic!("the simulator does not measure the keys of users")
     }
 
@@ -193,7 +193,7 @@ impl AuthStoreClient for Connection {
         _: &'a [Vec<u8>],
         _: ReadLimits,
         _: KeyVisitor<'a>,
-    ) -> Asked<'a, Result<(), Silence>> {
+    ) -> Asked<'a, Result<(), NoAnswer>> {
         panic!("the simulator does not measure the keys of users")
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_etcd::hash::{CompactionHashes, KeyHash, Participants};
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_plan::invariants::checked_plan;
 
 use super::World;
@@ -30,7 +30,7 @@ pub(crate) fn hashes(
     world: &World,
     voters: &Participants,
     seen: Option<i64>,
-) -> Result<Option<CompactionHashes>, Silence> {
+) -> Result<Option<CompactionHashes>, NoAnswer> {
     let stored = &world.contents.compactions.0;
     let Some(last) = stored.keys().copied().max().filter(|last| Some(*last) > seen) else { return Ok(None) };
     let mut found = CompactionHashes { last, revision: seen.unwrap_or_default(), hashes: [].into() };

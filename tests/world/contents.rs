@@ -23,7 +23,7 @@ use quorate_api::consistency::Dispute;
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants, Subject};
 use quorate_etcd::membership::Call;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_plan::names;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -316,7 +316,7 @@ pub(crate) fn digest(value: impl Hash) -> u32 {
 }
 
 /// What `Members::compare` returns.
-pub(crate) fn compare(world: &mut World, members: &Participants, depth: Depth) -> Result<Compared, Silence> {
+pub(crate) fn compare(world: &mut World, members: &Participants, depth: Depth) -> Result<Compared, NoAnswer> {
     let mut revisions = Compared { subject: Subject::Revisions, hashes: [].into() };
     let mut keys = Compared { subject: Subject::Keys, hashes: [].into() };
     for (id, member) in members.iter().filter(|(_, member)| depth == Depth::Keys || !member.learner) {

@@ -348,8 +348,8 @@ pub(crate) fn created(world: &mut World, pod: &str, known: &Known) {
     }
     let mut spec = known.spec.clone();
     let etcd = &pod["spec"]["containers"][0];
-    // After a failed trial a Pod gets the resources of an earlier spec.
-    let is_tried = world.api.get("Pod", &names::trial(super::CLUSTER)).is_some()
+    // After a failed canary Pod a Pod gets the resources of an earlier spec.
+    let is_tried = world.api.get("Pod", &names::canary_pod(super::CLUSTER)).is_some()
         || world.cluster().is_some_and(|cluster| cluster["status"]["rollOut"]["failed"].is_string());
     if is_tried && !spec["resources"].is_null() {
         spec["resources"] = etcd["resources"].clone();
@@ -487,7 +487,7 @@ fn makes_pod(world: &mut World, request: &Request) {
     // A pass that was held since before the cluster was recorded may still create such a Pod: etcd finds data on the
     // volume then and ignores the flag.
     let name = text(&request.body, "/metadata/name").unwrap_or_default();
-    let is_new = world.api.get("Pod", &name).is_none() && name != names::trial(super::CLUSTER);
+    let is_new = world.api.get("Pod", &name).is_none() && name != names::canary_pod(super::CLUSTER);
     let was_unrecorded =
         cluster_as_read(world).is_some_and(|cluster| cluster["status"]["clusterID"].is_null());
     if is_new

@@ -155,8 +155,8 @@ fn pod(world: &mut World, name: &str, uid: &str) {
     {
         return waits_to_mount(world, name);
     }
-    if (name == names::trial(super::CLUSTER) || name == super::restores::POD) && !deleting {
-        return trial(world, name);
+    if (name == names::canary_pod(super::CLUSTER) || name == super::restores::POD) && !deleting {
+        return run_canary_pod(world, name);
     }
     let node = node_of(world, name);
     if deleting && node.as_ref().is_none_or(|(_, up)| *up) && !illness::cannot_end(world, uid) {
@@ -196,7 +196,7 @@ fn waits_to_mount(world: &mut World, name: &str) {
 }
 
 /// The Pod that tries an edited spec needs no volume, and its etcd is alone.
-fn trial(world: &mut World, name: &str) {
+fn run_canary_pod(world: &mut World, name: &str) {
     let Some(pod) = world.pod(name).map(|(pod, _)| pod.clone()) else { return };
     if node_of(world, name).is_none() {
         let selector = pod["spec"]["nodeSelector"].clone();

@@ -19,7 +19,7 @@ use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::hash::{CompactionHashes, Compared, Copies, Depth, KeyHash, Participants};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{
-    Answer, GuestMetrics, Inspection, ListedMember, Peers, QuorumAnswer, Silence, Survey,
+    Answer, GuestMetrics, Inspection, ListedMember, NoAnswer, Peers, QuorumAnswer, Survey,
 };
 use quorate_etcd::version::Minor;
 use quorate_operator::clock::ApiserverClock;
@@ -551,7 +551,7 @@ fn remember(world: &mut World, request: &Request, code: u16, answer: &str) {
 struct Way(Arc<Gate>);
 
 /// The process behind an address, if the operator can reach it and the Pod has the expected name.
-pub(crate) fn process(world: &World, address: &Address) -> Result<String, Silence> {
+pub(crate) fn process(world: &World, address: &Address) -> Result<String, NoAnswer> {
     let silence = || Err(format!("cannot connect to {}: connection refused", address.dial));
     if let Some(guest) = address.name.split('.').next().filter(|name| super::guests::is_guest(name)) {
         let answers = world.etcd.data(guest).is_some() && !world.unreachable.contains(guest);
@@ -585,7 +585,7 @@ fn listed(members: Vec<etcd::Member>) -> Vec<ListedMember> {
     members.into_iter().map(row).collect()
 }
 
-fn ask(world: &mut World, address: &Address) -> Result<Answer, Silence> {
+fn ask(world: &mut World, address: &Address) -> Result<Answer, NoAnswer> {
     let process = process(world, address)?;
     if super::illness::leader_crawls(world) {
         return Err(quorate_client::survey::no_answer());
@@ -682,7 +682,7 @@ impl Members for Way {
         member: Address,
         _: Option<ClientIdentity>,
         revision: i64,
-    ) -> Asked<'_, Result<KeyHash, Silence>> {
+    ) -> Asked<'_, Result<KeyHash, NoAnswer>> {
         Box::pin(async move {
             let ruling = self.0.enter(false, || "hash".to_owned()).await;
             if ruling.code.is_some() {
@@ -707,7 +707,7 @@ impl Members for Way {
         member: Address,
         _: Option<ClientIdentity>,
         revision: i64,
-    ) -> Asked<'_, Result<KeyHash, Silence>> {
+    ) -> Asked<'_, Result<KeyHash, NoAnswer>> {
         Box::pin(async move {
             if self.0.enter(false, || "keys".to_owned()).await.code.is_some()
                 || lock(&self.0.world).contents.comparisons_fail
@@ -723,7 +723,7 @@ impl Members for Way {
         members: Participants,
         _: Option<ClientIdentity>,
         depth: Depth,
-    ) -> Asked<'_, Result<Compared, Silence>> {
+    ) -> Asked<'_, Result<Compared, NoAnswer>> {
         Box::pin(async move {
             if self.0.enter(false, || "compare".to_owned()).await.code.is_some() {
                 return Err("no answer".to_owned());
@@ -751,12 +751,12 @@ impl Members for Way {
         voters: Participants,
         _: Option<ClientIdentity>,
         seen: Option<i64>,
-    ) -> Asked<'_, Result<Option<CompactionHashes>, Silence>> {
+    ) -> Asked<'_, Result<Option<CompactionHashes>, NoAnswer>> {
         Box::pin(std::future::ready(super::compactions::hashes(&lock(&self.0.world), &voters, seen)))
     }
 
     /// It runs beside the reconciles, so it meets none of their faults.
-    fn defragment(&self, member: Address, _: Option<ClientIdentity>) -> Asked<'_, Result<(), Silence>> {
+    fn defragment(&self, member: Address, _: Option<ClientIdentity>) -> Asked<'_, Result<(), NoAnswer>> {
         Box::pin(async move {
             let process = process(&lock(&self.0.world), &member)?;
             let end = size::defragments(&mut lock(&self.0.world), &process)?;
@@ -768,7 +768,7 @@ impl Members for Way {
         })
     }
 
-    fn heard(&self, leader: Address, _: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, Silence>> {
+    fn heard(&self, leader: Address, _: Duration) -> Asked<'_, Result<BTreeSet<MemberId>, NoAnswer>> {
         let world = lock(&self.0.world);
         let heard = process(&world, &leader)
             .map_or_else(|error| Some(Err(error)), |process| super::illness::received(&world, &process));
@@ -804,7 +804,7 @@ impl Members for Way {
         &self,
         member: Address,
         _: Option<ClientIdentity>,
-    ) -> Asked<'_, Result<GuestMetrics, Silence>> {
+    ) -> Asked<'_, Result<GuestMetrics, NoAnswer>> {
         let dialled = connected(&lock(&self.0.world), &member);
         Box::pin(async move { Ok(GuestMetrics { quota_bytes: None, dialled: dialled? }) })
     }
@@ -814,7 +814,7 @@ impl Members for Way {
         _: Address,
         _: Option<ClientIdentity>,
         _: (String, String),
-    ) -> Asked<'_, Result<Inspection, Silence>> {
+    ) -> Asked<'_, Result<Inspection, NoAnswer>> {
         Box::pin(async { Ok(Inspection::default()) })
     }
 
@@ -863,7 +863,7 @@ impl Members for Way {
 }
 
 /// The members to which a process believes itself connected.
-fn connected(world: &World, address: &Address) -> Result<BTreeSet<MemberId>, Silence> {
+fn connected(world: &World, address: &Address) -> Result<BTreeSet<MemberId>, NoAnswer> {
     let process = process(world, address)?;
     let members = world.etcd.data(&process).ok_or("it has no data")?.store.members.keys();
     Ok(members.filter(|id| world.etcd.is_connected(&process, **id)).copied().collect())
@@ -871,7 +871,7 @@ fn connected(world: &World, address: &Address) -> Result<BTreeSet<MemberId>, Sil
 
 /// Whether this member never returns the hash that it is asked for. It computes on after the operator has given up, so
 /// no other member may be asked then.
-fn begins_for_ever(world: &mut World, member: &Address) -> Result<bool, Silence> {
+fn begins_for_ever(world: &mut World, member: &Address) -> Result<bool, NoAnswer> {
     let process = process(world, member)?;
     world.hashes += 1;
     size::hashes(world, &process);
@@ -887,7 +887,7 @@ fn begins_for_ever(world: &mut World, member: &Address) -> Result<bool, Silence>
 }
 
 /// The world keeps no old revisions: a member that is at another revision by now has to be asked again later.
-fn hash(world: &World, address: &Address, revision: i64) -> Result<KeyHash, Silence> {
+fn hash(world: &World, address: &Address, revision: i64) -> Result<KeyHash, NoAnswer> {
     let process = process(world, address)?;
     let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
     let data = world.etcd.data(&process).filter(|_| i64::try_from(status.revision) == Ok(revision));

@@ -265,7 +265,7 @@ fn budget_keeps_quorum(world: &World) -> bool {
 
 /// Before a cluster restarts from a backup, that is tried in a Pod of its own.
 fn is_trial_refused(world: &World) -> bool {
-    let trial = ("Pod", names::trial(CLUSTER));
+    let trial = ("Pod", names::canary_pod(CLUSTER));
     world.refused.values().any(|(object, _)| *object == trial)
 }
 

@@ -16,7 +16,7 @@ use quorate_client::http::read_from;
 use quorate_diagnosis::DatabaseFile;
 use quorate_etcd::address::Address;
 use quorate_etcd::metrics::Metrics;
-use quorate_etcd::survey::{Silence, Survey};
+use quorate_etcd::survey::{NoAnswer, Survey};
 
 use crate::problem::Problem;
 use crate::reach::Members;
@@ -31,8 +31,8 @@ const MAX_LEASES: u64 = 300_000;
 /// Why a member has not done a request.
 pub(super) enum Failure {
     /// Another member may.
-    Member(Silence),
-    Denied(Silence),
+    Member(NoAnswer),
+    Denied(NoAnswer),
     /// It is no fault of etcd.
     Local(anyhow::Error),
 }
@@ -134,7 +134,7 @@ fn check_refusals(what: &str, failures: impl Iterator<Item = Failure>) -> Result
     Ok(())
 }
 
-pub(super) async fn metrics_of(members: &Members, member: &str) -> Result<String, Silence> {
+pub(super) async fn metrics_of(members: &Members, member: &str) -> Result<String, NoAnswer> {
     let url = members.metrics.get(member);
     let address = url
         .map_or_else(|| members.addresses.get(member).cloned(), |url| Address::of_url(url))
@@ -147,7 +147,7 @@ pub(super) async fn metrics_of(members: &Members, member: &str) -> Result<String
 }
 
 /// The metrics of all members, in the order of their addresses.
-pub(super) async fn read_metrics(members: &Members) -> Vec<Result<String, Silence>> {
+pub(super) async fn read_metrics(members: &Members) -> Vec<Result<String, NoAnswer>> {
     join_all(members.addresses.keys().map(|member| metrics_of(members, member))).await
 }
 
@@ -160,7 +160,7 @@ pub(super) async fn quota_in_status(members: &Members, member: &str) -> Option<u
 }
 
 /// The number of leases. etcd has no count of them, and no pages for their list.
-pub(super) async fn count_leases(members: &Members) -> Result<u64, Silence> {
+pub(super) async fn count_leases(members: &Members) -> Result<u64, NoAnswer> {
     let (_, address) = members.best().map_err(|_| "no member serves")?;
     let client = members.dialer.connect(address).await.map_err(|_| "no member serves")?;
     match tokio::time::timeout(DEADLINE, client.lease_client().leases()).await {
@@ -176,7 +176,7 @@ pub(super) fn is_outage(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Problem::Other(_)))
 }
 
-pub(super) fn parse_metrics(page: &Result<String, Silence>) -> Result<Metrics, Silence> {
+pub(super) fn parse_metrics(page: &Result<String, NoAnswer>) -> Result<Metrics, NoAnswer> {
     page.as_deref().map(Metrics::parse).map_err(Clone::clone)
 }
 

@@ -12,7 +12,7 @@ use quorate_etcd::key::escaped;
 use quorate_etcd::metrics::{
     COMMIT, FSYNC, IS_LEADER, LEASES_GRANTED, Metrics, SENT, SLOW_WATCHERS, WATCHERS,
 };
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_report::grouped;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
@@ -96,7 +96,7 @@ struct Frame {
     all: Writes,
     prefixes: Vec<Row<Writes>>,
     keys: Vec<Row<Writes>>,
-    members: Vec<(String, Result<Load, Silence>)>,
+    members: Vec<(String, Result<Load, NoAnswer>)>,
 }
 
 /// What the metrics of a member say of an interval.
@@ -221,7 +221,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 async fn take_first_sample(
     arguments: &Arguments,
     prefix: &[u8],
-) -> anyhow::Result<(Members, Vec<Result<Metrics, Silence>>, Watch)> {
+) -> anyhow::Result<(Members, Vec<Result<Metrics, NoAnswer>>, Watch)> {
     let members = arguments.metrics.open(&arguments.target, arguments.name.as_deref()).await?;
     let before = read_metrics(&members).await.iter().map(parse_metrics).collect();
     let watch = Watch::open(&members, prefix).await?;
@@ -349,7 +349,7 @@ impl Frame {
             ),
             line(self.gap.as_deref().unwrap_or_default(), Ink::Warning),
         ];
-        let member = |(name, load): &(String, Result<Load, Silence>)| match load {
+        let member = |(name, load): &(String, Result<Load, NoAnswer>)| match load {
             Ok(load) => {
                 let slow = (
                     load.slow_watchers.to_string(),
@@ -456,7 +456,7 @@ impl Frame {
         let sums =
             |Writes { puts, deletes, bytes }| json!({"puts": puts, "deletes": deletes, "bytes": bytes});
         let key = |row: &Row<Writes>| json!({"key": escaped(&row.prefix), "puts": row.sum.puts, "deletes": row.sum.deletes, "bytes": row.sum.bytes});
-        let member = |(name, load): &(String, Result<Load, Silence>)| match load {
+        let member = |(name, load): &(String, Result<Load, NoAnswer>)| match load {
             Ok(load) => json!({
                 "name": name, "leader": load.is_leader, "watchers": load.watchers, "slowWatchers": load.slow_watchers, "leasesGranted": load.leases,
                 "sentBytes": load.sent, "memoryBytes": load.memory,

@@ -6,7 +6,7 @@ use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Compared, group_by_hash};
-use quorate_etcd::survey::{Answer, Silence, Survey};
+use quorate_etcd::survey::{Answer, NoAnswer, Survey};
 
 use super::report::Check;
 
@@ -14,7 +14,7 @@ use super::report::Check;
 pub enum Data {
     /// Fewer than two voters serve, or they are not one cluster.
     NotAsked,
-    Failed(Silence),
+    Failed(NoAnswer),
     Compared(Compared),
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 use quorate_etcd::metrics::Metrics;
-use quorate_etcd::survey::{Answer, Silence, Survey};
+use quorate_etcd::survey::{Answer, NoAnswer, Survey};
 
 use super::agreement::Data;
 
@@ -17,7 +17,7 @@ pub struct Facts {
     pub members: Vec<Member>,
     pub data: Data,
     /// There are at least this many leases.
-    pub leases: Result<u64, Silence>,
+    pub leases: Result<u64, NoAnswer>,
     /// Those that no operator watches.
     pub certificates: Vec<Certificate>,
     /// Whether an etcd that Quorate does not run has answered HTTP at a client URL with TLS.
@@ -37,9 +37,9 @@ impl Facts {
 pub struct Member {
     pub name: String,
     /// At the end of the interval.
-    pub answer: Result<Answer, Silence>,
+    pub answer: Result<Answer, NoAnswer>,
     /// At the beginning and at the end of the interval.
-    pub metrics: Result<(Metrics, Metrics), Silence>,
+    pub metrics: Result<(Metrics, Metrics), NoAnswer>,
     /// Limit of its container.
     pub memory: Option<u64>,
     /// When its container was last killed for lack of memory.
@@ -52,7 +52,7 @@ pub struct Certificate {
     /// Whose it is, as the subject of a sentence.
     pub what: String,
     /// `None` if that is not soon.
-    pub expires: Result<Option<Timestamp>, Silence>,
+    pub expires: Result<Option<Timestamp>, NoAnswer>,
     /// The members that cannot be asked without it.
     pub needed_for: Vec<String>,
 }

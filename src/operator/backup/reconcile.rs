@@ -36,7 +36,7 @@ use crate::failure::{ApplyError, ReconcileError};
 use crate::read::read_child;
 use crate::reconcile::{Action, Kind, Pass, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, apiserver_message, dynamic_api, end_trial, server_side_apply, write};
+use crate::write::{Notes, apiserver_message, delete_canary_pod, dynamic_api, server_side_apply, write};
 
 /// Time until the next check. Events of its cluster, Jobs and Pods cause one at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -123,7 +123,7 @@ where
     let step = restore_test::next(&task, &observed, &before, &context.installation, context.now());
     let mut done = Vec::new();
     if let Some(RestoreTestStep::End { uid }) = &step {
-        done.push(match end_trial(context, &task.namespace, &restore_test::name(&task), uid).await {
+        done.push(match delete_canary_pod(context, &task.namespace, &restore_test::name(&task), uid).await {
             Err(error) if !error.is_overtaken() => Err(to_refusal(error)),
             Ok(()) | Err(_) => Ok(true),
         });

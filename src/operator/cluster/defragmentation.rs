@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::cluster::DefragmentationStatus;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::{Inputs, Observed, Request};
 use tokio::task::JoinSet;
@@ -18,7 +18,7 @@ const OBSERVATION_WAIT: Duration = Duration::from_millis(500);
 pub(crate) struct Defragmentation {
     /// The record for which it was sent, and its state.
     sent: Option<(DefragmentationStatus, Request)>,
-    answer: JoinSet<Result<(), Silence>>,
+    answer: JoinSet<Result<(), NoAnswer>>,
 }
 
 pub(crate) fn start_request(context: &Context, Inputs { desired, observed }: Inputs<'_>, member: &str) {

@@ -40,7 +40,7 @@ use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
 use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, end_trial, publish_events};
+use crate::write::{Notes, delete_canary_pod, publish_events};
 
 /// Why a reconcile ends without the time of the next one.
 enum EarlyExit {
@@ -203,7 +203,8 @@ async fn end_failed_restore(
     put_order(context, object, Some(&RestoreOrder { stage: RestoreStage::Failed(why), ..order })).await?;
     // The next EtcdRestore of the same backup would take this failure for its own.
     if let Some(canary) = &observed.trial {
-        end_trial(context, &desired.namespace, &names::trial(&desired.name), &canary.uid).await?;
+        delete_canary_pod(context, &desired.namespace, &names::canary_pod(&desired.name), &canary.uid)
+            .await?;
     }
     Err(EarlyExit::Repeat)
 }

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential, Fences, PermissionKind, Range};
 use quorate_mirror::keyspace::OWN_KEYS;
 use quorate_mirror::switchover::fenced_keys::{Correction, find_corrections, parse_fences};
@@ -45,7 +45,7 @@ pub(super) struct Known {
 
 impl Members {
     /// A member that reads with quorum, and the fenced keys.
-    pub(super) async fn connect(&self) -> Result<(Box<dyn AuthStoreClient>, Fences), Silence> {
+    pub(super) async fn connect(&self) -> Result<(Box<dyn AuthStoreClient>, Fences), NoAnswer> {
         let mut why = "no member runs".to_owned();
         for address in &self.addresses {
             let asked = async {
@@ -61,7 +61,7 @@ impl Members {
         Err(why)
     }
 
-    async fn read_fences(&self, admin: &dyn AuthStoreClient) -> Result<Fences, Silence> {
+    async fn read_fences(&self, admin: &dyn AuthStoreClient) -> Result<Fences, NoAnswer> {
         Ok(parse_fences(&admin.keys(self.cluster_id, OWN_KEYS).await?))
     }
 }
@@ -109,7 +109,7 @@ impl Known {
         members: Members,
         wanted: &BTreeMap<String, Wanted>,
         kept: &BTreeSet<String>,
-    ) -> Result<BTreeMap<String, InEtcd>, Silence> {
+    ) -> Result<BTreeMap<String, InEtcd>, NoAnswer> {
         let (admin, _) = members.connect().await?;
         let before = admin.auth_revision().await.map(|revision| (members.cluster_id, revision));
         if before.is_none() || before != self.auth_revision.take() {
@@ -170,7 +170,7 @@ async fn correct_fences(
     store: &AuthStore,
     wanted: &BTreeMap<String, Wanted>,
     kept: &BTreeSet<String>,
-) -> Result<(), Silence> {
+) -> Result<(), NoAnswer> {
     let is_withdrawn = |role: &str, range: &Range| {
         let mut grants = wanted.get(role).into_iter().flat_map(|wanted| &wanted.grants);
         owned_users(store).any(|name| name == role)
@@ -217,7 +217,7 @@ impl Session<'_> {
         name: &str,
         credential: &Credential,
         known: Option<&Credential>,
-    ) -> Result<Option<bool>, Silence> {
+    ) -> Result<Option<bool>, NoAnswer> {
         Ok(match known {
             // It has just been added.
             _ if !self.store.users.contains(name) => Some(true),

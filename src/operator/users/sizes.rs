@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::EtcdUser;
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_plan::users::status::Circumstances;
 use quorate_plan::users::usage::{Meter, Ranges, Usage};
 use tokio::task::JoinSet;
@@ -33,7 +33,7 @@ pub(super) struct Sizes {
     /// When the last measurement has ended; after a failure, a time to come.
     ended: Option<Instant>,
     /// At most one. It ends when this is dropped.
-    running: JoinSet<Result<Measured, Silence>>,
+    running: JoinSet<Result<Measured, NoAnswer>>,
 }
 
 struct Measured {

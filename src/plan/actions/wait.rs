@@ -9,7 +9,7 @@ use crate::observed::next_pod::Obstacle;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Wait {
     #[error("{0}")]
-    Members(#[from] Stays),
+    Members(#[from] DisruptionBlocker),
     #[error("the members have no quorum, or the member list has a member that Quorate did not add")]
     MemberList,
     #[error("the operator takes another step first")]
@@ -48,7 +48,7 @@ impl Wait {
 
 /// Why a member stays for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Stays {
+pub enum DisruptionBlocker {
     #[error("its Pod is ready, although the operator does not reach it")]
     MayVote,
     #[error("{0}")]

@@ -21,10 +21,10 @@ use crate::facts::canary::failure;
 use crate::installation::Installation;
 use crate::manifests::backup_store::{gather, identify, mark};
 use crate::manifests::base::typed_owner_references;
+use crate::manifests::canary::{canary_pod, with_resources_of_member};
 use crate::manifests::common::{is_controlled_by, string_map};
 use crate::manifests::restore;
 use crate::manifests::scratch::keep_node;
-use crate::manifests::trial::{canary_pod, with_resources_of_member};
 use crate::names;
 use crate::observed::member_pod::STARTING;
 
@@ -52,7 +52,7 @@ pub fn name(task: &Task) -> String {
 
 /// The schedule's own Pod.
 fn own_test_pod<'a>(task: &Task, observed: &'a Observed) -> Option<&'a RestoreTestPod> {
-    observed.drill.as_ref().filter(|drill| is_controlled_by(&task.uid, &drill.found))
+    observed.drill.as_ref().filter(|test| is_controlled_by(&task.uid, &test.found))
 }
 
 /// What the test has shown.
@@ -61,8 +61,8 @@ pub fn result(task: &Task, observed: &Observed, now: Timestamp) -> Option<Drill>
 }
 
 /// What the Pod of a test has shown.
-pub(crate) fn test_result(drill: &RestoreTestPod, now: Timestamp) -> Option<Drill> {
-    let RestoreTestPod { pod, serves_since, ended, .. } = drill;
+pub(crate) fn test_result(test: &RestoreTestPod, now: Timestamp) -> Option<Drill> {
+    let RestoreTestPod { pod, serves_since, ended, .. } = test;
     let created = pod.created?;
     if let Some(at) = serves_since {
         let seconds = Some(at.duration_since(created).as_secs());
@@ -97,13 +97,13 @@ pub fn next(
         return (!pod.deleting && is_over).then(|| RestoreTestStep::End { uid: pod.uid.clone() });
     }
     let (days, last) = (days?, before.last.as_ref()?);
-    let pause = |drill: &Drill| match drill.problem {
+    let pause = |test: &Drill| match test.problem {
         None => SignedDuration::from_hours(24 * i64::from(days)),
         Some(_) => RETRY_INTERVAL,
     };
-    let until = before.drill.as_ref().and_then(|drill| {
-        let at: Timestamp = drill.time.parse().ok()?;
-        at.checked_add(pause(drill)).ok()
+    let until = before.drill.as_ref().and_then(|test| {
+        let at: Timestamp = test.time.parse().ok()?;
+        at.checked_add(pause(test)).ok()
     });
     // The last changes before a backup reach the store some seconds after it.
     let kept = last.time.parse::<Timestamp>().ok().and_then(|made| made.checked_add(KEPT).ok());
@@ -169,8 +169,8 @@ mod tests {
 
     use super::*;
     use crate::backup::task::HasTask as _;
+    use crate::manifests::canary::canary_manifest;
     use crate::manifests::pod as member;
-    use crate::manifests::trial::trial;
 
     fn at(minute: i64) -> Timestamp {
         Timestamp::from_second(1_790_000_000 + minute * 60).unwrap()
@@ -190,8 +190,8 @@ mod tests {
             "metadata": {"name": "main-drill", "uid": "p", "creationTimestamp": at(0), "ownerReferences": owner},
             "status": status,
         });
-        let drill = (!status.is_null()).then(|| RestoreTestPod::of(pod, at(minute)).unwrap());
-        Observed { cluster: Some(cluster), drill, ..Observed::default() }
+        let test = (!status.is_null()).then(|| RestoreTestPod::of(pod, at(minute)).unwrap());
+        Observed { cluster: Some(cluster), drill: test, ..Observed::default() }
     }
 
     fn task(days: Option<i32>) -> Task {
@@ -247,7 +247,7 @@ mod tests {
             &desired,
             &member::PodIdentity { starts_from: Some(&from), ..member::PodIdentity::any("main-3") },
         );
-        for pod in [saves, check, trial(&desired, "main-0", Some(&from)), first] {
+        for pod in [saves, check, canary_manifest(&desired, "main-0", Some(&from)), first] {
             assert_eq!(pod["metadata"]["labels"][names::STORE], label, "{pod}");
             assert_eq!(
                 pod["spec"]["affinity"]["podAffinity"].to_string().matches(&label).count(),
@@ -260,8 +260,8 @@ mod tests {
     #[test]
     fn only_a_restore_test_reports_whether_a_backup_is_verified() {
         let proven = |days, seconds, problem: Option<&str>| {
-            let drill = Drill { time: at(0).to_string(), seconds, problem: problem.map(str::to_owned) };
-            let before = BackupStatus { drill: Some(drill), ..BackupStatus::default() };
+            let test = Drill { time: at(0).to_string(), seconds, problem: problem.map(str::to_owned) };
+            let before = BackupStatus { drill: Some(test), ..BackupStatus::default() };
             let after =
                 crate::backup::status::status(&before, &task(days), &Observed::default(), None, at(1));
             after.conditions.into_iter().find(|one| one.type_ == "BackupProven")

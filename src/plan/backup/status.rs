@@ -245,12 +245,12 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
                 ),
             )
         }
-        Some(_) | None if let Some(why) = status.drill.as_ref().and_then(|drill| drill.problem.as_ref()) => {
+        Some(_) | None if let Some(why) = status.drill.as_ref().and_then(|test| test.problem.as_ref()) => {
             not_restored(why)
         }
         Some(_) | None if status.last.is_some() => {
             let last = status.last.clone().unwrap_or_default();
-            let drill = match &status.drill {
+            let test = match &status.drill {
                 Some(Drill { time, seconds: Some(seconds), .. }) => {
                     let day = time.split('T').next().unwrap_or_default();
                     format!(" On {day} a backup was restored as a test, in {seconds} s.")
@@ -274,7 +274,7 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             (
                 Reason::BackupDone,
                 format!(
-                    "{file} has revision {revision}, {}, {size}{encrypted}. {proof}{more}{drill}{left}{unreadable}",
+                    "{file} has revision {revision}, {}, {size}{encrypted}. {proof}{more}{test}{left}{unreadable}",
                     quorate_report::counted_plainly(keys, "key")
                 ),
             )
@@ -306,13 +306,13 @@ fn not_restored(why: &str) -> BackupFinding {
 }
 
 /// What the last restore test has shown.
-fn restore_test_condition(drill: &Drill) -> Statement {
+fn restore_test_condition(test: &Drill) -> Statement {
     let restored = || {
-        let seconds = drill.seconds.unwrap_or_default();
-        (Reason::BackupDone, format!("At {} a backup was restored as a test, in {seconds} s.", drill.time))
+        let seconds = test.seconds.unwrap_or_default();
+        (Reason::BackupDone, format!("At {} a backup was restored as a test, in {seconds} s.", test.time))
     };
-    let (reason, message) = drill.problem.as_deref().map_or_else(restored, not_restored);
-    Statement { type_: BACKUP_PROVEN, status: drill.problem.is_none(), reason, message }
+    let (reason, message) = test.problem.as_deref().map_or_else(restored, not_restored);
+    Statement { type_: BACKUP_PROVEN, status: test.problem.is_none(), reason, message }
 }
 
 fn set_conditions(

@@ -56,15 +56,15 @@ pub(crate) fn failed_template_hash(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let roll_out = observed.roll_out.as_ref()?;
     let template = template_hash(desired);
-    let trial = observed
+    let canary = observed
         .trial
         .as_ref()
         .filter(|pod| !pod.deleting && pod.starts_from.is_none() && tries_spec(desired, pod));
-    if trial.is_some_and(|pod| pod.ready) || is_served(inputs) {
+    if canary.is_some_and(|pod| pod.ready) || is_served(inputs) {
         return None;
     }
     let before = roll_out.target == settings::hash(desired) && roll_out.failed.as_ref() == Some(&template);
-    (before || trial.is_some_and(|pod| failure(pod).or_else(|| pod.awaited()).is_some())).then_some(template)
+    (before || canary.is_some_and(|pod| failure(pod).or_else(|| pod.awaited()).is_some())).then_some(template)
 }
 
 /// The spec with the verified settings, if it has failed in the canary Pod, or waits for a backup or a slot.

@@ -17,7 +17,7 @@ use quorate_etcd::survey::{Alarm, Answer, Survey};
 use super::illness::avoided_member;
 use super::owned::owns_pod;
 use super::roster::{Member, Roster};
-pub use crate::actions::wait::Stays;
+pub use crate::actions::wait::DisruptionBlocker;
 use crate::desired::Desired;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
@@ -46,20 +46,21 @@ pub(crate) enum Disruption<'a> {
 }
 
 /// Checks whether the cluster can bear a disruption now.
-pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Result<(), Stays> {
+pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Result<(), DisruptionBlocker> {
     let voters = roster.size();
     match disruption {
         Disruption::Leave { member, list } => {
-            require(member.healthy || member.is_down(), Stays::MayVote)?;
-            can_do_without(member.healthy, roster.healthy(), voters, list).map_err(Stays::Needed)?;
+            require(member.healthy || member.is_down(), DisruptionBlocker::MayVote)?;
+            can_do_without(member.healthy, roster.healthy(), voters, list)
+                .map_err(DisruptionBlocker::Needed)?;
             spares_data(roster, member)
         }
         Disruption::Absence(member) => {
-            others_have_quorum(roster.healthy_beside(member), voters).map_err(Stays::Needed)
+            others_have_quorum(roster.healthy_beside(member), voters).map_err(DisruptionBlocker::Needed)
         }
-        Disruption::Choice => require(roster.all_healthy(), Stays::NotServing),
+        Disruption::Choice => require(roster.all_healthy(), DisruptionBlocker::NotServing),
         Disruption::OnlyFailure(member) => {
-            require(roster.healthy_beside(member) + 1 == voters, Stays::OtherSilent)
+            require(roster.healthy_beside(member) + 1 == voters, DisruptionBlocker::OtherSilent)
         }
         Disruption::Removal(leaving) => check_removal(roster, leaving),
         Disruption::Restart => check_restart(roster, None, |_| true),
@@ -69,7 +70,7 @@ pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Resul
 }
 
 /// Checks whether the cluster can do without a voter's data.
-pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Stays> {
+pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), DisruptionBlocker> {
     let record = &roster.inputs.observed.record;
 
     // It must always be possible to call a handover off.
@@ -77,20 +78,23 @@ pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Stays>
         return Ok(());
     }
     if !member.healthy {
-        return require(!record.is_tie(), Stays::DataDiffer);
+        return require(!record.is_tie(), DisruptionBlocker::DataDiffer);
     }
-    require(record.dispute.is_none(), Stays::DataDiffer)?;
-    require(record.is_removal_checked(), Stays::NotCompared)
+    require(record.dispute.is_none(), DisruptionBlocker::DataDiffer)?;
+    require(record.is_removal_checked(), DisruptionBlocker::NotCompared)
 }
 
 /// A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays while a voter that is to
 /// remain does not answer.
-fn check_removal(roster: &Roster, leaving: &[&Member]) -> Result<(), Stays> {
+fn check_removal(roster: &Roster, leaving: &[&Member]) -> Result<(), DisruptionBlocker> {
     let votes = |member: &Member| member.answer.is_some_and(|answer| answer.quorum.is_some());
     let stays = |member: &&Member| !leaving.iter().any(|left| left.id == member.id);
     let costs_a_vote = leaving.iter().any(|member| votes(member));
     let guests_vote = roster.guests.iter().all(|guest| guest.healthy || guest.listed.learner);
-    require(!costs_a_vote || guests_vote && roster.voters.iter().filter(stays).all(votes), Stays::OtherSilent)
+    require(
+        !costs_a_vote || guests_vote && roster.voters.iter().filter(stays).all(votes),
+        DisruptionBlocker::OtherSilent,
+    )
 }
 
 /// Whether every member but `except` has been ready for `spec.disruption.minReadySeconds`. One that returns from a defragmentation
@@ -118,7 +122,7 @@ fn check_restart(
     roster: &Roster,
     withdrawn: Option<&Member>,
     must_serve: impl Fn(&Member) -> bool,
-) -> Result<(), Stays> {
+) -> Result<(), DisruptionBlocker> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = &roster.voters;
     // The Pod of a removed member cannot end while its disk hangs.
@@ -131,7 +135,7 @@ fn check_restart(
             .iter()
             .all(|(name, pod)| roster.member(name).is_some() || pod.is_overdue(observed.now))
         && voters.iter().all(|member| member.recorded && member.pod.is_some());
-    require(settled, Stays::Unsettled)?;
+    require(settled, DisruptionBlocker::Unsettled)?;
     let is_withdrawn = |member: &Member| {
         withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id)
             || avoided_member(roster.inputs) == Some(&member.name)
@@ -144,14 +148,14 @@ fn check_restart(
         })
     };
     let mut needed = voters.iter().filter(|member| must_serve(member));
-    require(needed.all(|member| member.healthy && serves(member)), Stays::NotServing)?;
-    require(have_settled(roster, withdrawn), Stays::NotServing)?;
-    require(roster.leader.is_some(), Stays::NoLeader)?;
+    require(needed.all(|member| member.healthy && serves(member)), DisruptionBlocker::NotServing)?;
+    require(have_settled(roster, withdrawn), DisruptionBlocker::NotServing)?;
+    require(roster.leader.is_some(), DisruptionBlocker::NoLeader)?;
     // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database
     // does not count: it needs a restart to get a larger quota.
     let differ = observed.record.dispute.is_some();
     let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
-    require(!differ && !corrupt, Stays::DataDiffer)?;
+    require(!differ && !corrupt, DisruptionBlocker::DataDiffer)?;
     // One after another, all could copy a damaged leader. Nothing is compared during a defragmentation.
     let cannot_wait = observed.is_not_compared || observed.record.defragmentation.is_some();
     // A restarting voter is down, so it would leave without the comparison that the removal waits for (W-3).
@@ -159,7 +163,10 @@ fn check_restart(
     let removal_waits = observed.record.removal_state() == Some(RemovalCheckState::Waiting)
         && !roster.has_equal_voters()
         && voters.iter().all(|member| member.healthy);
-    require(observed.record.unverified.is_empty() && !removal_waits || cannot_wait, Stays::NotCompared)
+    require(
+        observed.record.unverified.is_empty() && !removal_waits || cannot_wait,
+        DisruptionBlocker::NotCompared,
+    )
 }
 
 /// Whether a running voter that has never served may be stopped: the others have quorum without it, or none of them serves.
@@ -176,31 +183,31 @@ pub(crate) fn may_stop_starting(Inputs { desired, observed }: Inputs, name: &str
 
 /// Checks that no Pod was deleted since the observation. Answers do not show that: an etcd whose Pod was just deleted
 /// answers for up to a second.
-pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Result<(), Stays> {
+pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Result<(), DisruptionBlocker> {
     let stays = |(name, pod): (&String, &MemberPod)| {
         now.get(name).is_some_and(|now| now.uid == pod.uid && !now.deleting)
     };
-    require(observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays), Stays::PodDeleted)
+    require(observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays), DisruptionBlocker::PodDeleted)
 }
 
 /// Checks that members answer as in the observation, learners included: a change of the member list depends on each. Those
 /// with quorum must name the same leader, or else the step may hit the new one (I-8).
-pub fn same_answers(observed: &Observed, now: &Survey) -> Result<(), Stays> {
+pub fn same_answers(observed: &Observed, now: &Survey) -> Result<(), DisruptionBlocker> {
     let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
     let same = now.iter().all(|(name, answer)| {
         let of_guest = || Some(&observed.guests.asked.get(&name.parse().ok()?)?.answer);
         let before = observed.survey.get(name).or_else(of_guest).and_then(|answer| answer.as_ref().ok());
         before.map(what) == answer.as_ref().ok().map(what)
     });
-    require(same, Stays::AnswerChanged)
+    require(same, DisruptionBlocker::AnswerChanged)
 }
 
 /// Checks that a member has answered no linearizable read, so that the cluster loses nothing with its Pod.
-pub fn silent(survey: &Survey, member: &str) -> Result<(), Stays> {
+pub fn silent(survey: &Survey, member: &str) -> Result<(), DisruptionBlocker> {
     let answer = survey.get(member).and_then(|answer| answer.as_ref().ok());
-    require(answer.is_none_or(|answer| answer.quorum.is_none()), Stays::ServesAgain)
+    require(answer.is_none_or(|answer| answer.quorum.is_none()), DisruptionBlocker::ServesAgain)
 }
 
-fn require(holds: bool, otherwise: Stays) -> Result<(), Stays> {
+fn require(holds: bool, otherwise: DisruptionBlocker) -> Result<(), DisruptionBlocker> {
     if holds { Ok(()) } else { Err(otherwise) }
 }

@@ -3,13 +3,13 @@
 pub mod affinity;
 pub mod backup_store;
 pub mod base;
+pub mod canary;
 pub mod common;
 pub mod guard;
 pub mod network;
 pub mod pod;
 pub mod restore;
 pub(crate) mod scratch;
-pub mod trial;
 pub mod volume;
 
 use std::collections::BTreeMap;

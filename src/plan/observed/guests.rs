@@ -8,18 +8,18 @@ use quorate_etcd::address::{Address, ClientIdentity, Login, own_client_url};
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::hash::{Participant, WithCredentials};
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_etcd::survey::{Answer, GuestMetrics, Inspection, ListedMember, Silence};
+use quorate_etcd::survey::{Answer, GuestMetrics, Inspection, ListedMember, NoAnswer};
 
 #[derive(Clone, Debug, Default)]
 pub struct Guests {
     /// The guests that were asked, by their IDs in the member list.
     pub asked: BTreeMap<MemberId, AskedGuest>,
     /// The best answer of `spec.handover.endpoints`, if they were asked.
-    pub entry: Option<Result<Answer, Silence>>,
+    pub entry: Option<Result<Answer, NoAnswer>>,
     /// Why a Secret of the handover cannot be used.
     pub bad_secret: Option<String>,
     /// Only before the cluster is recorded.
-    pub inspection: Option<Result<Inspection, Silence>>,
+    pub inspection: Option<Result<Inspection, NoAnswer>>,
     /// Why the members' peer certificates and the guests' do not match. Only before the cluster is recorded.
     pub distrust: Option<String>,
     /// The last comparison of the keys of all members and guests that answer now.
@@ -37,8 +37,8 @@ pub type KeyHashes = BTreeMap<MemberId, Option<u32>>;
 #[derive(Clone, Debug)]
 pub struct AskedGuest {
     pub url: String,
-    pub answer: Result<Answer, Silence>,
-    pub metrics: Result<GuestMetrics, Silence>,
+    pub answer: Result<Answer, NoAnswer>,
+    pub metrics: Result<GuestMetrics, NoAnswer>,
     /// Its Pod, if it does not answer, gets clients or has a short name, and its URL names a Pod that exists.
     pub pod: Option<GuestPod>,
 }

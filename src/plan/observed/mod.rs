@@ -72,7 +72,7 @@ pub struct Observed {
     pub slot_holders: Vec<String>,
     /// Before a minor upgrade: the cluster's schedules that are not paused, each with the revision of its last backup of this cluster ID.
     pub schedules: BTreeMap<String, Option<i64>>,
-    /// The Pod that tries an edited spec. It exists only while there is a roll-out.
+    /// The canary Pod, which tries an edited spec. It exists only while there is a roll-out.
     pub trial: Option<MemberPod>,
     /// Certificates from Secrets.
     pub credentials: Credentials,

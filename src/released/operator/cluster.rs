@@ -80,7 +80,7 @@ pub mod plan {
     pub mod restart_cause {}
     pub mod restore { pub use quorate_plan::{facts::restore::wanted, rules::lifecycle::restore::failed}; }
     pub mod roster {}
-    pub mod safety { pub use quorate_plan::facts::safety::{Stays, same_answers, same_pods, silent}; }
+    pub mod safety { pub use quorate_plan::facts::safety::{DisruptionBlocker as Stays, same_answers, same_pods, silent}; }
     pub mod scaling {}
     pub mod trial { pub use quorate_plan::facts::canary::failure; }
     pub mod upgrade_backup { pub use quorate_plan::facts::upgrade_backup::is_pending; }

@@ -29,7 +29,7 @@ pub mod manifests {
             (json!(volume), json!(mount))
         }
     }
-    pub mod trial { pub use quorate_plan::manifests::trial::{trial, with_resources_of_member}; }
+    pub mod trial { pub use quorate_plan::manifests::canary::{canary_manifest as trial, with_resources_of_member}; }
     pub mod volume { pub use quorate_plan::manifests::volume::{Special, VolumeRecord, VolumeRecord as Known, is_owned, record, volume}; }
 }
 pub mod snapshots {

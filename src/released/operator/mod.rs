@@ -25,7 +25,7 @@ pub mod names { pub use quorate_plan::names::{ADOPT, ALLOW_MIRRORS_FROM, APART, 
     MANAGER, MEMBER, MEMBER_ID, METADATA, MIRROR, MIRROR_UID, NODE_SELECTOR, NONE, OWN, REPAIR, REPLACES, RESIZE_AFTER, RESOURCES, RESTART,
     RESTORE, RESTORE_ORDER, RESYNC, ROLE, ROTATE_AUTHORITY, SERVICE_NAME, SETTINGS, SIZE, SOURCE_RANGES, STARTED, START_FROM, STATE,
     STORAGE, STORE, TEMPLATE, USER, USER_UID, VERIFY, VOTER, WHY, active, address, agent, authority, client_certificate, connection,
-    is_name, member, member_certificate, operator_certificate, peers, serial, site_secret, slice, trial}; }
+    is_name, member, member_certificate, operator_certificate, peers, serial, site_secret, slice, canary_pod as trial}; }
 pub mod ownership { pub use quorate_plan::ownership::{Holder, holder}; }
 pub mod read { pub use quorate_operator::failure::ObserveError; }
 pub mod reconcile { pub use quorate_operator::reconcile::{Action, Kind, Pass, gone, reconcile}; }

@@ -12,7 +12,7 @@ use crate::process::run;
 const MAKE: [&str; 9] =
     ["mkfs.ext4", "-q", "-F", "-m0", "-O", "^has_journal", "-N", "4096", "-Enodiscard,lazy_itable_init=1"];
 
-/// Creates an empty file system of this size in a file and mounts it on a folder. An existing mount stays.
+/// Creates an empty file system of this size in a file and mounts it on a directory. An existing mount stays.
 pub(crate) fn mount(file: &Path, bytes: u64, folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
     if is_mounted(folder)? {

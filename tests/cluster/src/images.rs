@@ -66,7 +66,7 @@ pub(crate) fn etcds(programs: &Path) -> Result<Vec<PathBuf>> {
     Ok(images)
 }
 
-/// The image of the etcd in this folder.
+/// The image of the etcd in this directory.
 pub(crate) fn etcd(folder: &Path, release: &str) -> Result<PathBuf> {
     let files = [
         ("etcd", "usr/local/bin/etcd"),
@@ -206,7 +206,7 @@ pub(crate) fn digest(path: &Path) -> Result<String> {
 fn write(image: &Image, archive: &Path) -> Result<()> {
     let layer = archive.with_extension("layer");
     let mut builder = tar::Builder::new(File::create(&layer)?);
-    // A base layer contains these folders already, some of them as links.
+    // A base layer contains these directories already, some of them as links.
     let directories = ["tmp", "bin", "usr", "usr/local", "usr/local/bin"];
     for directory in directories.into_iter().filter(|_| image.base.is_none()) {
         let mode = if directory == "tmp" { 0o1777 } else { 0o755 };

@@ -133,7 +133,7 @@ fn archive(root: &Root, programs: &Path, name: &str, version: &str) -> Result<Pa
     images::replace_former("kind-node", archive)
 }
 
-/// Adds all files of a folder under their paths in the image. A later file replaces an earlier one with the same path.
+/// Adds all files of a directory under their paths in the image. A later file replaces an earlier one with the same path.
 pub(crate) fn lay(files: &mut BTreeMap<String, PathBuf>, folder: &Path, to: &str) -> Result<()> {
     for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
         let path = entry?.path();
@@ -316,7 +316,7 @@ impl Stories {
         run(&delete)?;
         let folder = Path::new("/var/lib/quorate").join(NAME);
         fs::remove_dir_all(folder.join("volumes"))?;
-        // The folder is empty only if the machine has its own Docker; otherwise it stays.
+        // The directory is empty only if the machine has its own Docker; otherwise it stays.
         drop(fs::remove_dir(folder));
         Ok(())
     }

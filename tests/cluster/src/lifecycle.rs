@@ -212,7 +212,7 @@ pub(crate) fn load(cluster: &Cluster, images: &[PathBuf]) -> Result<()> {
     })
 }
 
-/// Everything that running clusters create on a machine: processes, mounts, namespaces, links, control groups, folders.
+/// Everything that running clusters create on a machine: processes, mounts, namespaces, links, control groups, directories.
 pub(crate) fn traces() -> BTreeSet<String> {
     let names = |folder: &str| {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();

@@ -25,7 +25,7 @@ const ZONES: u8 = 4;
 const FIXED: [&str; 5] =
     ["/run/containerd", "/run/netns", "/var/lib/cni", "/var/lib/kubelet", "/var/log/containers"];
 
-/// Takes pairs of folders and mounts the first of each pair over the second, then runs the program after the dashes.
+/// Takes pairs of directories and mounts the first of each pair over the second, then runs the program after the dashes.
 pub(crate) const OWN_FOLDERS: &str = "while [ \"$1\" != -- ]; do mkdir -p \"$1\" \"$2\"; mount --bind \"$1\" \"$2\"; shift 2; done; shift; exec \"$@\"";
 
 /// Starts a node and loads `images`. It joins the cluster by itself.
@@ -148,7 +148,7 @@ fn make_control_groups(cluster: &Cluster, node: u8) -> Result<()> {
     Ok(())
 }
 
-/// The root folders of the control groups.
+/// The root directories of the control groups.
 pub(crate) fn hierarchies() -> Vec<PathBuf> {
     let root = Path::new("/sys/fs/cgroup");
     if root.join("cgroup.controllers").exists() {

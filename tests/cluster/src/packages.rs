@@ -12,7 +12,7 @@ use crate::{images, progress};
 
 const FOLDER: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 
-/// A package in that folder.
+/// A package in that directory.
 #[derive(Debug)]
 pub(crate) struct Package {
     file: &'static str,

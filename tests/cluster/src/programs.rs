@@ -1,8 +1,8 @@
 //! Kubernetes, containerd, etcd and other programs, built from the Go modules in `programs/`. Some can
 //! also be downloaded, see [`packages`].
 //!
-//! Each module is built once, into a folder whose name is the hash of all its sources. It is built in a temporary
-//! folder and then renamed, under a lock, so an incomplete build is never used.
+//! Each module is built once, into a directory whose name is the hash of all its sources. It is built in a temporary
+//! directory and then renamed, under a lock, so an incomplete build is never used.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -20,9 +20,9 @@ use crate::{progress, setup};
 
 /// A Go module in `programs/`, and the programs that are built from it.
 struct Module {
-    /// The name of its folder, also below `bin` if `apart` is set.
+    /// The name of its directory, also below `bin` if `apart` is set.
     name: &'static str,
-    /// Whether its programs are in a separate folder.
+    /// Whether its programs are in a separate directory.
     apart: bool,
     packages: &'static [&'static str],
     /// Flags of `go build`.
@@ -196,7 +196,7 @@ const fn etcd(name: &'static str, extents: &'static [Extent]) -> Module {
     }
 }
 
-/// The cache folder, outside the checkout. Everything in it can be built again.
+/// The cache directory, outside the checkout. Everything in it can be built again.
 pub(crate) fn cache() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("QUORATE_CACHE") {
         // Root and the cluster's programs get paths in it, and run in other directories.
@@ -474,12 +474,12 @@ pub(crate) fn download(wanted: &[Package]) -> Result<PathBuf> {
     })
 }
 
-/// Builds a module unless that was done before. Returns the folder with its programs.
+/// Builds a module unless that was done before. Returns the directory with its programs.
 fn build(cache: &Path, module: &Module, go: &Go) -> Result<PathBuf> {
     once(place(cache, module, go)?, |folder| go_build(go, module, &source(module)?, folder))
 }
 
-/// The folder for the programs of a module.
+/// The directory for the programs of a module.
 fn place(cache: &Path, module: &Module, go: &Go) -> Result<PathBuf> {
     let key = key(&source(module)?, module, &go.version)?;
     Ok(cache.join("programs").join(format!("{}-{key}", module.name)))
@@ -498,7 +498,7 @@ fn go_build(go: &Go, module: &Module, source: &Path, folder: &Path) -> Result<()
         .env("GOGC", "400")
         .args(["build", "-trimpath", "-gcflags=all=-dwarf=false"])
         .args(module.flags)
-        // The slash marks a folder. Without it a single program would be written to a file with this name.
+        // The slash marks a directory. Without it a single program would be written to a file with this name.
         .arg("-o")
         .arg(format!("{}/", folder.display()))
         .args(module.packages);

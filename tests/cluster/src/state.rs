@@ -1,4 +1,4 @@
-//! The record of a cluster, and its folders and addresses.
+//! The record of a cluster, and its directories and addresses.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -60,7 +60,7 @@ pub(crate) struct Cluster {
     pub(crate) slot: u8,
     #[serde(flatten)]
     pub(crate) kind: Kind,
-    /// The folder with its programs.
+    /// The directory with its programs.
     #[serde(default)]
     pub(crate) programs: PathBuf,
 }
@@ -104,7 +104,7 @@ impl Cluster {
     /// Records a new cluster with a free slot, before anything of it is started.
     pub(crate) fn create(name: &str, kind: Kind, programs: PathBuf) -> Result<Self> {
         kind.check()?;
-        // Two clusters that start at the same time must not get the same slot. The folder itself serves as the lock.
+        // Two clusters that start at the same time must not get the same slot. The directory itself serves as the lock.
         let all = File::open(RUN)?;
         all.lock()?;
         let taken: BTreeSet<u8> = Self::all()?.into_iter().map(|cluster| cluster.slot).collect();
@@ -145,7 +145,7 @@ impl Cluster {
         self.path("log").join(format!("{program}.log"))
     }
 
-    /// The folder for its sockets.
+    /// The directory for its sockets.
     pub(crate) fn run(&self) -> PathBuf {
         Path::new(RUN).join(&self.name)
     }
@@ -230,7 +230,7 @@ impl Cluster {
         format!("quorate-{}.n{node}", self.name)
     }
 
-    /// The folder for a node's sockets.
+    /// The directory for a node's sockets.
     pub(crate) fn node_run(&self, node: u8) -> PathBuf {
         self.run().join(format!("n{node}"))
     }

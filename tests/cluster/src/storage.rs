@@ -1,7 +1,7 @@
-//! Volumes are folders below one folder of the host, so that tests can wipe, damage and swap them. Each has a file
+//! Volumes are directories below one directory of the host, so that tests can wipe, damage and swap them. Each has a file
 //! system of the size that its claim requests. Nodes see these mounts, since the host's mounts are propagated to them.
 //!
-//! The usual provisioner for such volumes (rancher/local-path-provisioner) starts a Pod to create each folder and
+//! The usual provisioner for such volumes (rancher/local-path-provisioner) starts a Pod to create each directory and
 //! another one to remove it. On a busy machine with two cores that took 5 to 22 s for each volume, and two of every
 //! three started Pods were for this. So this program does the same itself, in the way of all provisioners
 //! (kubernetes-sigs/sig-storage-lib-external-provisioner): a claim for which the scheduler has chosen a node gets a
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Each new watch begins with all objects, so it repeats what has failed.
 const WATCH: &str = "?watch=true&timeoutSeconds=20";
 
-/// Creates the folder of all volumes. It must be a shared mount before the first node starts, since only mounts below a
+/// Creates the directory of all volumes. It must be a shared mount before the first node starts, since only mounts below a
 /// shared mount reach the nodes.
 pub(crate) fn prepare(cluster: &Cluster) -> Result<()> {
     fs::create_dir_all(cluster.path("disks"))?;
@@ -129,7 +129,7 @@ fn call(cluster: &Cluster, verb: &Verb, path: &str) -> Command {
     kubectl
 }
 
-/// Creates a folder and a volume for a claim that waits for them.
+/// Creates a directory and a volume for a claim that waits for them.
 fn make(cluster: &Cluster, unlimited: bool, claim: &Value) -> Result<()> {
     let Some((folder, volume)) = volume_for(claim, &cluster.path("volumes")) else { return Ok(()) };
     let bytes = || disk::bytes(volume["spec"]["capacity"]["storage"].as_str().context("a claim has a size")?);
@@ -154,7 +154,7 @@ fn make(cluster: &Cluster, unlimited: bool, claim: &Value) -> Result<()> {
     }
 }
 
-/// The folder and the volume for a claim; `None`: the claim does not wait for this provisioner.
+/// The directory and the volume for a claim; `None`: the claim does not wait for this provisioner.
 fn volume_for(claim: &Value, roof: &Path) -> Option<(PathBuf, Value)> {
     let (metadata, spec) = (&claim["metadata"], &claim["spec"]);
     let annotation = |name: &str| metadata["annotations"][name].as_str();
@@ -192,7 +192,7 @@ fn volume_for(claim: &Value, roof: &Path) -> Option<(PathBuf, Value)> {
     Some((folder, volume))
 }
 
-/// Removes a volume whose claim is gone, with its folder.
+/// Removes a volume whose claim is gone, with its directory.
 fn remove(cluster: &Cluster, volume: &Value) -> Result<()> {
     let Some(folder) = folder_to_remove(volume) else { return Ok(()) };
     if folder.parent() != Some(&cluster.path("volumes")) {

@@ -1,9 +1,9 @@
-//! cargo's target folder, if several checkouts share one (CARGO_TARGET_DIR).
+//! cargo's target directory, if several checkouts share one (CARGO_TARGET_DIR).
 //!
-//! In that folder cargo uses the same name for a crate of the workspace whichever checkout it is from, and considers it
+//! In that directory cargo uses the same name for a crate of the workspace whichever checkout it is from, and considers it
 //! up to date if it is newer than the sources. So it could run the tests, or build the image, of another checkout.
-//! Therefore the workspace's crates in a target folder outside the checkout are always compiled again, and only one run
-//! at a time uses that folder. Dependencies stay, and a folder inside the checkout is left alone.
+//! Therefore the workspace's crates in a target directory outside the checkout are always compiled again, and only one run
+//! at a time uses that directory. Dependencies stay, and a directory inside the checkout is left alone.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ pub(crate) fn directory() -> Result<PathBuf> {
     Ok(target_of(&std::env::current_exe()?).unwrap_or(checkout()?.join("target")))
 }
 
-/// Begins a run of cargo commands. The folder belongs to this run until the returned lock is dropped.
+/// Begins a run of cargo commands. The directory belongs to this run until the returned lock is dropped.
 pub(crate) fn claim() -> Result<Option<File>> {
     let checkout = checkout()?;
     // The checkout in which `cargo run` was called. This program may have been built from another one.
@@ -50,7 +50,7 @@ fn is_another(called_in: &Path, checkout: &Path) -> bool {
         && called_in.canonicalize().is_ok_and(|called_in| called_in != checkout.join(own))
 }
 
-/// The target folder that contains this program: `TARGET/debug/quorate-cluster`.
+/// The target directory that contains this program: `TARGET/debug/quorate-cluster`.
 fn target_of(program: &Path) -> Option<PathBuf> {
     let target = program.ancestors().nth(2)?;
     target.join("CACHEDIR.TAG").exists().then(|| target.to_owned())

@@ -161,7 +161,7 @@ impl Scene<'_> {
         let containers = self.containers().await;
         let struck = self.strike().await;
         let took = match self.expected {
-            Expected::Stays | Expected::Replaced | Expected::Whole => {
+            Expected::DisruptionBlocker | Expected::Replaced | Expected::Whole => {
                 self.is_well(&struck).await;
                 struck.at.elapsed()
             }
@@ -623,7 +623,8 @@ impl Scene<'_> {
 
     async fn is_well(&self, struck: &Struck) {
         let _spared = if self.fault.is_alone() { self.operators_may_live().await } else { None };
-        let replaced: &[String] = if self.expected == Expected::Stays { &[] } else { &struck.harmed };
+        let replaced: &[String] =
+            if self.expected == Expected::DisruptionBlocker { &[] } else { &struck.harmed };
         self.well_with(replaced).await;
     }
 
@@ -640,9 +641,10 @@ impl Scene<'_> {
                     // The first restored member may already give the cluster a quorum before the kubelet has restarted
                     // the next one. That one is then replaced because of its last exit.
                     Expected::Whole | Expected::Refused { .. } if is_harmed => true,
-                    Expected::Replaced | Expected::Whole | Expected::Stays | Expected::Refused { .. } => {
-                        there(&member.member_id)
-                    }
+                    Expected::Replaced
+                    | Expected::Whole
+                    | Expected::DisruptionBlocker
+                    | Expected::Refused { .. } => there(&member.member_id),
                 }
             });
             as_wanted.then_some(now)

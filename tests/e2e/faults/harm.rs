@@ -101,7 +101,7 @@ async fn uid(story: &Story, member: &str) -> String {
 /// A copy of a volume's earlier content.
 pub(crate) struct Kept {
     volume: PathBuf,
-    /// The folder is beside the volume, so that moving the files is enough.
+    /// The directory is beside the volume, so that moving the files is enough.
     folder: PathBuf,
 }
 
@@ -192,7 +192,7 @@ fn apply(damage: &Damage, volume: &Path) {
     }
 }
 
-/// Empties a folder. The folder itself stays, since it may be a mount.
+/// Empties a directory. The directory itself stays, since it may be a mount.
 pub(crate) fn empty(folder: &Path) {
     for entry in fs::read_dir(folder).unwrap().flatten() {
         let path = entry.path();
@@ -307,7 +307,7 @@ pub(crate) async fn swap(story: &Story, one: &str, other: &str) {
     kill(story, other).await;
 }
 
-/// Swaps the contents of two folders. The folders themselves stay, since one may be a mount.
+/// Swaps the contents of two directories. The directories themselves stay, since one may be a mount.
 pub(crate) fn exchange(first: &Path, second: &Path) {
     let aside = first.with_extension("aside");
     fs::create_dir(&aside).unwrap();
@@ -327,7 +327,7 @@ pub(crate) fn exchange(first: &Path, second: &Path) {
 pub(crate) struct FullDisk {
     node: String,
     volume: String,
-    /// A folder beside the volume, for the volume's content.
+    /// A directory beside the volume, for the volume's content.
     kept: PathBuf,
 }
 
@@ -379,7 +379,7 @@ impl FullDisk {
 }
 
 impl Drop for FullDisk {
-    /// Unmounts the file system in any case, so that the folder can be deleted.
+    /// Unmounts the file system in any case, so that the directory can be deleted.
     fn drop(&mut self) {
         // The volume below is a mount, too.
         let is_mounted =
@@ -396,7 +396,7 @@ fn mounts_of(node: &str) -> String {
     format!("--mount={}/ns/mnt", process_of(node, "containerd.toml").display())
 }
 
-/// The folder in /proc of the process that was started with this configuration file of the node.
+/// The directory in /proc of the process that was started with this configuration file of the node.
 fn process_of(node: &str, file: &str) -> PathBuf {
     let name = std::env::var("QUORATE_CLUSTER").expect("QUORATE_CLUSTER is set by `cargo verify`");
     let wanted = format!("/var/lib/quorate/{name}/{node}/{file}");

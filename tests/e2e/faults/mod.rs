@@ -12,7 +12,7 @@ mod ill;
 mod matrix;
 mod page;
 
-use Expected::{Refused, Replaced, Stays, Whole};
+use Expected::{DisruptionBlocker, Refused, Replaced, Whole};
 use Fault::*;
 use ill::{Illness, Role};
 
@@ -131,7 +131,7 @@ pub(crate) enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
     /// The same members are healthy again.
-    Stays,
+    DisruptionBlocker,
     /// The harmed member has been removed, and as many members as before are healthy.
     Replaced,
     /// Either of the two: the damaged part of the data may have been in use or not.
@@ -225,7 +225,7 @@ impl Fault {
             )
             | (LeaderKilled | AllKilled | CutFromPeers | CutFromBoth | CutFromControlPlane, 3..)
             | (Ill(..) | AllDisksStall, 3)
-            | (CreatedAgain, 1) => Stays,
+            | (CreatedAgain, 1) => DisruptionBlocker,
             (VolumeWiped | WalGone | DatabaseGone, 1) | (MostWiped, 3..) | (FrozenWhileTheOthersWrote, 3) => {
                 lost("DataLost")
             }

@@ -29,7 +29,7 @@ const CLOSED: &str = "http://127.0.0.1:1";
 /// How often the agent is asked whether its report stays the same.
 const LOOKS: usize = 40;
 
-/// The file of an agent, and the folder of its secrets.
+/// The file of an agent, and the directory of its secrets.
 pub(super) struct File {
     folder: TempDir,
     pub(super) config: AgentConfig,

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
 
-/// The files in one folder. etcd reads its certificate at every handshake, but the CA only once.
+/// The files in one directory. etcd reads its certificate at every handshake, but the CA only once.
 pub struct Certificates {
     folder: PathBuf,
     addresses: Vec<IpAddr>,

@@ -35,7 +35,7 @@ pub struct Settings {
     durable: bool,
 }
 
-/// A running cluster. Its processes and its folder are removed with this value.
+/// A running cluster. Its processes and its directory are removed with this value.
 pub struct Etcd {
     settings: Settings,
     folder: TempDir,

@@ -1,4 +1,4 @@
-//! Paths of the real etcd programs, folders, unused addresses, and waiting.
+//! Paths of the real etcd programs, directories, unused addresses, and waiting.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
@@ -49,7 +49,7 @@ pub async fn until_within(patience: Duration, what: &str, mut condition: impl As
     }
 }
 
-/// A folder in memory if there is room: a member preallocates 64 MB of WAL, and tests sync all the time.
+/// A directory in memory if there is room: a member preallocates 64 MB of WAL, and tests sync all the time.
 pub fn quick_folder() -> TempDir {
     let memory = Path::new("/dev/shm");
     let roomy = statvfs(memory).is_ok_and(|numbers| numbers.f_bavail * numbers.f_frsize > ROOM);

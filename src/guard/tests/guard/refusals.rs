@@ -83,7 +83,7 @@ fn a_second_guard_is_refused_while_guard_or_etcd_lives() {
     drop(second.serve());
 }
 
-/// It would start on the empty volume of a trial, and change the members' data or not open them.
+/// It would start on the empty volume of a canary Pod, and change the members' data or not open them.
 #[test]
 #[ignore = "needs etcd"]
 fn an_etcd_of_another_minor_version_than_expected_is_not_started() {

@@ -24,7 +24,7 @@ fn heir(cluster: &Cluster, survivor: &Member) -> Member {
     heir.variable("QUORATE_GIVES_UP", survivor.stamp()["clusterID"].as_str().unwrap())
 }
 
-/// All files below a folder.
+/// All files below a directory.
 fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {

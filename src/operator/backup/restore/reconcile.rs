@@ -27,7 +27,7 @@ use crate::failure::ReconcileError;
 use crate::reconcile::{Action, Kind, Pass, write_status};
 use crate::scope::Scope;
 use crate::watch::{children, objects};
-use crate::write::{Notes, end_trial};
+use crate::write::{Notes, delete_canary_pod};
 
 /// Time until the next look at the cluster, which is not watched.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -115,11 +115,13 @@ async fn reconcile_once(
         Next::Check(pods) => {
             begin_restore_test(context, &task, observed.check.as_ref(), pods).await.map(drop)
         }
-        Next::EndCheck(uid) => match end_trial(context, &task.namespace, &pod_name(&task), &uid).await {
-            // It is not told, since a final status must stay.
-            Err(error) if !error.is_overtaken() => Err(Refused::Other(error)),
-            Ok(()) | Err(_) => Ok(()),
-        },
+        Next::EndCheck(uid) => {
+            match delete_canary_pod(context, &task.namespace, &pod_name(&task), &uid).await {
+                // It is not told, since a final status must stay.
+                Err(error) if !error.is_overtaken() => Err(Refused::Other(error)),
+                Ok(()) | Err(_) => Ok(()),
+            }
+        }
         Next::Order(order) => match &observed.cluster {
             Some(cluster) => put_order(context, cluster, Some(&order)).await.map_err(to_refusal),
             None => Ok(()),

@@ -4,8 +4,8 @@ use kube::api::{DeleteParams, Preconditions};
 use quorate_api::reason::Reason;
 use quorate_plan::actions::Ensure;
 use quorate_plan::kind::ObjectKind;
+use quorate_plan::manifests::canary::with_resources_of_member;
 use quorate_plan::manifests::common::name_of;
-use quorate_plan::manifests::trial::with_resources_of_member;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
 use quorate_plan::observed::own_keys::is_metadata_patch;
@@ -21,7 +21,7 @@ use super::recheck::all_commit;
 use super::revocations::put_list;
 use crate::context::Context;
 use crate::failure::ApplyError;
-use crate::write::{dynamic_api, end_trial, write};
+use crate::write::{delete_canary_pod, dynamic_api, write};
 
 /// Creates or changes one object, or a setting of etcd.
 pub(super) async fn apply_ensure(
@@ -96,10 +96,10 @@ pub(super) async fn apply_ensure(
             applied.attempt(context, desired, subject, work).await?;
         }
         Ensure::EndTrial { uid } => {
-            let name = names::trial(&desired.name);
+            let name = names::canary_pod(&desired.name);
             let subject = Subject::of(ObjectKind::Pod, &name).part("/deletion");
             let work = async {
-                end_trial(context, &desired.namespace, &name, uid).await?;
+                delete_canary_pod(context, &desired.namespace, &name, uid).await?;
                 Ok(Done::Changed)
             };
             applied.attempt(context, desired, subject, work).await?;

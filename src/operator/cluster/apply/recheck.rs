@@ -10,7 +10,7 @@ use quorate_etcd::membership::{Call, ChangeError};
 use quorate_plan::actions::Unlisted;
 use quorate_plan::actions::finding::Finding;
 use quorate_plan::facts::safety;
-use quorate_plan::facts::safety::Stays;
+use quorate_plan::facts::safety::DisruptionBlocker;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::{Inputs, Observed};
 
@@ -52,7 +52,7 @@ pub(super) async fn has_same_record(context: &Context, inputs: Inputs<'_>) -> Re
             && cluster_id == observed.record.cluster_id
             && defragmentation == observed.record.defragmentation
     });
-    if is_same { Ok(()) } else { Err(cancellation_finding(Stays::RecordChanged)) }
+    if is_same { Ok(()) } else { Err(cancellation_finding(DisruptionBlocker::RecordChanged)) }
 }
 
 /// Reads the member list again, to check that it still does not contain the volume's member.
@@ -92,8 +92,8 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
     safety::same_answers(observed, &now).map_err(cancellation_finding)
 }
 
-async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), Stays> {
-    let (now, _) = read_pods(context, inputs.desired).await.map_err(|_| Stays::PodsUnknown)?;
+async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), DisruptionBlocker> {
+    let (now, _) = read_pods(context, inputs.desired).await.map_err(|_| DisruptionBlocker::PodsUnknown)?;
     safety::same_pods(inputs.observed, &now)
 }
 
@@ -134,7 +134,7 @@ pub(super) fn unreachable_finding(member: &str) -> Finding {
     )))
 }
 
-fn cancellation_finding(why: Stays) -> Finding {
+fn cancellation_finding(why: DisruptionBlocker) -> Finding {
     refusal_finding(&ChangeError::Wait(format!("it was not asked, because {why}")))
 }
 

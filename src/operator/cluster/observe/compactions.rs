@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::hash::{CompactionHashes, Comparison, Depth, compare};
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_plan::observed::Observed;
 use tokio::task::JoinSet;
 
@@ -38,7 +38,7 @@ pub(super) struct Compactions {
     lists_equal_at: Option<Timestamp>,
     /// Compactions with different hashes since the last one with equal hashes.
     differences: u32,
-    check: JoinSet<Result<Option<Checked>, Silence>>,
+    check: JoinSet<Result<Option<Checked>, NoAnswer>>,
 }
 
 #[derive(Debug)]

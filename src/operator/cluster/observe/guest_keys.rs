@@ -13,7 +13,7 @@ use quorate_etcd::hash::{Hashes, WithCredentials};
 use quorate_etcd::membership::Members;
 use quorate_etcd::progress::Progress;
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_etcd::survey::{Answer, Silence};
+use quorate_etcd::survey::{Answer, NoAnswer};
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::guests::KeyHashes;
@@ -37,7 +37,7 @@ pub(crate) struct GuestKeys {
     members: Vec<MemberId>,
     /// The revision and the raft index that all must reach, and since when.
     target: Option<(i64, u64, Timestamp)>,
-    reading: JoinSet<Result<KeyHashes, Silence>>,
+    reading: JoinSet<Result<KeyHashes, NoAnswer>>,
     /// The last result, and when it is repeated.
     result: Option<(KeyHashes, Timestamp)>,
     progress: Progress,
@@ -48,7 +48,7 @@ pub(crate) struct GuestKeys {
 #[derive(Debug)]
 struct Failures {
     count: u32,
-    why: Silence,
+    why: NoAnswer,
     at: Timestamp,
 }
 
@@ -153,7 +153,7 @@ async fn read_key_hashes(
     members: BTreeMap<MemberId, WithCredentials>,
     revision: i64,
     progress: Progress,
-) -> Result<Hashes, Silence> {
+) -> Result<Hashes, NoAnswer> {
     if let Some(hashes) = etcd.compare_keys(members.clone(), revision, progress).await? {
         return Ok(hashes);
     }

@@ -11,7 +11,7 @@ use quorate_client::handshake::{HandshakeError, try_handshake};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::membership::Members;
-use quorate_etcd::survey::{Answer, ListedMember, Silence};
+use quorate_etcd::survey::{Answer, ListedMember, NoAnswer};
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::aliases;
 use quorate_plan::facts::refusal::ANOTHER_MEMBER;
@@ -284,13 +284,13 @@ async fn read_guest_pod(
 }
 
 /// The name of a stopped guest leads to the members, so the answer of another ID counts as none.
-pub(crate) async fn ask_listed(etcd: &dyn Members, route: Route, id: MemberId) -> Result<Answer, Silence> {
+pub(crate) async fn ask_listed(etcd: &dyn Members, route: Route, id: MemberId) -> Result<Answer, NoAnswer> {
     let answer = ask(etcd, route).await?;
     (answer.member_id == id).then_some(answer).ok_or_else(|| ANOTHER_MEMBER.to_owned())
 }
 
 /// Asks one guest for its status and its view of the cluster.
-pub async fn ask(etcd: &dyn Members, Route { address, identity, login }: Route) -> Result<Answer, Silence> {
+pub async fn ask(etcd: &dyn Members, Route { address, identity, login }: Route) -> Result<Answer, NoAnswer> {
     let logged_in = login.and_then(|login| etcd.with_login(login));
     let mut answers =
         logged_in.as_deref().unwrap_or(etcd).survey([(String::new(), address)].into(), identity).await;

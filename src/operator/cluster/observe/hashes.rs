@@ -16,7 +16,7 @@ use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare, group_by_hash};
 use quorate_etcd::progress::Progress;
-use quorate_etcd::survey::{Alarm, Answer, Silence};
+use quorate_etcd::survey::{Alarm, Answer, NoAnswer};
 use quorate_etcd::version::Minor;
 use quorate_plan::desired::Desired;
 use quorate_plan::observed::Observed;
@@ -61,7 +61,7 @@ pub struct HashRounds {
     occasions: BTreeSet<Occasion>,
     result: Option<Compared>,
     /// Why the last round has failed, if it has.
-    error: Option<Silence>,
+    error: Option<NoAnswer>,
     revisions: Revisions,
     /// From the beginning of the running round, and of the last one that found the data equal.
     begun: Counters,
@@ -93,9 +93,9 @@ enum Occasion {
 #[derive(Debug)]
 enum Reply {
     /// With the member that is asked for its hash next.
-    Together(Result<Compared, Silence>, Option<MemberId>),
+    Together(Result<Compared, NoAnswer>, Option<MemberId>),
     /// With the time that it took.
-    Hash(Result<KeyHash, Silence>, Duration),
+    Hash(Result<KeyHash, NoAnswer>, Duration),
 }
 
 /// Adds to `observed` the result of the last comparison, and starts the next one when it is due.
@@ -268,7 +268,7 @@ impl HashRounds {
         voters: &Voters,
         reply: Reply,
         ended: Timestamp,
-    ) -> Result<(), Silence> {
+    ) -> Result<(), NoAnswer> {
         let (Some(found), Some(asked)) = (self.comparisons.so_far(), self.comparisons.reader()) else {
             // Its round was cancelled.
             self.comparisons.answered(voters, None, ended);
@@ -330,7 +330,7 @@ impl HashRounds {
     }
 
     /// Whether these groups by etcd's hash count. A member that differs is wiped, so two rounds must have found that.
-    fn is_confirmed(&mut self, found: &BTreeSet<BTreeSet<MemberId>>) -> Result<bool, Silence> {
+    fn is_confirmed(&mut self, found: &BTreeSet<BTreeSet<MemberId>>) -> Result<bool, NoAnswer> {
         if found.len() == 1 || self.result.as_ref().is_some_and(|last| group_by_hash(&last.hashes) == *found)
         {
             return Ok(true);

@@ -151,7 +151,7 @@ fn may_have_canary_pod(context: &Context, desired: &Desired, status: Option<&Etc
 /// Reads the Pod that tries an edited spec.
 async fn read_canary_pod(context: &Context, desired: &Desired) -> Result<Option<MemberPod>, ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let name = names::trial(&desired.name);
+    let name = names::canary_pod(&desired.name);
     // It is not watched.
     let pod = read(&format!("Pod {name}"), api.get_opt(&name)).await?;
     let pod = pod.map(|pod| MemberPod::of(&pod, context.now()));

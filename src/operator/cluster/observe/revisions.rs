@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::hash::{Compared, Depth};
-use quorate_etcd::survey::Silence;
+use quorate_etcd::survey::NoAnswer;
 use quorate_plan::observed::Observed;
 use tokio::task::JoinSet;
 
@@ -16,7 +16,7 @@ const CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
-    request: JoinSet<Result<Compared, Silence>>,
+    request: JoinSet<Result<Compared, NoAnswer>>,
     begun: Option<Timestamp>,
 }
 

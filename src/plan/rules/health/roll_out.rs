@@ -172,13 +172,13 @@ fn pending_downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RollOut<'a> {
-    #[error("The Pod {canary} tries this spec, because members that are restarted take it over.", canary = names::trial(.cluster))]
+    #[error("The Pod {canary} tries this spec, because members that are restarted take it over.", canary = names::canary_pod(.cluster))]
     CanaryRuns { cluster: &'a str },
-    #[error("etcd does not start with this spec: {}. It was tried in the Pod {canary}, and no member was restarted for it. {remedy}, or revert the edit. To try the same spec again, as after a change of a Secret, delete that Pod.", .why.trim_end_matches('.'), canary = names::trial(.cluster))]
+    #[error("etcd does not start with this spec: {}. It was tried in the Pod {canary}, and no member was restarted for it. {remedy}, or revert the edit. To try the same spec again, as after a change of a Secret, delete that Pod.", .why.trim_end_matches('.'), canary = names::canary_pod(.cluster))]
     CanaryFailed { cluster: &'a str, why: String, remedy: CanaryRemedy },
-    #[error("All members run this spec. The Pod {canary} is deleted.", canary = names::trial(.cluster))]
+    #[error("All members run this spec. The Pod {canary} is deleted.", canary = names::canary_pod(.cluster))]
     CanaryEnds { cluster: &'a str },
-    #[error("The Pod {}, which tries this spec, {what}. No member is restarted before it has run.", names::trial(.cluster))]
+    #[error("The Pod {}, which tries this spec, {what}. No member is restarted before it has run.", names::canary_pod(.cluster))]
     CanaryWaits { cluster: &'a str, what: String },
     #[error("The edit waits for a slot, because the operator's rollOuts.atOnce limits the clusters that roll out. It goes on when one of these has finished and stayed healthy: {}.", .0.join(", "))]
     AwaitsSlot(Vec<String>),

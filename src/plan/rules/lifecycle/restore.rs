@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::facts::bootstrap::new_bootstrap_record;
 use crate::facts::canary::failure;
 use crate::facts::restore::{is_tested_by, ordered_by, test_failure, wanted};
-use crate::manifests::trial::trial;
+use crate::manifests::canary::canary_manifest;
 use crate::observed::record::{INCARNATIONS, Record};
 use crate::observed::{Inputs, Observed};
 
@@ -41,7 +41,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
         None => {
             let Some(member) = observed.record.members.keys().next() else { return };
-            plan.ensure.push(Ensure::Try { manifest: trial(desired, member, wanted(desired, observed)) });
+            plan.ensure
+                .push(Ensure::Try { manifest: canary_manifest(desired, member, wanted(desired, observed)) });
         }
     }
 }

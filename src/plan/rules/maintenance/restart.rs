@@ -13,7 +13,7 @@ use quorate_etcd::version::Minor;
 use serde_json::{Value, json};
 
 use crate::actions::finding::Finding;
-use crate::actions::wait::{Stays, Wait};
+use crate::actions::wait::{DisruptionBlocker, Wait};
 use crate::actions::{Draft, Ensure, Plan, StatusUpdate, Step};
 use crate::cluster::Cluster;
 use crate::desired::settings;
@@ -25,7 +25,7 @@ use crate::facts::roster::Roster;
 use crate::facts::safety::Disruption;
 use crate::facts::upgrade_backup::{awaited_backup, holds_back};
 use crate::facts::{canary, safety};
-use crate::manifests::trial::{trial, with_resources_of_member};
+use crate::manifests::canary::{canary_manifest, with_resources_of_member};
 use crate::observed::Inputs;
 use crate::observed::drift::marks_of_resources;
 use crate::observed::member_pod::MemberPod;
@@ -170,7 +170,7 @@ fn prepare_upgrade(roster: &Roster, plan: &mut Plan) -> Result<(), Wait> {
     let mut answers = roster.voters.iter().filter_map(|member| member.answer);
     let changes_minor = answers.all(|answer| Minor::of(&answer.version) != Some(desired.version.minor));
     if changes_minor && observed.reads_keys {
-        return Err(Stays::NotCompared.into());
+        return Err(DisruptionBlocker::NotCompared.into());
     }
     if holds_back(roster.inputs) {
         plan.report_all(awaited_backup(roster.inputs).map(|backup| waits_for_backup(&backup.schedule)));
@@ -274,7 +274,7 @@ fn create_canary(roster: &Roster) -> Option<Ensure> {
     if observed.trial.is_some() || observed.roll_out.is_none() {
         return None;
     }
-    let little = trial(desired, &roster.voters.first()?.name, None);
+    let little = canary_manifest(desired, &roster.voters.first()?.name, None);
     let manifest =
         if wants_more(roster.inputs) { with_resources_of_member(desired, &little) } else { little };
     Some(Ensure::Try { manifest })

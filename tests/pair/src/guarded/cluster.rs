@@ -20,7 +20,7 @@ use super::http;
 use super::programs::{PATIENCE, guard, program, wait_until};
 use crate::programs::Running;
 
-/// A cluster and its folder, which is removed with this value.
+/// A cluster and its directory, which is removed with this value.
 pub struct Cluster {
     pub minor: &'static str,
     pub members: Vec<Member>,

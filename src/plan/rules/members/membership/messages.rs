@@ -3,7 +3,7 @@
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
-use crate::facts::safety::Stays;
+use crate::facts::safety::DisruptionBlocker;
 use crate::steps::change::Departure;
 
 /// How far a change of the number of voters has come.
@@ -20,7 +20,7 @@ pub(crate) enum Scaling<'a> {
     )]
     CannotShrink { voters: usize, wanted: usize, healthy: usize },
     #[error("{voters} voters instead of {wanted}: the change waits, because {why}.")]
-    Held { voters: usize, wanted: usize, why: Stays },
+    Held { voters: usize, wanted: usize, why: DisruptionBlocker },
     #[error("{voters} voters instead of {wanted}: {} {} next.", .names.join(" and "), if .names.len() == 1 { "leaves" } else { "leave" })]
     Shrinking { voters: usize, wanted: usize, names: &'a [&'a str] },
     #[error("{0}: it leaves next.")]

@@ -52,7 +52,7 @@ use crate::facts::alarms::outlived_alarm;
 use crate::facts::defragmentation::may_be_working;
 use crate::facts::replacement::{is_marked, replaced_now, wanted_voters, wipe_of_discarded};
 use crate::facts::roster::{Member, Roster};
-use crate::facts::safety::{Disruption, Stays};
+use crate::facts::safety::{Disruption, DisruptionBlocker};
 use crate::facts::scaling::{
     Joiners, adds_first, learners_at_once, next_leaving_voters, ready_to_vote, waits_for_its_turn,
 };
@@ -174,7 +174,7 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
         return;
     }
     if observed.record.dispute.is_some() && !(under_way && observed.record.is_tie()) {
-        plan.report(Scaling::Held { voters, wanted: desired.replicas, why: Stays::DataDiffer });
+        plan.report(Scaling::Held { voters, wanted: desired.replicas, why: DisruptionBlocker::DataDiffer });
         return nudge_returned_voter(roster, plan);
     }
     new_volumes(roster.inputs, joiners, plan);

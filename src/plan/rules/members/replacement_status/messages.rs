@@ -7,7 +7,7 @@ use quorate_api::quantity::{InvalidQuantity, format_bytes};
 use quorate_api::replacement::{ReplacementStrategy, ReplacementVolume};
 
 use crate::facts::replacement::NotNamed;
-use crate::facts::safety::Stays;
+use crate::facts::safety::DisruptionBlocker;
 
 /// Why a replacement is pending.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -128,7 +128,7 @@ pub(crate) enum Progress<'a> {
     #[error("The volume {0} is gone or being deleted, so a new one is created.")]
     VolumeGone(&'a str),
     #[error("{0} stays for now: {1}.")]
-    Stays(&'a str, Stays),
+    DisruptionBlocker(&'a str, DisruptionBlocker),
     #[error(
         "The data of the new member {learner} differ from those of the voters, so it is removed and {name} stays. Check the node and the storage of {learner}."
     )]

@@ -10,7 +10,7 @@ use crate::desired::duration_or;
 use crate::facts::replacement::{How, Running};
 use crate::facts::roster::Roster;
 use crate::facts::safety;
-use crate::facts::safety::{Disruption, Stays};
+use crate::facts::safety::{Disruption, DisruptionBlocker};
 use crate::observed::replacement::Replacement;
 use crate::observed::{Inputs, Observed};
 
@@ -125,7 +125,7 @@ fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str
         // A new member that votes already is one voter more than the list will have.
         let list = if replacement.how == How::AddFirst { voters - 1 } else { voters };
         if let Err(why) = safety::check_disruption(roster, Disruption::Leave { member: old, list }) {
-            return running("RemoveOld", Progress::Stays(name, why));
+            return running("RemoveOld", Progress::DisruptionBlocker(name, why));
         }
         if replacement.how == How::SameVolume && observed.pods.contains_key(name) {
             return running("Stop", Progress::Stopping(name));
@@ -144,10 +144,10 @@ fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str
         );
     }
     if old.is_some() && observed.record.dispute.is_some() {
-        return running("CatchUp", Progress::Stays(name, Stays::DataDiffer));
+        return running("CatchUp", Progress::DisruptionBlocker(name, DisruptionBlocker::DataDiffer));
     }
     if old.is_some() && observed.record.removal_state() == Some(RemovalCheckState::Waiting) {
-        return running("CatchUp", Progress::Stays(name, Stays::NotCompared));
+        return running("CatchUp", Progress::DisruptionBlocker(name, DisruptionBlocker::NotCompared));
     }
     let learner = new.and_then(|new| roster.learners.iter().find(|member| member.name == new));
     let Some(learner) = learner else {

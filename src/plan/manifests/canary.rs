@@ -32,13 +32,13 @@ const ROOT_TLS: &str = "/root-tls";
 
 /// The Pod. It uses the certificates of `member`, and differs from that member's Pod in nothing that can be wrong. With `from` it
 /// tries a backup.
-pub fn trial(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value {
+pub fn canary_manifest(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value {
     canary_pod(desired, member, from).into_json()
 }
 
 pub(crate) fn canary_pod(desired: &Desired, member: &str, from: Option<&StartFrom>) -> PodManifest {
     let mut pod = typed_pod(desired, &PodIdentity { starts_from: from, ..PodIdentity::any(member) });
-    pod.metadata.name = Some(names::trial(&desired.name));
+    pod.metadata.name = Some(names::canary_pod(&desired.name));
     // By these labels members keep apart from each other, serve clients and are counted.
     for label in [names::CLUSTER, names::MEMBER, names::IN_BUDGET] {
         pod.metadata.labels.get_or_insert_default().remove(label);
@@ -92,8 +92,8 @@ fn add_check(pod: &mut PodManifest, desired: &Desired) {
 
 /// The same Pod with the resources of a member: for an edit that needs more of them than members have, and where Kubernetes
 /// refuses less.
-pub fn with_resources_of_member(desired: &Desired, trial: &Value) -> Value {
-    PodManifest::edited(trial, |pod| {
+pub fn with_resources_of_member(desired: &Desired, canary: &Value) -> Value {
+    PodManifest::edited(canary, |pod| {
         if let Some(etcd) = pod.spec.containers.first_mut() {
             etcd.resources = Some(desired.spec.resources.clone());
         }
@@ -134,24 +134,24 @@ mod tests {
     use crate::manifests::pod::pod;
 
     #[test]
-    fn no_service_budget_or_rule_for_members_concerns_a_trial() {
+    fn no_service_budget_or_rule_for_members_concerns_a_canary_pod() {
         let spec = json!({"placement": {"spread": "Required", "zones": "Required"}});
         let desired = desired(&spec, "quorate:v0.1.0");
-        let trial = trial(&desired, "main-0", None);
-        assert_eq!(trial["metadata"]["name"], "main-trial");
-        let labels = trial["metadata"]["labels"].as_object().unwrap();
+        let canary = canary_manifest(&desired, "main-0", None);
+        assert_eq!(canary["metadata"]["name"], "main-trial");
+        let labels = canary["metadata"]["labels"].as_object().unwrap();
         assert!(
             [names::CLUSTER, names::MEMBER, names::IN_BUDGET, names::ROLE]
                 .iter()
                 .all(|one| !labels.contains_key(*one))
         );
-        let spec = trial["spec"].as_object().unwrap();
+        let spec = canary["spec"].as_object().unwrap();
         assert!(
             spec["affinity"].as_object().unwrap().keys().eq(["nodeAffinity"])
                 && !spec.contains_key("topologySpreadConstraints")
         );
-        assert!(!trial.to_string().contains("persistentVolumeClaim"), "{trial}");
-        let command = trial["spec"]["containers"][0]["command"].to_string();
+        assert!(!canary.to_string().contains("persistentVolumeClaim"), "{canary}");
+        let command = canary["spec"]["containers"][0]["command"].to_string();
         assert!(command.ends_with(r#""--listen-peer-urls=https://localhost:2380"]"#), "{command}");
     }
 
@@ -160,7 +160,7 @@ mod tests {
     fn nor_does_the_one_that_brings_a_backup() {
         let desired = desired(&json!({"resources": {"requests": {"memory": "8Gi"}}}), "quorate:v0.1.0");
         let from = serde_json::from_value(json!({"store": {"claimName": "backups"}, "file": "main.db"}));
-        let little = trial(&desired, "main-0", Some(&from.unwrap()));
+        let little = canary_manifest(&desired, "main-0", Some(&from.unwrap()));
         let larger = with_resources_of_member(&desired, &little);
         assert_eq!(larger["spec"]["initContainers"][1]["resources"]["requests"], json!({"memory": "8Gi"}));
         let spec = little["spec"].to_string();
@@ -168,11 +168,11 @@ mod tests {
     }
 
     #[test]
-    fn no_container_of_a_trial_requests_the_resources_of_a_member() {
+    fn no_container_of_a_canary_pod_requests_the_resources_of_a_member() {
         let much = json!({"cpu": "4", "memory": "8Gi"});
         for resources in [json!({"requests": much, "limits": much}), json!({"limits": much})] {
             let desired = desired(&json!({"resources": resources}), "quorate:v0.1.0");
-            let little = trial(&desired, "main-0", None);
+            let little = canary_manifest(&desired, "main-0", None);
             let own = with_resources_of_member(&desired, &little);
             for container in ["/spec/containers/0/resources", "/spec/initContainers/0/resources"] {
                 let requests = little.pointer(container).unwrap()["requests"].clone();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trial_has_the_node_affinity_of_the_spec() {
+    fn a_canary_pod_has_the_node_affinity_of_the_spec() {
         let terms =
             json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "pool", "operator": "Exists"}]}]});
         let affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}});
@@ -195,10 +195,10 @@ mod tests {
 
     /// A member's Pod is told no version, so that it stays as it is.
     #[test]
-    fn only_a_trial_demands_a_version_of_the_image() {
+    fn only_a_canary_pod_demands_a_version_of_the_image() {
         let desired = desired(&json!({"version": "3.7"}), "quorate:v0.1.0");
-        let trial = trial(&desired, "main-0", None).to_string();
-        assert!(trial.contains(r#"{"name":"QUORATE_EXPECT_VERSION","value":"3.7"}"#), "{trial}");
+        let canary = canary_manifest(&desired, "main-0", None).to_string();
+        assert!(canary.contains(r#"{"name":"QUORATE_EXPECT_VERSION","value":"3.7"}"#), "{canary}");
         assert!(!pod(&desired, &PodIdentity::any("main-0")).to_string().contains("EXPECT_VERSION"));
     }
 }
