@@ -21,8 +21,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use puts::puts;
-use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{Running, program, until};
+use quorate_real_etcd::etcd::{Etcd, Settings};
+use quorate_real_etcd::programs::{Running, program, until};
 use results::Spread;
 use tempfile::TempDir;
 

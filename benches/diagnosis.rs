@@ -16,8 +16,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use puts::puts;
-use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{Running, program};
+use quorate_real_etcd::etcd::{Etcd, Settings};
+use quorate_real_etcd::programs::{Running, program};
 use results::Spread;
 
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");

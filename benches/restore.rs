@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{GetOptions, Txn, TxnOp};
 use futures::{StreamExt as _, stream};
-use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{Running, program, until};
-use quorate_standins::s3::s3_settings;
+use quorate_fakes::s3::s3_settings;
+use quorate_real_etcd::etcd::{Etcd, Settings};
+use quorate_real_etcd::programs::{Running, program, until};
 use rand::RngExt as _;
 use results::Spread;
 use tempfile::TempDir;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use quorate_pair::programs::Running;
+use quorate_real_etcd::programs::Running;
 use quorate_support::programs::{program, tool};
 use serde_json::json;
 use tempfile::TempDir;

@@ -36,7 +36,7 @@ use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{self, watcher};
 use kube::{Api, ResourceExt};
 use quorate::api::cluster::{EtcdCluster, EtcdClusterStatus};
-use quorate_pair::programs::Running;
+use quorate_real_etcd::programs::Running;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

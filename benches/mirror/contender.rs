@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::process::{Command, Stdio};
 
-use quorate_pair::Pair;
-use quorate_pair::programs::{Running, program, until};
+use quorate_real_etcd::Pair;
+use quorate_real_etcd::programs::{Running, program, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::MINOR;

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, GetOptions, SortOrder, SortTarget, Txn, TxnOp};
 use futures::StreamExt;
-use quorate_pair::programs::until;
-use quorate_pair::{Etcd, Pair, Settings};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Etcd, Pair, Settings};
 
 use crate::contender::{Agent, Contender};
 use crate::{MINOR, Plan, bare};

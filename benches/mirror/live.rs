@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, EventType, WatchOptions};
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Settings};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Settings};
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_pair::etcd::Etcd;
+use quorate_real_etcd::etcd::Etcd;
 use tokio::task::JoinSet;
 
 /// Puts at fixed times. Returns when each revision was sent, and the 99th percentile of the latencies in milliseconds.

@@ -11,8 +11,8 @@ use kube::api::PostParams;
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential};
 use object_store::client::HttpRequestBody;
 use quorate::api::EtcdBackupSchedule;
-use quorate_pair::programs::{Running, until};
-use quorate_standins::s3::{buckets, s3_settings, serve_at};
+use quorate_fakes::s3::{buckets, s3_settings, serve_at};
+use quorate_real_etcd::programs::{Running, until};
 use serde_json::json;
 use tempfile::TempDir;
 

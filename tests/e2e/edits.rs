@@ -9,11 +9,11 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, PostParams};
 use quorate::api::EtcdCluster;
 use quorate_etcd::version::Minor;
+use quorate_fakes::edits::{another, schema, spec};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::drift::Drift;
 use quorate_plan::observed::member_pod::MemberPod;
-use quorate_standins::edits::{another, schema, spec};
 use serde_json::{Value, json};
 
 use crate::support::{Story, eventually, full, kubectl, measured, story, story_alone};

@@ -9,7 +9,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, ResourceExt};
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
-use quorate_standins::gitops::{argo, kstatus};
+use quorate_fakes::gitops::{argo, kstatus};
 use serde_json::{Value, json};
 
 use crate::certificates::{brought, secret};

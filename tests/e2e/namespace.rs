@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate::api::EtcdBackupSchedule;
 use quorate_client::connect::connect;
 use quorate_etcd::address::ClientIdentity;
-use quorate_standins::s3::s3_settings;
+use quorate_fakes::s3::s3_settings;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::Mutex;

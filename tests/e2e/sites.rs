@@ -18,7 +18,7 @@ use quorate_client::connect::connect;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_operator::mirror::probe::probe;
-use quorate_pair::Proxy;
+use quorate_real_etcd::Proxy;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 

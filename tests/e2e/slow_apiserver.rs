@@ -9,7 +9,7 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Config};
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::MemberStatus;
-use quorate_pair::Proxy;
+use quorate_real_etcd::Proxy;
 use serde_json::json;
 use tokio::time::sleep;
 

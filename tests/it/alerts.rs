@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use quorate_fakes::schema::yaml;
 use quorate_mirror::metrics::METRICS;
-use quorate_standins::schema::yaml;
 use quorate_support::programs;
 use serde_json::Value;
 

@@ -5,6 +5,7 @@ use quorate::api::cluster::EtcdClusterStatus;
 use quorate::api::{EtcdCluster, EtcdMemberReplacement};
 use quorate_etcd::flags::InitialState;
 use quorate_etcd::version::{Minor, Version};
+use quorate_fakes::schema::refusals;
 use quorate_plan::actions::finding::Finding;
 use quorate_plan::actions::{Plan, Step};
 use quorate_plan::desired::Desired;
@@ -18,7 +19,6 @@ use quorate_plan::observed::member_volume::Volume;
 use quorate_plan::observed::record::Record;
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
-use quorate_standins::schema::refusals;
 use serde_json::{Value, json};
 
 use crate::bad_input_files::{Case, cases};

@@ -8,10 +8,10 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use quorate::api::schema::all_crds;
+use quorate_fakes::schema::yaml;
 use quorate_fixtures::{created, desired, healthy};
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::rules::plan;
-use quorate_standins::schema::yaml;
 use quorate_support::programs::tool;
 use serde_json::{Value, json};
 
@@ -445,7 +445,7 @@ fn the_krew_manifest_names_each_archive_with_its_digest() {
     std::fs::write(&archive, "hello").unwrap();
     let mut script = std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/krew-manifest"));
     let output = script.args(["a/b", "v0.2.0"]).arg(archive).output().unwrap();
-    let manifest = quorate_standins::schema::yaml(&String::from_utf8(output.stdout).unwrap());
+    let manifest = quorate_fakes::schema::yaml(&String::from_utf8(output.stdout).unwrap());
     let expected = serde_json::json!([{
         "selector": {"matchLabels": {"os": "linux", "arch": "arm64"}},
         "uri": "https://github.com/a/b/releases/download/v0.2.0/kubectl-quorate-linux-arm64.tar.gz",

@@ -6,7 +6,7 @@ use std::path::Path;
 use expect_test::{expect, expect_file};
 use kube_cel::{compile_schema, estimate_rule_cost};
 use quorate::api::schema::all_crds;
-use quorate_standins::schema::{refusals, schema, schema_of, yaml};
+use quorate_fakes::schema::{refusals, schema, schema_of, yaml};
 use serde_json::{Value, json};
 
 /// `kubectl apply` without `--server-side` stores a copy of the object in an annotation, which may have 256 KiB.

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use quorate_fakes::edits::{another, schema, spec};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::pod::template_hash;
-use quorate_standins::edits::{another, schema, spec};
 use serde_json::{Value, json};
 
 use crate::reference::NOT_EXPANDED;

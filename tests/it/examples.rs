@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use kube_cel::apply_defaults;
 use quorate::api::{EtcdCluster, EtcdMemberReplacement, EtcdMirror};
-use quorate_standins::schema::{refusals, schema, schema_of, yaml};
+use quorate_fakes::schema::{refusals, schema, schema_of, yaml};
 use serde_json::{Value, json};
 
 fn files() -> Vec<PathBuf> {

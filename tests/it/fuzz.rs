@@ -10,7 +10,7 @@ use quorate_backup::change_log::{LogEntry, text};
 use quorate_backup::inspect::{Snapshot, inspect, inspect_member_file};
 use quorate_backup::metadata::Auth;
 use quorate_backup::rebuild::{Edits, Moment, Rebuild};
-use quorate_pair::etcd::{Etcd, Settings};
+use quorate_real_etcd::etcd::{Etcd, Settings};
 use quorate_support::fuzz::fuzz;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;

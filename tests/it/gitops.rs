@@ -3,13 +3,13 @@
 use jiff::Timestamp;
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
+use quorate_fakes::gitops::{argo, kstatus};
 use quorate_fixtures::{healthy, nothing, pod};
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
 use quorate_plan::observed::Observed;
 use quorate_plan::rules::plan;
 use quorate_plan::status::{before_record, recorded, status};
-use quorate_standins::gitops::{argo, kstatus};
 use serde_json::{Value, json};
 
 fn object(spec: &Value, deleting: bool) -> EtcdCluster {
@@ -155,7 +155,7 @@ fn folders_in_the_examples_for_argo_cd_and_flux_exist() {
     for file in ["argocd/applications.yaml", "flux/kustomizations.yaml", "flux/operator/release.yaml"] {
         let text = std::fs::read_to_string(root.join("deploy").join(file)).unwrap();
         for part in text.split("\n---\n") {
-            let object = quorate_standins::schema::yaml(part);
+            let object = quorate_fakes::schema::yaml(part);
             let folder = ["/spec/source/path", "/spec/path", "/spec/chart/spec/chart"];
             for folder in folder.iter().filter_map(|pointer| object.pointer(pointer)?.as_str()) {
                 // The user's own repository has the clusters.

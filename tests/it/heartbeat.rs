@@ -4,8 +4,8 @@ use quorate_client::connect::Dialer;
 use quorate_client::heartbeat::{Heartbeat, Pulse};
 use quorate_client::survey::survey;
 use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::until;
+use quorate_real_etcd::etcd::{Etcd, Settings};
+use quorate_real_etcd::programs::until;
 use quorate_support::size::minors;
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{Running, own_addresses, until};
+use quorate_real_etcd::etcd::{Etcd, Settings};
+use quorate_real_etcd::programs::{Running, own_addresses, until};
 use tempfile::TempDir;
 
 /// The first block of a page after these words.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use axum::http::{HeaderMap, StatusCode, Uri};
-use quorate_standins::proxy::Proxy;
+use quorate_fakes::proxy::Proxy;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

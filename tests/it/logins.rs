@@ -2,7 +2,7 @@
 
 use quorate_client::connect::{Dialer, Sessions};
 use quorate_etcd::address::{Address, Login};
-use quorate_pair::etcd::{Etcd, Settings};
+use quorate_real_etcd::etcd::{Etcd, Settings};
 use quorate_support::size::minors;
 
 use crate::backup::{quorate, urls};

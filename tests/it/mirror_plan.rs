@@ -8,6 +8,8 @@ use jiff::{SignedDuration, Timestamp};
 use quorate::api::EtcdMirror;
 use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::reason::Reason;
+use quorate_fakes::gitops::{argo, kstatus};
+use quorate_fakes::schema::refusals;
 use quorate_mirror::agent::config::{AgentConfig, Fence, Requests};
 use quorate_mirror::agent::status::{
     AgentPhase, AgentStatus, Problem, ProblemReason, Readiness, SiteSeen, Switch, SwitchStep, Verification,
@@ -21,8 +23,6 @@ use quorate_plan::mirror::plan::{GIVEN_UP, MirrorWrite, Plan, plan};
 use quorate_plan::mirror::readiness::switchover_warnings;
 use quorate_plan::mirror::status::{differs, status};
 use quorate_plan::mirror::writers::{WRITERS_STOPPED, said};
-use quorate_standins::gitops::{argo, kstatus};
-use quorate_standins::schema::refusals;
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "team";

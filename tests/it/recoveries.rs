@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 use http::StatusCode;
 use quorate_backup::choose::{REVISION_BUMP as BUMP, Refusal, Request, Target};
 use quorate_backup::recovery::used_before;
-use quorate_pair::etcd::{Etcd, Settings};
+use quorate_fakes::s3::s3_settings;
+use quorate_real_etcd::etcd::{Etcd, Settings};
 use quorate_report::backup::manifest::{Manifest, Parent};
-use quorate_standins::s3::s3_settings;
 use tempfile::TempDir;
 
 use crate::backup::{PUBLIC, SECRET, urls, with_credentials};

@@ -4,7 +4,7 @@
 //! for values that have not changed. With a stricter rule the operator could record nothing, and so repair nothing.
 
 use quorate::api::schema::all_crds;
-use quorate_standins::schema::schema_of;
+use quorate_fakes::schema::schema_of;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 

@@ -11,9 +11,9 @@ use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse as _;
 use axum::routing::any;
 use http::StatusCode;
-use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::programs::{Running, until};
-use quorate_standins::s3::{buckets, s3_settings};
+use quorate_fakes::s3::{buckets, s3_settings};
+use quorate_real_etcd::etcd::{Etcd, Settings};
+use quorate_real_etcd::programs::{Running, until};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -1,4 +1,4 @@
-//! The decisions of an EtcdRestore. Whole restores are in `tests/world/restores.rs`.
+//! The decisions of an EtcdRestore. Whole restores are in `tests/simulator/restores.rs`.
 
 use jiff::Timestamp;
 use quorate_api::EtcdRestore;

@@ -9,13 +9,13 @@ use crate::{process, workspace};
 
 /// The test target and the filter of each search.
 const SEARCHES: [(&str, &str); 7] = [
-    ("world", "search::no_schedule"),
-    ("world", "contents::no_schedule"),
-    ("world", "guests::no_handover"),
-    ("world", "illness::no_schedule"),
-    ("world", "users::runs::no_seeded_run"),
-    ("model", "no_history"),
-    ("model", "sites::no_history"),
+    ("simulator", "search::no_schedule"),
+    ("simulator", "contents::no_schedule"),
+    ("simulator", "guests::no_handover"),
+    ("simulator", "illness::no_schedule"),
+    ("simulator", "users::runs::no_seeded_run"),
+    ("mirror_simulator", "no_history"),
+    ("mirror_simulator", "sites::no_history"),
 ];
 /// The time that a search may need beyond its own limit, to shrink what it has found.
 const BESIDES: Duration = Duration::from_mins(30);

@@ -254,8 +254,8 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "schedules",
-        shows: "20,000 seeded schedules of the simulated world break no invariant",
-        run: Run::Tests("world", &["search::"]),
+        shows: "20,000 seeded runs of the simulator break no invariant",
+        run: Run::Tests("simulator", &["search::"]),
         variables: &[("QUORATE_SCHEDULES", "20000")],
         minutes: 180,
     },

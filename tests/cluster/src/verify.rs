@@ -102,7 +102,7 @@ fn checks(root: &Root, keep: bool, stop: &AtomicBool, tally: &mut Tally) -> Resu
 /// The two halves of `cargo test`: the simulator, and all other tests. The simulator has a clock of its own, so it can run at
 /// the lowest priority, on the processor time that other steps leave while they wait.
 fn split_cargo_test() -> Result<(Command, Command)> {
-    let (program, mut others) = (workspace::test_program("world")?, workspace::test(None)?);
+    let (program, mut others) = (workspace::test_program("simulator")?, workspace::test(None)?);
     others
         .arg("--exact")
         .args(Selection::list(&program)?.names().iter().map(|name| format!("--skip={name}")));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use quorate::api::EtcdCluster;
 use quorate::api::schema::all_crds;
-use quorate_pair::programs::{Running, own_addresses};
+use quorate_real_etcd::programs::{Running, own_addresses};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
 use quorate_client::handshake::{Handshake, probe};
-use quorate_pair::programs::Running;
+use quorate_real_etcd::programs::Running;
 
 use super::{apply, install, read};
 use crate::support::{Story, eventually, kubectl, measured, pod_is_ready, story};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use quorate::api::EtcdCluster;
-use quorate_pair::programs::{Running, own_addresses};
+use quorate_real_etcd::programs::{Running, own_addresses};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use quorate_pair::programs::{Running, own_addresses};
+use quorate_real_etcd::programs::{Running, own_addresses};
 use tempfile::TempDir;
 
 pub(super) struct Repository {

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use quorate_pair::programs::{Running, own_addresses};
+use quorate_real_etcd::programs::{Running, own_addresses};
 use serde_json::{Value, json};
 
 use super::back_up;

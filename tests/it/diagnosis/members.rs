@@ -1,7 +1,7 @@
 //! `doctor`, `health` and `diff --members` on members that disagree.
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Permission};
-use quorate_pair::etcd::{Etcd, Settings};
+use quorate_real_etcd::etcd::{Etcd, Settings};
 use quorate_support::size::minors;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -144,7 +144,7 @@ async fn a_voter_that_never_started_and_a_leak_of_watches_are_found() {
     // No member listens there, and none can while the port is held.
     let held = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let peer_url = format!("http://{}", held.local_addr().unwrap());
-    quorate_pair::programs::until("etcd takes the voter", async || {
+    quorate_real_etcd::programs::until("etcd takes the voter", async || {
         client.cluster_client().member_add([peer_url.clone()], None).await.is_ok()
     })
     .await;

@@ -17,8 +17,8 @@ use std::sync::Mutex;
 use std::{env, fs, thread};
 
 use quorate_etcd::failure::{Exit, Failure, Remedy};
-use quorate_pair::guarded::programs::on_every_minor;
 use quorate_plan::observed::guard_report::GuardReport;
+use quorate_real_etcd::guarded::programs::on_every_minor;
 use quorate_support::size::MINORS;
 
 /// Failures without a fixture, with the reason.

@@ -13,9 +13,9 @@ use quorate_guard::lines::{Lines, copy_lines};
 use quorate_guard::refusal::REFUSED;
 use quorate_guard::report::Report;
 use quorate_guard::resolve::{self, Patience, look_up};
-use quorate_pair::guarded::cluster::{Guard, Member};
-use quorate_pair::guarded::programs::wait_until;
-use quorate_pair::programs::Running;
+use quorate_real_etcd::guarded::cluster::{Guard, Member};
+use quorate_real_etcd::guarded::programs::wait_until;
+use quorate_real_etcd::programs::Running;
 use tempfile::TempDir;
 
 /// Page size of the database, which is that of the machine's memory.

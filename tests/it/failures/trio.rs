@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use quorate_pair::guarded::cluster::{Cluster, Guard, Member, copy, replace};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::wait_until;
+use quorate_real_etcd::guarded::cluster::{Cluster, Guard, Member, copy, replace};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::wait_until;
 use tempfile::TempDir;
 
 use super::Reports;

@@ -12,8 +12,8 @@ use quorate_etcd::membership::Members as _;
 use quorate_etcd::metrics::{Metrics, SENT};
 use quorate_etcd::progress::Progress;
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_pair::etcd::{Etcd, Settings};
-use quorate_pair::proxy::Proxy;
+use quorate_real_etcd::etcd::{Etcd, Settings};
+use quorate_real_etcd::proxy::Proxy;
 use quorate_support::size::{full, minors};
 use sha2::{Digest as _, Sha256};
 

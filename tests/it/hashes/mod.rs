@@ -19,7 +19,7 @@ use quorate_etcd::hash::{
 };
 use quorate_etcd::membership::Members as _;
 use quorate_etcd::read_limits::ReadLimits;
-use quorate_pair::etcd::{Etcd, Settings};
+use quorate_real_etcd::etcd::{Etcd, Settings};
 use quorate_support::size::{minors, quick_or_thorough};
 use tokio::task::JoinSet;
 

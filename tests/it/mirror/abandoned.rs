@@ -7,8 +7,8 @@ use etcd_client::PutOptions;
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::config::MirrorId;
 use quorate_mirror::store::checkpoint::Position;
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Side};
 
 use super::agent::{File, problem, status, until_it_says};
 use super::{Mirror, alike, checkpoint, ended, held, level, pass};

@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use etcd_client::Permission;
-use quorate_pair::programs::{PATIENCE, until};
-use quorate_pair::{Etcd, Pair, Proxy, Settings};
+use quorate_real_etcd::programs::{PATIENCE, until};
+use quorate_real_etcd::{Etcd, Pair, Proxy, Settings};
 use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;

@@ -15,9 +15,9 @@ use quorate_mirror::config::Config;
 use quorate_mirror::engine::machine::Mode;
 use quorate_mirror::run::{Ended, SharedReport, run};
 use quorate_mirror::stop::Stop;
-use quorate_pair::etcd::Settings;
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Side};
+use quorate_real_etcd::etcd::Settings;
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Side};
 use quorate_support::size::minors;
 use tempfile::TempDir;
 

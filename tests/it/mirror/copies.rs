@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::PutOptions;
-use quorate_pair::programs::until;
-use quorate_pair::{Held, Pair, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Held, Pair, Side};
 
 use super::{Ended, Mirror, alike, delete_below, ended, held, level};
 

@@ -4,8 +4,8 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use quorate_mirror::config::claims_key;
-use quorate_pair::programs::until;
-use quorate_pair::{Etcd, Pair, Recorder, Settings, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Etcd, Pair, Recorder, Settings, Side};
 
 use super::judge::{judge, needless, only};
 use super::{Mirror, alike, ended, held, pass};

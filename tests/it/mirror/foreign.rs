@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, Txn, TxnOp, WatchOptions};
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Side};
 use quorate_support::size::minors;
 
 use super::{Ended, Mirror, alike, differences, ended, held, level};

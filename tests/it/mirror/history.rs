@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use etcd_client::{Client, DeleteOptions, Txn, TxnOp};
-use quorate_pair::programs::{until, until_within};
-use quorate_pair::{Pair, Side};
+use quorate_real_etcd::programs::{until, until_within};
+use quorate_real_etcd::{Pair, Side};
 use quorate_support::size::minors;
 use tokio::task::JoinSet;
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, EventType, WatchOptions};
 use quorate_mirror::store::checkpoint::Position;
-use quorate_pair::programs::until;
-use quorate_pair::{Settings, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Settings, Side};
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::judge::judge;
@@ -259,7 +259,7 @@ async fn a_quiet_prefix_keeps_its_place_during_the_writes_of_others() {
 /// The checkpoint's revision, once it is above the given one.
 async fn level_within(target: &Side, revision: i64) -> i64 {
     let mut reached = 0;
-    quorate_pair::programs::until("the checkpoint has moved on", async || {
+    quorate_real_etcd::programs::until("the checkpoint has moved on", async || {
         reached = checkpoint(target).await.unwrap().position.revision();
         reached > revision
     })
@@ -326,7 +326,7 @@ async fn the_prefix_is_changed_without_a_freeze_of_writes() {
         let position = checkpoint(&target).await.unwrap().position;
         matches!(position, Position::Stream { .. }) && !held(&target, OTHERS).await.is_empty()
     };
-    quorate_pair::programs::until("the whole keyspace is there", streams).await;
+    quorate_real_etcd::programs::until("the whole keyspace is there", streams).await;
     pass(COMPACTION).await;
     assert!(mirror.is_running(), "{}", mirror.said());
     let [writes, compactions] = antagonist.end().await;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_mirror::store::checkpoint::{Checkpoint, Position};
-use quorate_pair::Change;
+use quorate_real_etcd::Change;
 
 /// Keys of one side, under their target names.
 type Keys = BTreeMap<Vec<u8>, Vec<u8>>;

@@ -2,8 +2,8 @@
 //! second agent.
 
 use etcd_client::PutOptions;
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Settings};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Settings};
 
 use super::judge::judge;
 use super::{Mirror, alike, ended, held, level};

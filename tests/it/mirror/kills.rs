@@ -8,8 +8,8 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use quorate_pair::programs::{PATIENCE, until};
-use quorate_pair::{Pair, Trap};
+use quorate_real_etcd::programs::{PATIENCE, until};
+use quorate_real_etcd::{Pair, Trap};
 use tokio::task::JoinSet;
 
 use super::judge::{judge, needless, only};

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{LeaseGrantOptions, Permission, PutOptions, Txn, TxnOp};
 use quorate_mirror::config::MirrorId;
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Side};
 use quorate_support::size::minors;
 use tokio::task::JoinHandle;
 

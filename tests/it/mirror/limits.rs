@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use etcd_client::{Txn, TxnOp};
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Recorder, Settings, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Recorder, Settings, Side};
 
 use super::judge::{Verdict, judge};
 use super::{MEMORY, Mirror, alike, checkpoint, delete_below, differences, ended, held, level, pass};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Settings, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Settings, Side};
 use tokio::task::JoinHandle;
 
 use super::judge::judge;

@@ -8,8 +8,8 @@ use etcd_client::{Client, GetOptions, LeaseGrantOptions, PutOptions, SortOrder, 
 use futures::StreamExt as _;
 use quorate_mirror::agent::config::{Fence, LeasePolicy, Revisions};
 use quorate_mirror::agent::status::{AgentStatus, Readiness};
-use quorate_pair::programs::{Running, until, until_within};
-use quorate_pair::{Pair, Settings, Side};
+use quorate_real_etcd::programs::{Running, until, until_within};
+use quorate_real_etcd::{Pair, Settings, Side};
 use quorate_support::programs::tool;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

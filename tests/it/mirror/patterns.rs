@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use kube_cel::Validator;
+use quorate_fakes::schema::yaml;
 use quorate_mirror::agent::config::likely_mistake;
 use quorate_mirror::agent::status::AgentPhase;
-use quorate_pair::Pair;
-use quorate_standins::schema::yaml;
+use quorate_real_etcd::Pair;
 use serde_json::json;
 
 use super::agent::{File, until_it_says};

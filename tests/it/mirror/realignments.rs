@@ -8,8 +8,8 @@ use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::config::{Config, MirrorId};
 use quorate_mirror::switchover::steps;
 use quorate_mirror::verify::verify;
-use quorate_pair::programs::{until, until_within};
-use quorate_pair::{Pair, Side};
+use quorate_real_etcd::programs::{until, until_within};
+use quorate_real_etcd::{Pair, Side};
 
 use super::agent::{File, problem, status, until_it_says};
 use super::sites::{NAMES, Sites};

@@ -13,8 +13,8 @@ use http::{Request, Response};
 use prost::Message;
 use quorate_mirror::agent::config::Fence;
 use quorate_mirror::agent::status::AgentPhase;
-use quorate_pair::programs::{own_addresses, program, until};
-use quorate_pair::{Pair, Proxy, Settings, Side};
+use quorate_real_etcd::programs::{own_addresses, program, until};
+use quorate_real_etcd::{Pair, Proxy, Settings, Side};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 

@@ -2,8 +2,8 @@
 //! not delete or overwrite anything on a guess.
 
 use quorate_mirror::config::MirrorId;
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Settings, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Settings, Side};
 
 use super::judge::judge;
 use super::{Mirror, alike, checkpoint, delete_below, ended, held, level};

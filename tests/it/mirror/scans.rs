@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
-use quorate_pair::programs::{until, until_within};
-use quorate_pair::{Pair, Settings, Side};
+use quorate_real_etcd::programs::{until, until_within};
+use quorate_real_etcd::{Pair, Settings, Side};
 use tokio::task::JoinHandle;
 
 use super::judge::{judge, needless};

@@ -9,8 +9,8 @@ use quorate_mirror::agent::config::{AgentConfig, Fence, GivesUp, Revisions};
 use quorate_mirror::agent::status::{AgentPhase, AgentStatus, ProblemReason};
 use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::steps::KEPT_OUT;
-use quorate_pair::programs::until;
-use quorate_pair::{Pair, Settings, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Pair, Settings, Side};
 
 use super::agent::{File, problem, status, until_it_says};
 use super::switch::{Application, follows, guard, guarded, has_all, may_write, mirror, own};

@@ -18,8 +18,8 @@ use quorate_mirror::switchover::permissions::{FenceError, Writers, fence, give_b
 use quorate_mirror::switchover::steps::Reversal;
 use quorate_mirror::switchover::{loss, steps};
 use quorate_mirror::verify::{stand, verify, verify_changed};
-use quorate_pair::programs::until;
-use quorate_pair::{Etcd, Pair, Settings, Side};
+use quorate_real_etcd::programs::until;
+use quorate_real_etcd::{Etcd, Pair, Settings, Side};
 use quorate_support::size::minors;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;

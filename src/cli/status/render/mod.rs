@@ -328,7 +328,7 @@ fn spec_line(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String
         _ if observed < newest => parts.push("changed, not seen by the operator yet".to_owned()),
         Some(condition) if condition.status == "True" => parts.push("up to date".to_owned()),
         Some(condition) => {
-            parts.push(format!("not everywhere yet ({})", strip_control_characters(&condition.reason)))
+            parts.push(format!("not everywhere yet ({})", strip_control_characters(&condition.reason)));
         }
         None => {}
     }
@@ -342,7 +342,7 @@ fn spec_line(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String
     match find_condition(status, condition::CERTIFICATES_VALID) {
         Some(condition) if condition.status == "True" => parts.push("Certificates ok".to_owned()),
         Some(condition) => {
-            parts.push(format!("Certificates: {}", strip_control_characters(&condition.reason)))
+            parts.push(format!("Certificates: {}", strip_control_characters(&condition.reason)));
         }
         None => {}
     }

@@ -4,9 +4,9 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
-use quorate_pair::guarded::cluster::{Cluster, Ended, write_sparse};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::{on_every_minor, wait_until};
+use quorate_real_etcd::guarded::cluster::{Cluster, Ended, write_sparse};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::{on_every_minor, wait_until};
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;

@@ -15,7 +15,7 @@ use quorate_guard::stamp::{Phase, STAMP, Stamp};
 use quorate_guard::steps::{Step, perform_step, steps, steps_to_write_stamp};
 use quorate_guard::volume::{LogFound, inspect, log_directory};
 use quorate_guard::wal::Summary;
-use quorate_pair::programs::quick_folder;
+use quorate_real_etcd::programs::quick_folder;
 use tempfile::TempDir;
 
 use crate::planted::{config, stamp};

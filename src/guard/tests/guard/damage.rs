@@ -4,10 +4,10 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use quorate_pair::guarded::cluster::{Cluster, Member, copy, replace, write_sparse};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::on_every_minor;
-use quorate_pair::programs::quick_folder;
+use quorate_real_etcd::guarded::cluster::{Cluster, Member, copy, replace, write_sparse};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::on_every_minor;
+use quorate_real_etcd::programs::quick_folder;
 use quorate_support::size::MINORS;
 use tempfile::TempDir;
 

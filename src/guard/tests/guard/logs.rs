@@ -7,9 +7,9 @@ use quorate_guard::identity::{HexId, Identity};
 use quorate_guard::log::chain;
 use quorate_guard::tail::Tail;
 use quorate_guard::wal::Summary;
-use quorate_pair::guarded::cluster::{Cluster, Member};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::{on_every_minor, wait_until};
+use quorate_real_etcd::guarded::cluster::{Cluster, Member};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::{on_every_minor, wait_until};
 use tempfile::TempDir;
 
 use crate::writer::{IDENTITY, Writer, hard, position};

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use quorate_pair::guarded::cluster::{Cluster, Guard, Member};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::on_every_minor;
+use quorate_real_etcd::guarded::cluster::{Cluster, Guard, Member};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::on_every_minor;
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
 
@@ -30,7 +30,7 @@ fn order(member: &Member, since: i64, until: i64) {
 
 fn start(mut cluster: Cluster) -> (Cluster, Vec<Guard>) {
     for member in &mut cluster.members {
-        let metrics = format!("http://{}", quorate_pair::programs::own_addresses()[0]);
+        let metrics = format!("http://{}", quorate_real_etcd::programs::own_addresses()[0]);
         *member = member
             .clone()
             .variable("QUORATE_ORDER_FILE", file(member).display())
@@ -93,7 +93,7 @@ fn an_etcd_that_hangs_is_killed_and_its_end_counts_as_requested() {
 #[ignore = "needs etcd"]
 fn a_connection_without_a_handshake_does_not_keep_the_clients_at_a_grpc_server() {
     let mut cluster = Cluster::new("3.6", 2);
-    let gateway = format!("http://{}", quorate_pair::programs::own_addresses()[0]);
+    let gateway = format!("http://{}", quorate_real_etcd::programs::own_addresses()[0]);
     cluster.members[1] = cluster.members[1].clone().flag("listen-client-http-urls", gateway);
     let (cluster, mut guards) = start(cluster);
     let (member, guard) = (&cluster.members[1], guards.pop().unwrap());

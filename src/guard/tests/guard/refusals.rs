@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_pair::guarded::cluster::{Cluster, Member, copy, replace, swap};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::{on_every_minor, wait_until};
+use quorate_real_etcd::guarded::cluster::{Cluster, Member, copy, replace, swap};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::{on_every_minor, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 

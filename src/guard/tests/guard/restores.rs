@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, thread};
 
-use quorate_pair::guarded::cluster::{Cluster, Member};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::on_every_minor;
+use quorate_real_etcd::guarded::cluster::{Cluster, Member};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::on_every_minor;
 
 /// A snapshot with 30 keys of one letter and what else a database may hold, and a new member that starts from it.
 fn backup(minor: &'static str) -> (Cluster, Member, PathBuf) {

@@ -3,9 +3,9 @@
 
 use std::fs;
 
-use quorate_pair::guarded::cluster::{Cluster, Guard, copy, replace};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::wait_until;
+use quorate_real_etcd::guarded::cluster::{Cluster, Guard, copy, replace};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::wait_until;
 use quorate_support::size::quick_or_thorough;
 use serde_json::json;
 use tempfile::TempDir;

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_pair::guarded::cluster::{Cluster, Member};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::{guard, on_every_minor, wait_until};
+use quorate_real_etcd::guarded::cluster::{Cluster, Member};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::{guard, on_every_minor, wait_until};
 use serde_json::Value;
 
 use crate::writer::frames;

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use quorate_pair::guarded::cluster::{Cluster, Member};
-use quorate_pair::guarded::http;
-use quorate_pair::guarded::programs::wait_until;
+use quorate_real_etcd::guarded::cluster::{Cluster, Member};
+use quorate_real_etcd::guarded::http;
+use quorate_real_etcd::guarded::programs::wait_until;
 use serde_json::Value;
 
 /// Makes the operator's calls MemberRemove and MemberAdd; returns the Pod of the new member.
@@ -140,10 +140,10 @@ fn a_node_that_crashes_at_any_moment_of_a_wipe_wipes_once() {
     let member = &cluster.members[0];
     drop(member.serve().stop());
     let whole = tempfile::TempDir::new().unwrap();
-    quorate_pair::guarded::cluster::copy(&member.volume, whole.path());
+    quorate_real_etcd::guarded::cluster::copy(&member.volume, whole.path());
     let new = id_by_token("other", member);
     for moment in (0..200).step_by(25) {
-        quorate_pair::guarded::cluster::replace(&member.volume, whole.path());
+        quorate_real_etcd::guarded::cluster::replace(&member.volume, whole.path());
         let pod = member.clone().in_new_pod().flag("initial-cluster-token", "other");
         let pod = pod.variable("QUORATE_INCARNATION", 1).variable("QUORATE_MEMBER_ID", &new);
         let pod = pod.variable("QUORATE_EXPECT_STAMP", true).variable("QUORATE_HIGH_WATER", "2:4");

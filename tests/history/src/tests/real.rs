@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use quorate_client::connect::{Dialer, connect};
 use quorate_etcd::address::Address;
-use quorate_pair::etcd::{Member, copy};
-use quorate_pair::programs::{own_addresses, quick_folder};
+use quorate_real_etcd::etcd::{Member, copy};
+use quorate_real_etcd::programs::{own_addresses, quick_folder};
 use tempfile::TempDir;
 
 use crate::check::{Violation, check};

@@ -5,7 +5,7 @@
 //! so that any step of one agent can come between two of the other. Clients are the worst ones: they keep writing to every
 //! site that they were ever sent to.
 //!
-//! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test model sites::no_history`.
+//! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test mirror_simulator sites::no_history`.
 
 mod agent;
 mod restores;

@@ -1,4 +1,4 @@
-//! The world: a simulated apiserver, kubelets, volumes and etcd. The *real* `reconcile` runs in it (observe, plan,
+//! The simulator, whose state is the [`World`]: a simulated apiserver, kubelets, volumes and etcd. The *real* `reconcile` runs in it (observe, plan,
 //! apply, status, the same code as in production), while any request can meet any fault.
 //!
 //! - [`etcd`]: etcd's own rules, with a real count of the quorum; [`conformance`] compares it with real etcd processes

@@ -2,7 +2,7 @@
 //! and checks every transaction (`judge`). Histories are generated from seeds; mirrors with a planted bug (`bugs`) must
 //! be found.
 //!
-//! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test model no_history`.
+//! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test mirror_simulator no_history`.
 
 #![expect(
     clippy::unwrap_used,

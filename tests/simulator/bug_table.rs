@@ -14,7 +14,7 @@ const ELSEWHERE: [(&[&str], &str); 5] = [
     (&["G-1", "G-2", "G-3", "G-4", "G-5", "G-6", "G-7"], "src/guard/tests"),
     (&["H-5"], "tests/plan/plan.rs"),
     (&["H-7"], "tests/plan/handover.rs"),
-    (&["I-18"], "tests/world/next_pod.rs"),
+    (&["I-18"], "tests/simulator/next_pod.rs"),
 ];
 /// The files that define invariants, as in `I-1: …`.
 const DEFINED_IN: [&str; 6] = [
@@ -56,10 +56,10 @@ fn every_invariant_has_a_planted_bug_or_is_tested_elsewhere() {
 
 #[test]
 fn every_numbered_check_has_a_planted_bug() {
-    let files = fs::read_dir(path("tests/world")).unwrap().map(|entry| entry.unwrap().path());
+    let files = fs::read_dir(path("tests/simulator")).unwrap().map(|entry| entry.unwrap().path());
     let files =
         files.filter(|file| file.is_file() && !file.file_name().unwrap().to_string_lossy().contains("bug"));
-    let files = files.chain([path("tests/world/users/checks.rs")]);
+    let files = files.chain([path("tests/simulator/users/checks.rs")]);
     let code: String = files.map(|file| fs::read_to_string(file).unwrap()).collect();
     let is_rule = |text: &&str| number(text).is_some() && !text.contains(':');
     let checked: BTreeSet<&str> = code.split('"').filter(is_rule).collect();

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use quorate_etcd::MemberId;
 use quorate_etcd::version::Minor;
-use quorate_pair::etcd::{Member, copy};
-use quorate_pair::gateway::{self, base64, number};
-use quorate_pair::programs::quick_folder;
+use quorate_real_etcd::etcd::{Member, copy};
+use quorate_real_etcd::gateway::{self, base64, number};
+use quorate_real_etcd::programs::quick_folder;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
