@@ -136,7 +136,7 @@ pub struct MemberPod {
     pub stuck: Option<String>,
     /// Whether the etcd container cannot start because its node cannot mount the guard's image.
     pub lacks_guard: bool,
-    /// Whether the etcd container has ended within [`RECENTLY`].
+    /// Whether the etcd container has ended within the last six minutes.
     pub ended_recently: bool,
     /// Hash of the backup from which its member starts ([`names::START_FROM`]).
     pub starts_from: Option<String>,

@@ -32,6 +32,7 @@ struct Marker<'a> {
     /// The rest of its line, on either side. Only LF ends a line here.
     text_before: &'a str,
     text_after: &'a str,
+    line_ends_with_dashes: bool,
     /// Its position in the file.
     start: usize,
     end: usize,
@@ -43,7 +44,7 @@ pub(super) struct Block<'a> {
     /// `None` if the block was cut off.
     end: Option<Marker<'a>>,
     body: &'a str,
-    /// The block, and the text between it and the block before.
+    /// The block with its first and last line.
     source: &'a str,
 }
 
@@ -69,12 +70,8 @@ impl<'a> PemFile<'a> {
 
     /// All blocks, whether or not a program reads them.
     pub(super) fn all_blocks(&self) -> Vec<Block<'a>> {
-        let (mut blocks, mut end_of_previous) = (Vec::new(), 0);
-        for (index, &begin) in self.markers.iter().enumerate() {
-            if !begin.is_begin {
-                end_of_previous = begin.end;
-                continue;
-            }
+        let mut blocks = Vec::new();
+        for (index, &begin) in self.markers.iter().enumerate().filter(|(_, marker)| marker.is_begin) {
             let next = self.markers.get(index + 1).copied();
             let end = next.filter(|next| !next.is_begin && next.label == begin.label);
             let body_end = next.map_or(self.text.len(), |next| next.start);
@@ -82,10 +79,7 @@ impl<'a> PemFile<'a> {
                 begin,
                 end,
                 body: self.text.get(begin.end..body_end).unwrap_or_default(),
-                source: self
-                    .text
-                    .get(end_of_previous..end.map_or(body_end, |end| end.end))
-                    .unwrap_or_default(),
+                source: self.text.get(begin.start..end.map_or(body_end, |end| end.end)).unwrap_or_default(),
             });
         }
         blocks
@@ -96,8 +90,12 @@ impl<'a> PemFile<'a> {
         self.all_blocks().into_iter().filter(|block| block.is_read_by(reader)).collect()
     }
 
-    /// The blocks of the type CERTIFICATE; `None` if one of them is not Base64, or if any block was cut off.
+    /// The blocks of the type CERTIFICATE; `None` if one of them is not Base64, or if any block was cut off. For the operator rustls
+    /// decides, because it will read the same file for each connection.
     pub(super) fn certificates(&self, reader: Reader) -> Option<Vec<CertificateDer<'static>>> {
+        if reader == Reader::Operator {
+            return CertificateDer::pem_slice_iter(self.text.as_bytes()).collect::<Result<_, _>>().ok();
+        }
         let blocks = self.blocks(reader);
         if !blocks.iter().all(Block::is_complete) {
             return None;
@@ -105,11 +103,14 @@ impl<'a> PemFile<'a> {
         blocks.iter().filter(|block| block.is_certificate()).map(Block::decode).collect()
     }
 
-    /// The first key in PKCS#8, PKCS#1 or SEC1.
+    /// The key in PKCS#8, PKCS#1 or SEC1. Go tries only the first block of a key (`X509KeyPair` in crypto/tls).
     pub(super) fn private_key(&self, reader: Reader) -> Option<PrivateKeyDer<'static>> {
-        let mut complete = self.blocks(reader).into_iter().filter(Block::is_complete);
-        complete
-            .find_map(|block| PrivateKeyDer::from_pem_slice(block.with_label(block.label()).as_bytes()).ok())
+        if reader == Reader::Operator {
+            return PrivateKeyDer::from_pem_slice(self.text.as_bytes()).ok();
+        }
+        let is_key = |block: &Block| block.is_complete() && block.label().ends_with("PRIVATE KEY");
+        let block = self.blocks(reader).into_iter().find(is_key)?;
+        PrivateKeyDer::from_pem_slice(block.with_label(block.label()).as_bytes()).ok()
     }
 
     /// Whether a key has a passphrase. PKCS#8 says so in the label, the older formats in a header.
@@ -138,6 +139,9 @@ impl<'a> PemFile<'a> {
 
 fn find_markers(line: &str, line_start: usize, line_number: usize) -> Vec<Marker<'_>> {
     let line = line.strip_suffix('\n').map_or(line, |line| line.strip_suffix('\r').unwrap_or(line));
+    // The end is trimmed once for all markers, since a line may have thousands.
+    let line = line.trim_end_matches([' ', '\t']);
+    let line_ends_with_dashes = line.trim_ascii_end().ends_with(DASHES);
     let mut markers = Vec::new();
     for (prefix, is_begin) in [(BEGIN, true), (END, false)] {
         for (start, _) in line.match_indices(prefix) {
@@ -148,7 +152,8 @@ fn find_markers(line: &str, line_start: usize, line_number: usize) -> Vec<Marker
                 label,
                 line_number,
                 text_before,
-                text_after: after.trim_matches([' ', '\t']),
+                text_after: after,
+                line_ends_with_dashes,
                 start: line_start + start,
                 end: line_start + line.len() - after.len(),
             });
@@ -177,8 +182,7 @@ impl Marker<'_> {
             };
         }
         // A block may be commented out, and prose may mention the marker.
-        let is_prose = !after.trim_ascii_end().is_empty() && !after.trim_ascii_end().ends_with(DASHES);
-        if !self.is_begin || before.starts_with('#') || is_prose {
+        if !self.is_begin || before.starts_with('#') || !self.line_ends_with_dashes {
             None
         } else if before == "\u{feff}" {
             Some(Defect::ByteOrderMark)
@@ -215,9 +219,9 @@ impl<'a> Block<'a> {
         CertificateDer::from_pem_slice(self.with_label(CERTIFICATE).as_bytes()).ok()
     }
 
-    /// Its text as the user has written it, with the comments before it. `None` if it was cut off.
+    /// Its text as the user has written it. `None` if it was cut off.
     pub(super) fn source(&self) -> Option<String> {
-        self.end.map(|_| format!("{}\n", self.source.trim_start()))
+        self.end.map(|_| format!("{}\n", self.source))
     }
 
     /// Its text with the line ends LF.
@@ -255,12 +259,28 @@ mod tests {
 
     #[test]
     fn a_key_between_two_certificates_is_in_the_source_of_neither() {
-        let file =
-            format!("{GOOD}-----BEGIN PRIVATE KEY-----\nKEY0\n-----END PRIVATE KEY-----\n# root\n{GOOD}");
-        let blocks = PemFile::parse(&file).all_blocks();
-        let sources: Vec<_> =
-            blocks.iter().filter(|block| block.is_certificate()).filter_map(super::Block::source).collect();
-        assert_eq!(sources, [GOOD.to_owned(), format!("# root\n{GOOD}")]);
+        for key in [
+            "-----BEGIN PRIVATE KEY-----\nKEY0\n-----END PRIVATE KEY-----",
+            "-----BEGIN PRIVATE KEY-----\nKEY0",
+            "KEY0",
+        ] {
+            let file = format!("{GOOD}{key}\n{GOOD}");
+            let certificates =
+                PemFile::parse(&file).all_blocks().into_iter().filter(super::Block::is_certificate);
+            assert_eq!(certificates.filter_map(|block| block.source()).collect::<Vec<_>>(), [GOOD, GOOD]);
+        }
+    }
+
+    #[test]
+    fn an_encrypted_key_hides_the_one_after_it() {
+        let key = |header: &str| {
+            format!("-----BEGIN EC PRIVATE KEY-----\n{header}AAAA\n-----END EC PRIVATE KEY-----\n")
+        };
+        let (plain, both) = (key(""), key("Proc-Type: 4,ENCRYPTED\n\n") + &key(""));
+        for reader in [Reader::Operator, Reader::Etcd] {
+            assert!(PemFile::parse(&plain).private_key(reader).is_some());
+            assert!(PemFile::parse(&both).private_key(reader).is_none());
+        }
     }
 
     #[test]
