@@ -166,7 +166,10 @@ pub(super) async fn sync_users(
         )
     });
     let mut users = run_concurrently(each.collect()).await;
-    choose_credentials(&mut users, &mut state.unsaved);
+    // Only the ledger shows whether a user's name is that of a revoked certificate (U-6). Without a credential no user is added.
+    if ledger.is_ok() {
+        choose_credentials(&mut users, &mut state.unsaved);
+    }
 
     state.known.disconnect();
     let in_etcd = match (&cluster, obstacle) {
@@ -448,12 +451,15 @@ fn choose_credentials(users: &mut [User], unsaved: &mut BTreeMap<String, String>
     let mut before = std::mem::take(unsaved);
     for User { object, secret, is_revoked, credential, .. } in users {
         let Ok(secret) = secret else { continue };
-        *credential = Some(match secret.as_ref().filter(|_| !*is_revoked).and_then(secret::password) {
+        let stored = secret.as_ref().and_then(secret::password);
+        *credential = Some(match stored {
             _ if !object.spec.password => Credential::Certificate,
-            Some(password) => Credential::Password(password),
-            None => {
+            Some(password) if !*is_revoked => Credential::Password(password),
+            stored => {
+                // One that has reached the Secret after all is revoked with it.
                 let new = before
                     .remove(&object.etcd_name())
+                    .filter(|unsaved| stored.as_ref() != Some(unsaved))
                     .unwrap_or_else(|| Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_LENGTH));
                 unsaved.insert(object.etcd_name(), new.clone());
                 Credential::Password(new)

@@ -11,7 +11,7 @@
 //!   changes.
 //! - U-5: nothing changes in etcd during a handover, because the other side may have EtcdUsers, too.
 //! - U-8: a cluster that begins with auth has no member in its Service before auth is on and its users match their specs. In the data
-//!   of a backup they have neither role nor password until then.
+//!   of a backup they have neither role nor password until then. A user whose own objects cannot be written has no access, and is not waited for.
 //!
 //! U-6 and U-7, on revoked certificates, are in [`crate::tls::revocation`].
 

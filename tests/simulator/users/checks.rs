@@ -10,7 +10,7 @@ use quorate_plan::tls::revocation::{ISSUED, LIST};
 use serde_json::Value;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-use super::state::MIRRORED;
+use super::state::{MIRRORED, User};
 use crate::apiserver::{Request, has_voter_label, name_of, text};
 use crate::{CLUSTER, NAMESPACE, World};
 
@@ -44,7 +44,7 @@ fn is_in_revocation_list(world: &World, pem: &str) -> bool {
     })
 }
 
-fn secret_field(secret: &Value, name: &str) -> Option<String> {
+pub(super) fn secret_field(secret: &Value, name: &str) -> Option<String> {
     let ByteString(bytes) = serde_json::from_value(secret["data"][name].clone()).ok()?;
     String::from_utf8(bytes).ok()
 }
@@ -228,6 +228,10 @@ pub(crate) fn at_rest(world: &mut World) {
     let mut revoked_names = world.users.revoked.iter().filter_map(|pem| common_name(pem));
     if let Some(name) = revoked_names.find(|name| world.users.etcd.has_marker(name)) {
         world.violate("U-6 revocation", &format!("keeps {name}, the common name of a revoked certificate"));
+    }
+    let has_revoked_password = |user: &User| matches!(&user.credential, Credential::Password(password) if world.users.passwords_to_replace.contains(password));
+    if world.users.etcd.users.values().any(has_revoked_password) {
+        world.violate("U-6 revocation", "a password has outlived its revocation");
     }
     let undeleted = world.api.all("EtcdUser").find(|user| !user["metadata"]["deletionTimestamp"].is_null());
     let problem = undeleted

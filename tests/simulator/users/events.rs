@@ -42,6 +42,8 @@ pub(super) enum Event {
     Restore,
     /// A sync of the users. One that is held goes on with the next event of the operator.
     Sync(Option<Fault>),
+    /// Ten reconciles of the cluster, without a sync of its users.
+    Reconcile,
     KillOperator,
     /// The operator works without faults until it writes nothing more.
     Settle,
@@ -103,6 +105,11 @@ pub(super) fn run(mut world: World, events: &[Event], planner: Planner) -> Outco
                 has_met_fault = sync(&world, &mut operator, fault).await;
             } else if event == Event::Settle {
                 settle(&world, &mut operator).await;
+            } else if event == Event::Reconcile {
+                for _ in 0..10 {
+                    operator.passes(None).await;
+                    kubelet::wait(&mut lock(&world), 1000);
+                }
             } else if event == Event::KillOperator {
                 operator.dies();
             } else {
@@ -225,13 +232,20 @@ fn edit(world: &mut World, event: Event) {
             world.users.etcd = world.users.backup.clone();
             world.users.etcd.revision = revision;
         }
-        Event::Sync(_) | Event::KillOperator | Event::Settle => panic!("{event:?} is no edit"),
+        Event::Sync(_) | Event::Reconcile | Event::KillOperator | Event::Settle => {
+            panic!("{event:?} is no edit")
+        }
     }
 }
 
 fn expect_revocation(world: &mut World, name: &str) {
     let Some(uid) = world.api.get("EtcdUser", name).map(uid_of) else { return };
     let own = world.users.issued.iter().filter(|(_, owner)| *owner == uid);
+    let secrets = world.api.all("Secret").filter(|secret| secret["metadata"]["labels"][names::USER] == name);
+    world
+        .users
+        .passwords_to_replace
+        .extend(secrets.filter_map(|secret| checks::secret_field(secret, "password")));
     world.users.to_revoke.extend(own.map(|(certificate, _)| certificate.clone()));
 }
 

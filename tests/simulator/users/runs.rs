@@ -9,8 +9,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::events::Event::{
-    self, Apply, Backup, Consent, Delete, DeleteSecret, Fence, ForeignUser, Handover, KillOperator, Restore,
-    Revoke, Settle, Sync,
+    self, Apply, Backup, Consent, Delete, DeleteSecret, Fence, ForeignUser, Handover, KillOperator,
+    Reconcile, Restore, Revoke, Settle, Sync,
 };
 use super::events::{new_cluster, run, run_without_violation, serving_cluster};
 use crate::operator::Fault;
@@ -78,10 +78,33 @@ fn a_fence_holds_whenever_it_closes_during_a_sync() {
 }
 
 #[test]
-fn a_new_cluster_gets_clients_only_when_its_users_match() {
-    let world = run_without_violation(new_cluster(), &[CHANGES[0], &[Settle]].concat()).world;
-    assert!(world.users.has_had_clients);
-    assert_eq!(world.users.issued.len(), 2);
+fn a_new_cluster_gets_clients_only_when_its_users_match_wherever_their_sync_ends() {
+    let waiting = run_without_violation(new_cluster(), &[CHANGES[0], &[Reconcile]].concat()).world;
+    assert!(waiting.users.etcd.is_enabled && !waiting.users.has_had_clients);
+    for fault in [Fault::Crash, Fault::Lose] {
+        // The first two writes set finalizers. A user that fails there has no access, and must not keep the cluster closed for all.
+        for write in 3.. {
+            let outcome = run_without_violation(
+                waiting.clone(),
+                &[Sync(Some(fault(Counted(write)))), Reconcile, Settle],
+            );
+            assert_eq!(outcome.world.users.issued.len(), 2);
+            if !outcome.has_met_fault {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_password_is_replaced_if_it_is_revoked_directly_after_a_sync_that_has_failed() {
+    for request in 1.. {
+        let new_user = Apply { name: "bank", prefix: "/b/", password: true };
+        let events = [new_user, Sync(Some(Fault::Fail(request, 500))), Revoke("bank"), Settle];
+        if !run_without_violation(serving_cluster(), &events).has_met_fault {
+            return assert!(request > 10);
+        }
+    }
 }
 
 fn random_events(seed: u64) -> Vec<Event> {

@@ -27,6 +27,8 @@ pub(crate) struct UserState {
     pub(crate) revoked: BTreeSet<String>,
     /// Certificates whose EtcdUser was deleted, or has asked for a revocation.
     pub(crate) to_revoke: BTreeSet<String>,
+    /// The passwords that their Secrets had then.
+    pub(crate) passwords_to_replace: BTreeSet<String>,
     /// Whether a member has been in the client Service.
     pub(crate) has_had_clients: bool,
     pub(crate) bug: Option<ClientBug>,
@@ -131,8 +133,11 @@ impl AuthModel {
                 }
             }
             AuthChange::GrantRole { user, role } => {
+                let user = self.users.get_mut(&user).ok_or(NO_USER)?;
                 self.roles.get(&role).ok_or(NO_ROLE)?;
-                self.users.get_mut(&user).ok_or(NO_USER)?.roles.insert(role);
+                if !user.roles.insert(role) {
+                    return Ok(());
+                }
             }
             AuthChange::RevokeRole { user, role } => {
                 if !self.users.get_mut(&user).ok_or(NO_USER)?.roles.remove(&role) {
