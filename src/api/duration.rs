@@ -13,7 +13,11 @@ pub struct InvalidDuration(String);
 pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
     let is_field =
         !text.contains("ms") && text.chars().all(|one| one.is_ascii_digit() || "hms".contains(one));
-    parse_any_unit(text).filter(|_| is_field).ok_or_else(|| InvalidDuration(text.to_owned()))
+    if is_field && let Some(duration) = parse_any_unit(text) {
+        Ok(duration)
+    } else {
+        Err(InvalidDuration(text.to_owned()))
+    }
 }
 
 /// Also parses other units and fractions, such as `1d`, `500ms` and `1.5h`. A day has 24 hours.

@@ -129,7 +129,10 @@ impl<P: Pages> Database<P> {
         let page = self.page(self.free)?;
         let own = self.free..self.free + page.len() as u64 / self.page_size;
         let is_whole = || {
-            let count = u16_at(&page, 10).filter(|_| u16_at(&page, 8) == Some(FREE))?;
+            if u16_at(&page, 8) != Some(FREE) {
+                return None;
+            }
+            let count = u16_at(&page, 10)?;
             // A longer list begins with its length.
             let (skipped, count) = if count == u16::MAX {
                 (1, usize::try_from(u64_at(&page, HEADER)?).ok()?)
@@ -187,12 +190,18 @@ impl<P: Pages> Database<P> {
         let read = |pages: u64| -> Result<Vec<u8>, Damage> {
             let length = pages * self.page_size;
             let fits = begin.checked_add(length).is_some_and(|end| end <= self.length);
-            let length = usize::try_from(length).ok().filter(|_| fits).ok_or_else(damaged)?;
+            if !fits {
+                return Err(damaged());
+            }
+            let length = usize::try_from(length).map_err(|_| damaged())?;
             Ok(self.pages.part(begin, length)?)
         };
         let first = read(1)?;
         let pages = u64::from(u32_at(&first, 12).ok_or_else(damaged)?) + 1;
-        *left = left.checked_sub(pages).filter(|_| u64_at(&first, 0) == Some(number)).ok_or_else(damaged)?;
+        if u64_at(&first, 0) != Some(number) {
+            return Err(damaged());
+        }
+        *left = left.checked_sub(pages).ok_or_else(damaged)?;
         if pages == 1 { Ok(first) } else { read(pages) }
     }
 }
@@ -253,7 +262,10 @@ impl<P: Pages> Bucket<'_, P> {
                     child = u64_at(&page, row + 8);
                 }
             }
-            number = child.filter(|_| kind == BRANCH).ok_or_else(damaged)?;
+            if kind != BRANCH {
+                return Err(damaged());
+            }
+            number = child.ok_or_else(damaged)?;
             page = self.database.page(number)?;
         }
         Err(Damage::Page(number))

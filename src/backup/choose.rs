@@ -186,9 +186,12 @@ pub async fn choose_state(
             // The newest backup is in no stretch if it lacks its manifest.
             let is_newest =
                 |stretch: &&Stretch| backup.manifest.is_some() || stretch.window.at >= backup.made;
-            match latest.filter(is_newest).filter(|_| request.target == Target::Latest) {
-                Some(stretch) => (stretch, stretch.window.last, Some(stretch.window.at)),
-                None => return Ok(whole_snapshot(timeline, check_undisputed(backup, request)?, own)),
+            if request.target == Target::Latest
+                && let Some(stretch) = latest.filter(is_newest)
+            {
+                (stretch, stretch.window.last, Some(stretch.window.at))
+            } else {
+                return Ok(whole_snapshot(timeline, check_undisputed(backup, request)?, own));
             }
         }
     };

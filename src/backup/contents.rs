@@ -259,7 +259,9 @@ impl Contents {
     /// The hash that a member with these data computes for the last revision, if its history is compacted up to
     /// `compacted` (`unsafeHashByRev` in server/storage/mvcc/hash.go).
     pub fn hash<P: Pages>(&self, database: &Database<P>, compacted: i64) -> Result<u32, Damage> {
-        if let Some(hash) = self.hash.filter(|_| compacted == self.compacted) {
+        if compacted == self.compacted
+            && let Some(hash) = self.hash
+        {
             return Ok(hash);
         }
         let mut hash = crc32c::crc32c(KEYS);

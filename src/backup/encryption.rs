@@ -46,7 +46,10 @@ impl Recipient {
         // The library panics at a point that leads to no secret.
         let point = bech32::decode(text).ok().and_then(|(_, bytes)| bytes.try_into().ok());
         let is_sound = point.is_some_and(|point| x25519_dalek::x25519([1; 32], point) != [0; 32]);
-        text.parse().ok().filter(|_| is_sound).map(Self).ok_or_else(wrong)
+        if !is_sound {
+            return Err(wrong());
+        }
+        text.parse().map(Self).map_err(|_| wrong())
     }
 }
 

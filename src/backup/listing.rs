@@ -35,9 +35,11 @@ impl Outline {
                 }
                 Err(error) => return Err(error),
             };
-            let last =
-                page.last().filter(|_| pages.has_more()).and_then(|file| Piece::with_timeline(&file.name));
-            if let Some((begin, piece)) = last.filter(|(begin, piece)| piece.name < Piece::after_all(begin)) {
+            if pages.has_more()
+                && let Some(last) = page.last()
+                && let Some((begin, piece)) = Piece::with_timeline(&last.name)
+                && piece.name < Piece::after_all(begin)
+            {
                 pages = store.pages(&Piece::after_all(begin));
                 outline.skipped.insert(begin.to_owned(), *piece.revisions.start());
             }

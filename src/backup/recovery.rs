@@ -33,7 +33,7 @@ pub fn used_before<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice)
     let is_other_state = |parent: &Parent| {
         own.is_some_and(|(chosen, backup)| {
             let is_known = catalog.timelines.iter().any(|one| one.id == parent.cluster_id);
-            let revision = choice.revision.or(backup.revision()).filter(|_| is_fixed);
+            let revision = if is_fixed { choice.revision.or(backup.revision()) } else { None };
             is_known && (parent.cluster_id != chosen.id || revision.is_some_and(|own| own != parent.revision))
         })
     };

@@ -78,7 +78,7 @@ impl Retention {
         for timeline in timelines {
             let began_empty = present.highest() < REVISION_BUMP && timeline.id != present.id;
             let last = timeline.backups.iter().rfind(|backup| is_own(backup) && backup.proven);
-            let last = last.filter(|_| began_empty).map(|backup| backup.file.as_str());
+            let last = if began_empty { last.map(|backup| backup.file.as_str()) } else { None };
             let own = || timeline.backups.iter().filter(is_own);
             let goes = |backup: &&Backup| !kept.contains(backup.file.as_str()) && last != Some(&backup.file);
             outdated.snapshots.extend(own().filter(goes).map(|backup| backup.file.clone()));
@@ -158,6 +158,9 @@ fn unneeded_changes(
         needed.iter().any(needs)
     };
     let pieces = timeline.pieces.iter().filter(|piece| !is_needed(piece));
-    let notes = own.into_iter().filter(|_| bases.is_empty()).map(|(name, _)| name.clone());
-    Some((pieces.map(|piece| piece.name.clone()).chain(notes).collect(), oldest.unwrap_or(i64::MAX)))
+    let mut files: Vec<String> = pieces.map(|piece| piece.name.clone()).collect();
+    if bases.is_empty() {
+        files.extend(own.into_iter().map(|(name, _)| name.clone()));
+    }
+    Some((files, oldest.unwrap_or(i64::MAX)))
 }

@@ -48,7 +48,9 @@ fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Ca
     let (mut command, mut positionals, mut words) = (&root, 0, before.iter());
     while let Some(word) = words.next() {
         let flag = command.get_arguments().find(|flag| flag_names(flag).any(|name| name == *word));
-        if let Some(inner) = command.find_subcommand(word).filter(|_| positionals == 0) {
+        if positionals == 0
+            && let Some(inner) = command.find_subcommand(word)
+        {
             command = inner;
         } else if PLACE.contains(&word.as_str()) || flag.is_some_and(|flag| flag.get_action().takes_values())
         {

@@ -90,7 +90,8 @@ impl MetricsUrls {
         if given > 0 && given != needed {
             return Err(Problem::Usage(format!("--metrics has {given} URLs and --endpoints has {needed}: give one for each, in the same order")).into());
         }
-        let Some(name) = name.filter(|_| !target.is_foreign()) else {
+        let managed = if target.is_foreign() { None } else { name };
+        let Some(name) = managed else {
             let metrics = target.endpoints.urls.iter().cloned().zip(urls).collect();
             return Ok(Members { metrics, ..target.open(name).await? });
         };

@@ -94,7 +94,8 @@ fn choose_data(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String>
         return Err(format!("{keep} is a learner, so no member can copy its data. Choose a voter"));
     }
     let answers = matches!(member.role.as_str(), "leader" | "follower");
-    let id = member.member_id.as_ref().filter(|_| answers).ok_or_else(|| {
+    let id = if answers { member.member_id.as_ref() } else { None };
+    let id = id.ok_or_else(|| {
         format!(
             "{keep} does not answer, so no member can copy its data. Bring it back, wake the cluster if it is hibernated, or choose another voter"
         )

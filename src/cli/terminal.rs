@@ -102,9 +102,10 @@ pub(crate) fn width() -> Option<usize> {
 
 /// Rows of the terminal. `None` if there is none that can be drawn on.
 pub(crate) fn height() -> Option<usize> {
-    let size = terminal_size::terminal_size_of(io::stdout())
-        .filter(|_| std::env::var_os("TERM").is_none_or(|term| term != "dumb"));
-    size.map(|(_, height)| usize::from(height.0))
+    if std::env::var_os("TERM").is_some_and(|term| term == "dumb") {
+        return None;
+    }
+    terminal_size::terminal_size_of(io::stdout()).map(|(_, height)| usize::from(height.0))
 }
 
 /// The program that reads our output has ended, as with `| head`. That is no failure, but a reason to stop.

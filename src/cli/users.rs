@@ -173,7 +173,9 @@ fn render_users(cluster: &EtcdCluster, users: &[EtcdUser], locked_out: &[String]
             ),
             (user.spec.permissions.iter().map(format_permission).collect::<Vec<_>>().join(", "), Ink::Plain),
         ]);
-        if let Some(condition) = status.conditions.first().filter(|_| !is_ready(user)) {
+        if !is_ready(user)
+            && let Some(condition) = status.conditions.first()
+        {
             notes += &format!(
                 "\n{}\n",
                 style.wrap(

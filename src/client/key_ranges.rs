@@ -88,7 +88,9 @@ impl KeyRanges {
 /// The end of the range of all keys that share so many bits with this one.
 fn range_end(key: &[u8], bits: usize) -> Vec<u8> {
     let mut end: Vec<u8> = key.iter().copied().chain(std::iter::repeat(0)).take(bits.div_ceil(8)).collect();
-    if let Some(last) = end.last_mut().filter(|_| !bits.is_multiple_of(8)) {
+    if !bits.is_multiple_of(8)
+        && let Some(last) = end.last_mut()
+    {
         *last |= u8::MAX >> (bits % 8);
     }
     while let Some(last) = end.pop() {

@@ -242,7 +242,7 @@ impl Members for Dialled {
 fn name_of(member: &Participant) -> Option<String> {
     let host = &member.address.name;
     let is_name = !host.is_empty() && host.parse::<IpAddr>().is_err();
-    host.split('.').next().filter(|_| is_name).map(str::to_owned)
+    if is_name { host.split('.').next().map(str::to_owned) } else { None }
 }
 
 async fn with_deadline<T>(request: impl Future<Output = Result<T, ChangeError>>) -> Result<T, ChangeError> {

@@ -338,7 +338,10 @@ impl Failure {
 
 /// The error of an [`UNREPAIRED`] line describes the torn record, and may sound like a damaged WAL.
 fn of_line(line: &str) -> Option<Failure> {
-    find_failure(&DISK, line).or_else(|| find_failure(&WORDS, line).filter(|_| !line.contains(UNREPAIRED)))
+    if let Some(failure) = find_failure(&DISK, line) {
+        return Some(failure);
+    }
+    if line.contains(UNREPAIRED) { None } else { find_failure(&WORDS, line) }
 }
 
 fn find_failure(table: &[(&str, Failure)], text: &str) -> Option<Failure> {

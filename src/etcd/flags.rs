@@ -235,9 +235,11 @@ pub fn log_limits(
     let kept =
         in_memory.zip(count).map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
     let kept = kept.and_then(|kept| unless_set(minor, extra, CATCH_UP, &kept.min(MAX_KEPT).to_string()));
-    let count = count
-        .filter(|_| !extra.contains_key(SNAPSHOT_COUNT))
-        .map(|count| format!("--{SNAPSHOT_COUNT}={count}"));
+    let count = if extra.contains_key(SNAPSHOT_COUNT) {
+        None
+    } else {
+        count.map(|count| format!("--{SNAPSHOT_COUNT}={count}"))
+    };
     count.into_iter().chain(kept).collect()
 }
 

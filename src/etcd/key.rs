@@ -49,7 +49,10 @@ impl FromStr for Key {
                 return Some((b'\\', rest));
             }
             let (digits, rest) = text.strip_prefix('x')?.split_at_checked(2)?;
-            Some((u8::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))?, rest))
+            if digits.starts_with('+') {
+                return None;
+            }
+            Some((u8::from_str_radix(digits, 16).ok()?, rest))
         }
         let mut bytes = Vec::new();
         while let Some((before, after)) = text.split_once('\\') {

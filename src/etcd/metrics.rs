@@ -57,7 +57,10 @@ pub struct Requests {
 impl Metrics {
     pub fn parse(text: &str) -> Self {
         let sample = |line: &str| {
-            let (series, value) = line.rsplit_once(' ').filter(|_| !line.starts_with('#'))?;
+            if line.starts_with('#') {
+                return None;
+            }
+            let (series, value) = line.rsplit_once(' ')?;
             Some((series.to_owned(), value.parse().ok().filter(|value: &f64| value.is_finite())?))
         };
         Self(text.lines().filter_map(sample).collect())

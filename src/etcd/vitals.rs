@@ -192,7 +192,8 @@ pub fn find_slow_member(sample: &Sample, limits: &MemberLimits) -> Option<Slow> 
         let used = found.1.millicores.unwrap_or_default();
         return match limits.of(found.0).millicores {
             Some(limit) if used >= limit / 5 * 4 => of(Bottleneck::CpuLimit, found),
-            Some(_) | None => of(Bottleneck::Cpu, found).filter(|_| used < STARVED_MILLICORES),
+            Some(_) | None if used < STARVED_MILLICORES => of(Bottleneck::Cpu, found),
+            Some(_) | None => None,
         };
     }
     of(Bottleneck::Disk, outlier(NOTICEABLE, |vitals| vitals.sync)?)

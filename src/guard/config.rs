@@ -188,8 +188,11 @@ impl Config {
     /// database, and meanwhile answers no client and renews no lease. A database grows while its Pod stays, so the guard decides.
     pub fn command_for(&self, database_bytes: u64) -> Vec<OsString> {
         let is_large = self.checked_bytes.is_some_and(|most| database_bytes > most);
+        if !is_large {
+            return self.command.clone();
+        }
         let unchecked = |argument: &OsString| {
-            let text = argument.to_str().filter(|_| is_large)?;
+            let text = argument.to_str()?;
             let off =
                 |text: String, check: &str| text.replace(&format!("{check}=true"), &format!("{check}=false"));
             Some(

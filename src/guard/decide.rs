@@ -142,7 +142,7 @@ fn decide_with_log(config: &Config, volume: &Volume, stamp: &Stamp, log: &Summar
         Found::Value(mark) => below_mark(log, mark),
         Found::Nothing | Found::Unreadable(_) => None,
     };
-    let high_water = config.high_water.filter(|_| !was_wiped_by_this_pod(config, volume));
+    let high_water = if was_wiped_by_this_pod(config, volume) { None } else { config.high_water };
     if let Some(sentence) =
         below.or_else(|| high_water.and_then(|high_water| below_high_water(log, high_water)))
     {

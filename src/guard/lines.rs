@@ -46,7 +46,7 @@ impl Lines {
     /// Since when etcd has had another member's snapshot without publishing its own name. Until it does, it serves no
     /// client.
     pub fn unpublished_since(&self) -> Option<Instant> {
-        self.snapshot.filter(|_| !self.published)
+        if self.published { None } else { self.snapshot }
     }
 
     /// Whether etcd has published its own name.

@@ -65,7 +65,7 @@ impl Stopper {
             if state.kill_at.take_if(|at| runs && *at <= now).is_some() {
                 state.send(Signal::KILL);
             }
-            let next = [state.stop_at, state.kill_at].into_iter().flatten().min().filter(|_| runs);
+            let next = if runs { [state.stop_at, state.kill_at].into_iter().flatten().min() } else { None };
             let pause = next.map_or(Duration::from_hours(1), |at| at.saturating_duration_since(now));
             state = self.changed.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner).0;
         }
@@ -98,7 +98,9 @@ impl Stopper {
         // a closed port, and waits a second before it tries again.
         if signal == SIGTERM && !state.is_ending {
             state.stop_at = Some(Instant::now() + self.drain);
-        } else if let Some(signal) = Signal::from_named_raw(signal).filter(|_| signal != SIGCHLD) {
+        } else if signal != SIGCHLD
+            && let Some(signal) = Signal::from_named_raw(signal)
+        {
             state.send(signal);
         }
         if matches!(signal, SIGTERM | SIGINT) {

@@ -336,7 +336,8 @@ fn read_record(
     let wanted = if cut { rest.min(JUDGED_BYTES) } else { record + padding };
     let body = read_body(source, wanted, buffer)?;
     let cut = cut || (body.len() as u64) < wanted;
-    let problem = match usize::try_from(record).ok().and_then(|record| body.get(..record)).filter(|_| !cut) {
+    let whole = if cut { None } else { usize::try_from(record).ok().and_then(|record| body.get(..record)) };
+    let problem = match whole {
         Some(bytes) => match log.fold(bytes) {
             Ok(()) => return Ok(Step::Record { bytes: LENGTH_BYTES + record + padding }),
             Err(problem) => problem,

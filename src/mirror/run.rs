@@ -520,7 +520,7 @@ impl<'a> Session<'a> {
             tracing::debug!(?side, "leases: {problem}");
             self.lessor.go_elsewhere(side);
         }
-        let problem = problem.filter(|_| silent == Some(Side::Target));
+        let problem = if silent == Some(Side::Target) { problem } else { None };
         if problem != self.lease_problem {
             self.lease_problem = problem;
             self.set_target_problem(None);

@@ -94,7 +94,7 @@ impl FollowJob<'_> {
         let now = Timestamp::now().as_millisecond();
         let (_, head) = read_with_quorum(&mut client, member).await?;
         let timeline = catalog.timeline(series.begin());
-        let before = timeline.and_then(Timeline::continued).filter(|_| !gap);
+        let before = if gap { None } else { timeline.and_then(Timeline::continued) };
         if let Some(before) = before.filter(|before| before.last > head) {
             let what = format!(
                 "{member} is at revision {head}, but {} is kept already: its data were rolled back, or those of another member \

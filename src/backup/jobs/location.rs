@@ -126,7 +126,10 @@ impl Location {
     /// The snapshot of a state. Its file has no name any more.
     pub async fn open_state(&self, choice: &Choice) -> Result<Snapshot, JobError> {
         let base = self.open(&choice.file).await?;
-        let Some(revision) = choice.revision.filter(|_| !choice.pieces.is_empty()) else { return Ok(base) };
+        if choice.pieces.is_empty() {
+            return Ok(base);
+        }
+        let Some(revision) = choice.revision else { return Ok(base) };
         let file = self.store.scratch()?;
         self.rebuild(&base, (&choice.pieces, revision), &Edits::default(), revision, &file).await?;
         drop(base);

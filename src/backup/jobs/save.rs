@@ -90,7 +90,9 @@ impl SaveJob<'_> {
     /// Saves a snapshot, and deletes outdated ones if it is verified. Returns its series and its manifest.
     pub async fn run(&self) -> Result<(Series, Manifest), JobError> {
         let (series, mut about) = self.save().await?;
-        if let Some(retention) = self.retention().filter(|_| about.proven) {
+        if about.proven
+            && let Some(retention) = self.retention()
+        {
             let deleted = async {
                 self.delete_outdated(
                     &mut self.place.catalog_of(&series).await?,
@@ -115,7 +117,8 @@ impl SaveJob<'_> {
         let mut catalog = self.place.catalog_of(series).await.unwrap_or_default();
         about.windows = self.windows(&mut catalog, series).await;
         about.unreadable = catalog.describe_unread().as_deref().map(shorten_message);
-        let own = catalog.timeline(series.begin()).filter(|_| about.proven && series.schedule().is_some());
+        let own =
+            if about.proven && series.schedule().is_some() { catalog.timeline(series.begin()) } else { None };
         let found = match own {
             _ if store.has_wrong_key() => Some(Obstacle::WrongKey),
             Some(own) => find_obstacle(store, &catalog, own).await,
@@ -134,14 +137,16 @@ impl SaveJob<'_> {
         let unrecorded =
             |one: &Timeline| (one.begin() == series.begin()).then(|| (one.unrecorded_after(), i64::MAX));
         let is_listed = catalog.add_changes(&self.place.store, unrecorded).await.is_ok();
-        let mut windows =
-            catalog.timeline(series.begin()).filter(|_| is_listed).map(Timeline::windows).unwrap_or_default();
+        if !is_listed {
+            return Vec::new();
+        }
+        let mut windows = catalog.timeline(series.begin()).map(Timeline::windows).unwrap_or_default();
         windows.split_off(windows.len().saturating_sub(MAX_REPORTED_WINDOWS))
     }
 
     /// Nothing is deleted while the members' data differ.
     fn retention(&self) -> Option<Retention> {
-        self.retention.filter(|_| !self.members.differ)
+        if self.members.differ { None } else { self.retention }
     }
 
     async fn save(&self) -> Result<(Series, Manifest), JobError> {

@@ -170,9 +170,10 @@ async fn list_other_voters(members: &Reached, client: &mut Client, source: &str)
         let id = MemberId(member.id());
         let given =
             members.reading().into_iter().find(|(name, answer)| *name != source && answer.member_id == id);
-        let given =
-            given.filter(|_| each_has_one).and_then(|(name, _)| members.addresses.get_key_value(name));
-        if let Some((name, address)) = given {
+        if each_has_one
+            && let Some((name, _)) = given
+            && let Some((name, address)) = members.addresses.get_key_value(name)
+        {
             others.push(Other { id, name: name.clone(), address: address.clone() });
             continue;
         }

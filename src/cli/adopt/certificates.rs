@@ -38,10 +38,11 @@ impl Secrets<'_> {
         let file = flags
             .get("trusted-ca-file")
             .filter(|file| flags.get("peer-trusted-ca-file").is_none_or(|peer| peer == *file))?;
-        let (certificate, key) = (
-            source.settings.secret_file(file)?,
-            source.settings.secret_file(&file.replace(".crt", ".key")).filter(|_| file.contains(".crt"))?,
-        );
+        if !file.contains(".crt") {
+            return None;
+        }
+        let certificate = source.settings.secret_file(file)?;
+        let key = source.settings.secret_file(&file.replace(".crt", ".key"))?;
         let domain = source
             .advertised
             .as_ref()

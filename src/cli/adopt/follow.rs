@@ -84,16 +84,22 @@ pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyho
             }
             return Ok(Exit::Done);
         }
-        for step in shown.1.iter().filter(|_| arguments.run) {
-            match step.run(host, &cluster).await {
-                Ok(false) => {
-                    report_leftovers(host, &kubectl, if status.handover.is_some() { &[] } else { &claims })
+        if arguments.run {
+            for step in &shown.1 {
+                match step.run(host, &cluster).await {
+                    Ok(false) => {
+                        report_leftovers(
+                            host,
+                            &kubectl,
+                            if status.handover.is_some() { &[] } else { &claims },
+                        )
                         .await?;
-                    terminal::print_error("That step is left to you. Then run this command again.");
-                    return Ok(Exit::Degraded);
+                        terminal::print_error("That step is left to you. Then run this command again.");
+                        return Ok(Exit::Degraded);
+                    }
+                    Ok(true) | Err(Problem::Refused { code: CONFLICT, .. }) => {}
+                    Err(problem) => return Err(problem.into()),
                 }
-                Ok(true) | Err(Problem::Refused { code: CONFLICT, .. }) => {}
-                Err(problem) => return Err(problem.into()),
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -219,9 +225,13 @@ async fn next_steps(
                 replica_count(set) < voters
                     && usize::try_from(replica_count(set)) == Ok(handover.guests.len())
             };
-            let set = old.iter().find(is_short).filter(|_| handover.guests.iter().all(|guest| guest.healthy));
-            set.map(|set| return_of_guest(set, &format!("kubectl {}", options.for_kubectl(host))))
-                .unwrap_or_default()
+            if let Some(set) = old.iter().find(is_short)
+                && handover.guests.iter().all(|guest| guest.healthy)
+            {
+                return_of_guest(set, &format!("kubectl {}", options.for_kubectl(host)))
+            } else {
+                Vec::new()
+            }
         }
         (Some(Goal::Try | Goal::Take), None) if !has_stage(status, Reason::HandedOver) => Vec::new(),
         (Some(Goal::Try | Goal::Take) | None, None) => match old.first() {

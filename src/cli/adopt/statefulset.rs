@@ -142,11 +142,11 @@ pub(super) async fn read_source(
     }
     source.services.sort_by_key(|(_, hostnames)| hostnames.len());
     let scheme = if arguments.tls_secret.is_some() { "https" } else { "http" };
-    let service =
-        source.services.first().filter(|_| arguments.tls_secret.is_none() || source.advertised.is_none());
-    source
-        .endpoints
-        .extend(service.map(|(service, _)| format!("{scheme}://{service}.{}.svc:2379", host.namespace)));
+    if (arguments.tls_secret.is_none() || source.advertised.is_none())
+        && let Some((service, _)) = source.services.first()
+    {
+        source.endpoints.push(format!("{scheme}://{service}.{}.svc:2379", host.namespace));
+    }
     report_hazards(host, &set, &source, report).await;
     if let Some(name) = release::release_name(&set) {
         match Release::read(host, &set).await {

@@ -141,7 +141,7 @@ impl Fetch {
             return Ok((from.here(), FetchReport { contents, ..FetchReport::default() }));
         }
         let choice = choice.map_err(|refusal| explain_refusal(from, &catalog, request, refusal))?;
-        if let Some(later) = used_before(&catalog, request, &choice).filter(|_| new_cluster) {
+        if new_cluster && let Some(later) = used_before(&catalog, request, &choice) {
             anyhow::bail!(
                 "a cluster has started from this choice before, and the store has newer data of the cluster ID {id}, until {} UTC. For those, keep only store in spec.startFrom, and add orEmpty: true. To leave them behind, set spec.startFrom.givesUp to {id}",
                 format_utc(later.last_seen()),
@@ -157,8 +157,11 @@ impl Fetch {
         let unchecked = "It has no checksum, and may lack its member's last writes.";
         notes.extend((!written.has_checksum).then(|| unchecked.to_owned()));
         notes.extend(self.differences(&written.base, snapshot));
-        let raised = written.first_revision.filter(|_| raise_to.is_some());
-        notes.extend(raised.map(|first| format!("The revision is raised to {}.", grouped(first))));
+        if raise_to.is_some()
+            && let Some(first) = written.first_revision
+        {
+            notes.push(format!("The revision is raised to {}.", grouped(first)));
+        }
         let revision = snapshot.contents.revision;
         let highest = catalog.holder(&choice.file).map(|(timeline, _)| timeline.highest());
         let time = choice.time.and_then(|time| Timestamp::from_second(time / 1000).ok());
@@ -215,7 +218,8 @@ impl Fetch {
             )
         });
         let fences = fence_ids(result.contents.own_keys.iter().map(Vec::as_slice));
-        let fence = fences.first().filter(|_| after.auth_enabled).map(|id| {
+        let enforced = if after.auth_enabled { fences.first() } else { None };
+        let fence = enforced.map(|id| {
             format!(
                 "It has the fence of a mirror, so applications cannot write. Unless that mirror still copies into the cluster, lift the fence afterwards: kubectl quorate mirror unfence {} --id={id}",
                 self.for_cluster.for_cluster.as_deref().unwrap_or("NAME")

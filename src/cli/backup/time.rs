@@ -92,10 +92,15 @@ fn parse_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
     };
     let (sign, digits) =
         offset.strip_prefix('+').map(|rest| (1, rest)).or_else(|| Some((-1, offset.strip_prefix('-')?)))?;
-    let (hours, minutes) = digits
-        .split_once(':')
-        .or_else(|| digits.split_at_checked(2).filter(|_| digits.len() == 4))
-        .unwrap_or((digits, "0"));
+    let (hours, minutes) = if let Some(parts) = digits.split_once(':') {
+        parts
+    } else if digits.len() == 4
+        && let Some(parts) = digits.split_at_checked(2)
+    {
+        parts
+    } else {
+        (digits, "0")
+    };
     let minutes = minutes.parse::<u8>().ok().filter(|minutes| *minutes < 60)?;
     let seconds = i32::from(hours.parse::<u8>().ok()?) * 3600 + i32::from(minutes) * 60;
     Some(TimeZone::fixed(Offset::from_seconds(sign * seconds).ok()?))

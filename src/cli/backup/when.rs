@@ -107,8 +107,8 @@ fn parse_point_in_time(text: &str) -> Result<At, String> {
     match text.trim().to_lowercase().as_str() {
         "latest" | "now" => Ok(At::Latest),
         // The library would take UTC in its place.
-        _ if let Some(zone) =
-            std::env::var_os("TZ").filter(|_| jiff::tz::TimeZone::try_system().is_err()) =>
+        _ if let Some(zone) = std::env::var_os("TZ")
+            && jiff::tz::TimeZone::try_system().is_err() =>
         {
             Err(format!("TZ={} names no time zone: use one such as Europe/Berlin", zone.display()))
         }

@@ -34,9 +34,12 @@ impl Selection {
         if let Some(kubeconfig) = merge_files(std::env::home_dir().map(|home| home.join(".kube/config")))? {
             return self.select(&kubeconfig);
         }
-        Config::incluster().ok().filter(|_| self.context.is_none()).ok_or_else(|| {
-            Problem::Usage("no kubeconfig was found; set KUBECONFIG or give --kubeconfig FILE".to_owned())
-        })
+        if let Ok(config) = Config::incluster()
+            && self.context.is_none()
+        {
+            return Ok(config);
+        }
+        Err(Problem::Usage("no kubeconfig was found; set KUBECONFIG or give --kubeconfig FILE".to_owned()))
     }
 
     fn select(&self, kubeconfig: &Kubeconfig) -> Result<Config, Problem> {

@@ -92,12 +92,14 @@ impl Source {
         if user.auth_provider.take_if(|provider| provider.name == "oidc").is_some() {
             return Some(Self::Oidc(selection));
         }
-        if let Some(file) = user.token_file.take_if(|_| user.token.is_none()) {
+        if user.token.is_none()
+            && let Some(file) = user.token_file.take()
+        {
             return Some(Self::TokenFile(file));
         }
         let fixed = [&user.username, &user.client_certificate, &user.client_certificate_data];
         let has_fixed = user.token.is_some() || fixed.into_iter().any(Option::is_some);
-        plugin.filter(|_| !has_fixed).map(|plugin| Self::Plugin(Box::new(plugin)))
+        if has_fixed { None } else { plugin.map(|plugin| Self::Plugin(Box::new(plugin))) }
     }
 
     /// A client with new credentials, and when these expire.
@@ -211,8 +213,10 @@ fn stored_id_token(selection: &Selection) -> Result<Option<Credentials>, Problem
     let token = provider.and_then(|mut provider| provider.config.remove("id-token"));
     let Some(token) = token.filter(|token| !token.is_empty()) else { return Ok(None) };
     let expires = token_expiry(&token);
-    let valid = Credentials { token: Some(token), expiration_timestamp: expires, ..Credentials::default() };
-    Ok(Some(valid).filter(|_| !has_expired(expires)))
+    if has_expired(expires) {
+        return Ok(None);
+    }
+    Ok(Some(Credentials { token: Some(token), expiration_timestamp: expires, ..Credentials::default() }))
 }
 
 /// The claim `exp` of a JSON Web Token.

@@ -34,7 +34,10 @@ pub(super) fn choose_proxy(
         || either("NO_PROXY").is_some_and(|list| {
             list.to_lowercase().split(',').any(|entry| entry_covers(entry.trim(), &host, port))
         });
-    either(name).filter(|_| !is_direct).map(|url| parse(&url, name)).transpose()
+    if is_direct {
+        return Ok(None);
+    }
+    either(name).map(|url| parse(&url, name)).transpose()
 }
 
 /// Whether an entry of NO_PROXY applies to a server.
@@ -46,7 +49,8 @@ fn entry_covers(entry: &str, host: &str, port: u16) -> bool {
     if let Ok(range) = entry.parse::<IpNet>() {
         return address.is_some_and(|address| range.contains(&address));
     }
-    let name = match entry.rsplit_once(':').filter(|_| entry.parse::<IpAddr>().is_err()) {
+    let name_and_port = if entry.parse::<IpAddr>().is_ok() { None } else { entry.rsplit_once(':') };
+    let name = match name_and_port {
         Some((name, only)) if only.is_empty() || only.parse() == Ok(port) => name,
         Some(_) => return false,
         None => entry,

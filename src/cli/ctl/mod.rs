@@ -253,7 +253,10 @@ fn use_of(pod: &Pod, cluster: &EtcdCluster) -> Option<Use> {
 }
 
 fn use_by_state(pod: &Pod) -> Option<Use> {
-    let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+    if pod.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let status = pod.status.as_ref()?;
     let mut conditions = status.conditions.iter().flatten();
     if conditions.any(|one| one.type_ == "Ready" && one.status == "True") {
         return Some(Use::Ready);

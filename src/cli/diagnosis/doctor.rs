@@ -184,11 +184,16 @@ async fn compare_data(
     }
     let data = compare_voters(members, survey, depth).await;
     let are_equal = matches!(&data, Data::Compared(compared) if !compared.differs());
-    let advice = suspect.filter(|_| are_equal).map(|CompactionHashes { revision, hashes, .. }| {
-let names = |group: &BTreeSet<_>| group.iter().map(|id| name_of(survey, *id)).collect::<Vec<_>>().join(", ");
-let sides = group_by_hash(&hashes).iter().map(names).collect::<Vec<_>>().join(" against ");
-format!("The members' keys are equal now, but they had different hashes at the compaction to revision {revision}: {sides}. Check their disks.")
-});
+    let advice = if are_equal && let Some(CompactionHashes { revision, hashes, .. }) = suspect {
+        let names =
+            |group: &BTreeSet<_>| group.iter().map(|id| name_of(survey, *id)).collect::<Vec<_>>().join(", ");
+        let sides = group_by_hash(&hashes).iter().map(names).collect::<Vec<_>>().join(" against ");
+        Some(format!(
+            "The members' keys are equal now, but they had different hashes at the compaction to revision {revision}: {sides}. Check their disks."
+        ))
+    } else {
+        None
+    };
     (data, advice)
 }
 

@@ -130,9 +130,10 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         (Some(place), Some(since)) => Some(earlier_backup(place, &request, *since).await?),
         _ => None,
     };
-    let (source, quota) = match place.as_ref().filter(|_| !is_live) {
-        Some(place) => (Source::backup(place, &named_or_newest(place, &request).await?).await?, None),
-        None => read_from_running_cluster(&arguments).await?,
+    let (source, quota) = if !is_live && let Some(place) = &place {
+        (Source::backup(place, &named_or_newest(place, &request).await?).await?, None)
+    } else {
+        read_from_running_cluster(&arguments).await?
     };
     let grouping = prefixes.grouping();
     let mut usage = source.read(|file| Usage::of(file, &grouping))?;

@@ -141,7 +141,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     // A backup lacks the last seconds, in which a key may have been created and deleted again.
     let is_absent = present.is_some_and(|now| now.modified.is_none());
-    if let Some(members) = members.as_ref().filter(|_| is_absent || *all && !is_complete) {
+    let needs_snapshot = is_absent || *all && !is_complete;
+    if needs_snapshot && let Some(members) = &members {
         Source::snapshot(members, NEEDS_ROOT).await?.read(|file| history.add_database(file))?;
     }
     if arguments.output.is_json() {

@@ -139,8 +139,8 @@ pub(super) async fn metrics_of(members: &Members, member: &str) -> Result<String
     let address = url
         .map_or_else(|| members.addresses.get(member).cloned(), |url| Address::of_url(url))
         .ok_or("its address is not known")?;
-    let identity =
-        members.dialer.identity.as_ref().filter(|_| url.is_none_or(|url| url.starts_with("https://")));
+    let may_use_tls = url.is_none_or(|url| url.starts_with("https://"));
+    let identity = if may_use_tls { members.dialer.identity.as_ref() } else { None };
     let page =
         read_from(&address, identity, "/metrics").await.map_err(|why| strip_control_characters(&why))?;
     Ok(String::from_utf8_lossy(&page).into_owned())

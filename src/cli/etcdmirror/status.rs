@@ -95,14 +95,15 @@ async fn ask_agent(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> 
 pub(super) fn describe_missing_writes(status: &EtcdMirrorStatus, site: &str) -> String {
     let age =
         status.lag.as_ref().and_then(|lag| lag.time.as_ref()).map(|time| format!(", which is {time} old"));
-    match status.checkpoint.filter(|_| status.source.as_deref() == Some(site)) {
-        Some(revision) => {
-            format!(
-                "Writes at {site} after its revision {revision}{} will be missing.",
-                age.map(|age| age + ",").unwrap_or_default()
-            )
-        }
-        None => format!("Writes that only {site} has will be missing."),
+    if status.source.as_deref() == Some(site)
+        && let Some(revision) = status.checkpoint
+    {
+        format!(
+            "Writes at {site} after its revision {revision}{} will be missing.",
+            age.map(|age| age + ",").unwrap_or_default()
+        )
+    } else {
+        format!("Writes that only {site} has will be missing.")
     }
 }
 

@@ -175,7 +175,8 @@ fn going_on(object: &EtcdMirror, to: &str, switch: &SwitchArguments, place: &str
 
 /// Adds `givesUp` to the change, or removes an old one that names the new site; and notes the value that Git has.
 fn with_gives_up(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> Value {
-    let failover = object.status.as_ref().and_then(|status| status.failover.as_ref()).filter(|_| gives_up);
+    let failover =
+        if gives_up { object.status.as_ref().and_then(|status| status.failover.as_ref()) } else { None };
     // A merge patch would keep the optional fields of an earlier value.
     let value = failover.map(|GivesUp { site, term, attempt, unfinished_scan }| {
         json!({"site": site, "term": term, "attempt": attempt, "unfinishedScan": unfinished_scan.then_some(true)})
@@ -222,7 +223,8 @@ fn describe_consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) 
 /// The site that remains if this one is given up, or why that is not possible.
 fn remaining_site(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Result<String, String> {
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
-    let Some(other) = names.iter().find(|name| **name != lost).filter(|_| names.contains(&lost)) else {
+    let other = if names.contains(&lost) { names.iter().find(|name| **name != lost) } else { None };
+    let Some(other) = other else {
         return Err(format!("{lost} is not a site of this mirror; its sites are {}", names.join(" and ")));
     };
     if object.spec.agent.site.as_deref() == Some(lost) {
@@ -290,7 +292,7 @@ fn site_to_activate(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Opt
         return Ok(Some(to.to_owned()));
     }
     // A fence that an earlier --writers-stopped has left there was for another switch.
-    let fence = object.spec.fence.as_ref().filter(|_| !is_left_over(object));
+    let fence = if is_left_over(object) { None } else { object.spec.fence.as_ref() };
     match (fence.map(|fence| fence.mode), switch.writers_stopped) {
         (None, false) => Err(format!(
             "this mirror has no spec.fence, so nothing keeps writers out of {active} during the switch; set spec.fence, \

@@ -99,7 +99,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         // The command of an earlier release has edited the spec.
         let begun =
             requested_backup(found).filter(|from| from.gives_up == *gives_up && is_meant(&from.survivor));
-        if let Some(from) = begun.filter(|_| !is_present) {
+        if !is_present && let Some(from) = begun {
             return target.follow_spec(given, from).await;
         }
         earlier = target.earlier(given).await?;
@@ -113,7 +113,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             return Err(wrong_id(name, given).into());
         }
     }
-    if let Some(order) = RestoreOrder::running(found).filter(|_| gives_up.is_none()) {
+    if gives_up.is_none()
+        && let Some(order) = RestoreOrder::running(found)
+    {
         let message = format!(
             "the EtcdRestore {0} is already replacing the data of {name}. To follow it: kubectl -n {1} get etcdrestores.quorate.dev {0} --watch",
             strip_control_characters(&order.name),

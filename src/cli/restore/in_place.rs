@@ -299,7 +299,7 @@ fn current_status(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
 
 /// The backup on which the operator may act.
 pub(crate) fn requested_backup(cluster: &EtcdCluster) -> Option<&StartFrom> {
-    cluster.spec.start_from.as_ref().filter(|_| cluster.spec.state == ClusterState::Running)
+    if cluster.spec.state == ClusterState::Running { cluster.spec.start_from.as_ref() } else { None }
 }
 
 fn describe_backup(from: &StartFrom) -> String {

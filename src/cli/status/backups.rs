@@ -82,8 +82,8 @@ fn describe_schedule(name: &str, status: Option<&BackupStatus>, style: &Style) -
         format!("{age} ago, revision {}, {}{encrypted}{changes}", grouped(last.revision), last.size)
     });
     let last = last.unwrap_or_else(|| "none in this store yet".to_owned());
-    let reason =
-        status.reason.filter(|_| is_true(&status.conditions, STALLED) || is_true(&status.conditions, PAUSED));
+    let is_stopped = is_true(&status.conditions, STALLED) || is_true(&status.conditions, PAUSED);
+    let reason = if is_stopped { status.reason } else { None };
     // A schedule has this reason during a restore, too.
     let reason = reason.map(|reason| {
         if reason == Reason::Hibernated.to_string() { "waits for the members".to_owned() } else { reason }

@@ -47,7 +47,9 @@ pub(super) async fn read_in_lockstep(
         let mut pages = Lockstep::new(members, ranges, revision);
         // It reads to the end: members that agree against a third one may still differ from each other.
         // Of a single member it reads one page, which shows that it may read all keys.
-        while let Some(keys) = pages.next_differences().await?.filter(|_| all.len() > 1) {
+        while let Some(keys) = pages.next_differences().await?
+            && all.len() > 1
+        {
             for records in keys.values() {
                 groups.split(|id| records.get(&id));
             }

@@ -104,7 +104,7 @@ fn check_conditions(cluster: &EtcdCluster, report: &mut Report) {
             HANDOVER => Reason::parse(&condition.reason) == Some(Reason::HandedOver),
             _ => false,
         };
-        if let Some(reason) = Reason::parse(&condition.reason).filter(|_| is_wrong) {
+        if is_wrong && let Some(reason) = Reason::parse(&condition.reason) {
             report.add(Check::Status(reason), condition.message.clone());
         }
     }

@@ -160,7 +160,8 @@ impl<'a> Situation<'a> {
             let active = if records.is_active() { &site.name } else { self.other(&site.name) };
             Some(ActiveSite { site: active.to_owned(), term: records.term() })
         });
-        let remembered = self.remembered.filter(|_| !self.sights.iter().all(|sight| sight.is_known()));
+        let all_known = self.sights.iter().all(|sight| sight.is_known());
+        let remembered = if all_known { None } else { self.remembered };
         recorded
             .chain(remembered.cloned())
             .max_by_key(|active| (active.term, active.site == self.config.active))

@@ -62,8 +62,11 @@ impl Agent {
             (true, Some(_)) if term == seen.term() + 2 && other.sight.records().is_none() => None,
             (true, _) => Some(own.revision.saturating_add(MARGIN)),
         };
-        let above = last.filter(|_| config.revisions == Revisions::Rising);
-        let above = above.map(|last| last.max(other.revision).saturating_add(MARGIN));
+        let above = if config.revisions == Revisions::Rising {
+            last.map(|last| last.max(other.revision).saturating_add(MARGIN))
+        } else {
+            None
+        };
         // No agent publishes a site while its opening has a revision, and its queues must be put in order first.
         let has_queues = config.leases == LeasePolicy::Recreate && !seen.is_active();
         let above = above.or(has_queues.then_some(0));
@@ -71,7 +74,9 @@ impl Agent {
         self.step("Promote");
         loss::take_over(&pair.new, &pair.id, &seen.keys.site, Opening { term, above }).await?;
         let opened = self.open(config, site).await;
-        let missing = match read_records(&pair.new, &pair.id).await.filter(|_| !seen.is_active()) {
+        let records = read_records(&pair.new, &pair.id).await;
+        let follower_records = if seen.is_active() { None } else { records };
+        let missing = match follower_records {
             Some(Records { is_exact: true, .. }) => {
                 format!("its writes after revision {copied} are missing at {site}")
             }

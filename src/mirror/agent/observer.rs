@@ -91,14 +91,17 @@ impl Agent {
         let is_left =
             follows && source.trouble.is_none() && lag_seconds >= MIN_LAG_FOR_PROGRESS.as_secs_f64();
         let idle = || {
-            target
-                .checkpoint
-                .as_ref()
-                .filter(|_| is_left)
-                .map(|stored| Finding::Early(not_copying_problem(config, &active, stored)))
+            if is_left && let Some(stored) = &target.checkpoint {
+                Some(Finding::Early(not_copying_problem(config, &active, stored)))
+            } else {
+                None
+            }
         };
-        let finding =
-            find_problem(&situation, &active, target, own.as_ref()).or_else(idle).filter(|_| known.is_read());
+        let finding = if known.is_read() {
+            find_problem(&situation, &active, target, own.as_ref()).or_else(idle)
+        } else {
+            None
+        };
         let has_stopped = situation.realignment_term().is_some() && known.is_read();
         let (problem, is_certain, switches) = match finding {
             Some(Finding::Certain(problem)) => (Some(problem), true, false),
@@ -115,7 +118,7 @@ impl Agent {
         } else {
             known.problem.take_if(|problem| problem.reason == ProblemReason::PairIncomplete);
         }
-        known.notice = problem.filter(|_| is_due);
+        known.notice = if is_due { problem } else { None };
         known.observes = Some(if switches && !is_due { Observation::Switch } else { Observation::Copy });
         // Requests are for the agent that copies. This one must not carry them out when that is its turn.
         (known.done, known.plan) = (config.requests.clone(), None);
@@ -130,7 +133,7 @@ impl Agent {
 fn view_of_other_agent(source: &Reading, target: &Reading) -> View {
     let is_active = target.sight.records().is_some_and(Records::is_active);
     // The checkpoint of an active site is left from before its promotion.
-    let checkpoint = target.checkpoint.as_ref().filter(|_| !is_active);
+    let checkpoint = if is_active { None } else { target.checkpoint.as_ref() };
     let position = checkpoint.map(|checkpoint| &checkpoint.position);
     View {
         phase: match position {
@@ -200,7 +203,7 @@ fn find_problem(
     }
     let keys = situation.sights.map(|sight| sight.records().map(|records| records.keys.clone()));
     let can_lift = situation.sight(site).records().is_some_and(|own| own.unsent.is_some());
-    if let Some(problem) = unknown(config, &keys, None).filter(|_| !can_lift) {
+    if !can_lift && let Some(problem) = unknown(config, &keys, None) {
         return Some(Finding::Certain(problem));
     }
     let is_begun = follower.sight.records().is_some_and(|follower| follower.keys.begun);

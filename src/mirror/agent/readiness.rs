@@ -63,10 +63,10 @@ impl Agent {
                 (self.state().known.readiness, last) = (None, None);
             }
             let direction = self.state().known.direction(config);
-            let Some(ActiveSite { site: active, term }) = direction.filter(|_| !self.state().known.switching)
-            else {
+            let Some(ActiveSite { site: active, term }) = direction else { continue };
+            if self.state().known.switching {
                 continue;
-            };
+            }
             let is_ready = self.state().known.readiness.as_ref().is_some_and(|last| last.obstacle.is_none());
             let pause = if is_ready { CHECK_AGAIN } else { CHECK_SOONER };
             if last.is_some_and(|(checked, at)| checked == term && at.elapsed() < pause) {

@@ -132,18 +132,15 @@ impl AgentFacts {
 pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: Instant) -> AgentStatus {
     let (situation, revision_gap) = (known.situation(config), known.revision_gap(config));
     let is_read = known.is_read();
-    let failover = situation.offered_failover().filter(|_| is_read);
+    let failover = if is_read { situation.offered_failover() } else { None };
     let config = &known.carried_out(config);
     let problem = known.problem.clone().or_else(|| blocking_problem(config, report, now));
     let urgent =
         known.notice.clone().filter(|notice| known.observes.is_some() && notice.reason.keeps_writers_out());
     let switching = known.switching || known.observes == Some(Observation::Switch);
     let stands = problem.is_some() || urgent.is_some();
-    let first = known
-        .problem
-        .clone()
-        .or_else(|| why_failover_is_refused(&situation).filter(|_| is_read && !known.switching))
-        .or(urgent);
+    let refusal = || if is_read && !known.switching { why_failover_is_refused(&situation) } else { None };
+    let first = known.problem.clone().or_else(refusal).or(urgent);
     let counted = known.readings.iter().find_map(|reading| reading.mirrored_keys);
     let mut status = AgentStatus {
         fingerprint: config.fingerprint.clone(),
@@ -180,11 +177,11 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
     if let Some(view) = &report.view {
         fill_numbers(&mut status, config, report, view);
     }
-    if let Some(ActiveSite { site, term }) = known.published.clone().filter(|_| is_read) {
+    if is_read && let Some(ActiveSite { site, term }) = known.published.clone() {
         // An engine knows no checkpoint until its source has answered, and a failover needs it most then.
         let follower = known.reading(config, config.other(&site));
         let follows = follower.sight.records().is_some_and(|follower| !follower.is_active());
-        let stored = follower.checkpoint.as_ref().filter(|_| follows && status.failover.is_some());
+        let stored = if follows && status.failover.is_some() { follower.checkpoint.as_ref() } else { None };
         let stored = stored.map(|stored| stored.position.whole()).filter(|revision| *revision > 0);
         status.checkpoint_revision = status.checkpoint_revision.or(stored);
         (status.active, status.term) = (Some(site), Some(term));
@@ -303,9 +300,10 @@ fn observed_sites(config: &AgentConfig, report: &Report, known: &AgentFacts) -> 
             if is_source { (here, report.source_problem.as_ref()) } else { (there, silent) };
         // An engine that has stopped no longer asks, and it does not ask the source before the target has answered.
         let reading = known.reading(config, name);
-        let trouble = trouble.filter(|_| report.stopped.is_none()).or(reading.trouble.as_ref());
+        let of_engine = if report.stopped.is_none() { trouble } else { None };
+        let trouble = of_engine.or(reading.trouble.as_ref());
         let cluster = reading.cluster.or(cluster);
-        let message = trouble.or(refusal.filter(|_| !is_source));
+        let message = if is_source { trouble } else { trouble.or(refusal) };
         SiteSeen {
             name: name.clone(),
             cluster_id: cluster.map(|id| id.to_string()),

@@ -209,8 +209,11 @@ impl Agent {
     /// What a user must decide before anything is copied. A switch that is under way, or is being finished, is none: it may
     /// keep writers out.
     pub fn decision(&self) -> Option<Stop> {
+        let stop = self.report().stopped?;
         // The agent of a pair is needed for a failover, whatever keeps it from copying.
-        let stop = self.report().stopped.filter(|_| self.state().config.site.is_none())?;
+        if self.state().config.site.is_some() {
+            return None;
+        }
         let goes_on = if let Stop::Agent(problem) = &stop {
             problem.reason.is_of_switch()
         } else {
@@ -259,7 +262,9 @@ impl Agent {
         if is_reordered || is_another {
             known.readings = Default::default();
         }
-        known.published.take_if(|_| is_another);
+        if is_another {
+            known.published = None;
+        }
         known.readiness = None;
         (known.problem, known.notice, known.recorded, known.plan) = (None, None, None, None);
         // The records will say whether a switch that was under way has ended.
@@ -293,9 +298,12 @@ impl Agent {
                 self.state().known.problem = Some(problem);
                 // The other agent of a pair may still switch the sites, and applications here must learn of it.
                 let watch = async {
-                    match MirrorId::new(&config.id).ok().filter(|_| config.site.is_some()) {
-                        Some(id) => self.watch_sites(config, &id).await,
-                        None => std::future::pending().await,
+                    if config.site.is_some()
+                        && let Ok(id) = MirrorId::new(&config.id)
+                    {
+                        self.watch_sites(config, &id).await
+                    } else {
+                        std::future::pending().await
                     }
                 };
                 tokio::select! {

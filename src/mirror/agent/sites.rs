@@ -56,7 +56,8 @@ impl Reading {
         // That may be one stray member behind a load balancer, or the only one that answers during an election.
         let is_another =
             next.sight == Sight::Empty && self.cluster.is_some_and(|known| Some(known) != next.cluster);
-        if let Some(at) = next.at.filter(|_| is_another)
+        if is_another
+            && let Some(at) = next.at
             && at.duration_since(*self.replaced.get_or_insert(at)) < SILENCE
         {
             return (self.at, self.sight) = (next.at, Sight::Silent);
@@ -108,7 +109,9 @@ impl<'a> Reader<'a> {
             Err(text) => failed(Sight::Silent, text),
         };
         // An endpoint without records may be a stray one, so the next reading asks all again.
-        self.client.take_if(|_| reading.sight.records().is_none());
+        if reading.sight.records().is_none() {
+            self.client = None;
+        }
         Reading { at: Some(at), ..reading }
     }
 

@@ -78,11 +78,11 @@ mod tests {
                 let request = Message::from_octets(bytes.get(..length).unwrap()).unwrap();
                 let mut answer = MessageBuilder::new_vec().start_answer(&request, Rcode::NOERROR).unwrap();
                 let asked = request.sole_question().unwrap().qname().to_string();
-                for (priority, port, host) in
-                    records.iter().filter(|_| asked.starts_with("_etcd-client-ssl."))
-                {
-                    let record = Srv::new(*priority, 0, *port, name(host));
-                    answer.push((name("_etcd-client-ssl._tcp.north.example"), 60, record)).unwrap();
+                if asked.starts_with("_etcd-client-ssl.") {
+                    for (priority, port, host) in records {
+                        let record = Srv::new(*priority, 0, *port, name(host));
+                        answer.push((name("_etcd-client-ssl._tcp.north.example"), 60, record)).unwrap();
+                    }
                 }
                 socket.send_to(&answer.finish(), from).await.unwrap();
             }

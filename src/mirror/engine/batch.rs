@@ -54,7 +54,8 @@ impl KeyChange {
     /// The operation for the target.
     pub fn op(&self, keyspace: &Keyspace, leases: LeasePolicy) -> Option<Op> {
         let Fate::Mirrored(key) = keyspace.of_source(&self.key) else { return None };
-        let kept = self.value.as_ref().filter(|_| self.lease == 0 || leases != LeasePolicy::Skip);
+        let is_skipped = self.lease != 0 && leases == LeasePolicy::Skip;
+        let kept = if is_skipped { None } else { self.value.as_ref() };
         Some(match kept {
             Some(value) => Op::Put { key, value: value.clone(), lease: leases.of(self.lease) },
             None => Op::Delete(key),

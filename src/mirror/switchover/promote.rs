@@ -182,7 +182,9 @@ async fn scan_for_parked_keys(
             let options = range_options(&span, PAGE_KEYS).with_keys_only();
             let page =
                 page_of(with_deadline(client.kv_client().get(span.start.clone(), Some(options))).await?);
-            if let Some(last) = page.entries.last().filter(|_| page.more) {
+            if page.more
+                && let Some(last) = page.entries.last()
+            {
                 rest = Some(span.from(Some(&next_key(&last.key))));
             }
             let held = page.entries.into_iter().filter(|entry| holding.has(entry.lease));

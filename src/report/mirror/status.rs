@@ -114,7 +114,7 @@ pub struct Readiness {
 impl AgentStatus {
     /// The term, if the mirror copies from this site and etcd's records name it active.
     pub fn agreed_term(&self, wished: &str) -> Option<u64> {
-        self.term.filter(|_| self.phase.copies() && self.active.as_deref() == Some(wished))
+        if self.phase.copies() && self.active.as_deref() == Some(wished) { self.term } else { None }
     }
 }
 

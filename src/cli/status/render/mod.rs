@@ -70,14 +70,12 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
     text.push('\n');
     let of_fence = related.orphaned_fences.first().map(|id| unfence_command(cluster, id));
     let of_backups = backups.and_then(|backups| backups.problem.clone());
-    let mut problems =
-        of_backups.into_iter().chain(of_fence).filter(|_| abnormal_conditions(status).is_empty());
+    let is_normal = abnormal_conditions(status).is_empty();
+    let problems = if is_normal { of_backups.into_iter().chain(of_fence).collect() } else { Vec::new() };
+    let mut problems = problems.into_iter();
     text.push_str(&match problems.next() {
         Some(problem) => labelled_line("What now", &style.wrap(&problem, LABEL_WIDTH)),
-        None if defects.is_some()
-            && summary.state == State::Healthy
-            && abnormal_conditions(status).is_empty() =>
-        {
+        None if defects.is_some() && summary.state == State::Healthy && is_normal => {
             labelled_line("What now", "Upgrade etcd, as shown above.")
         }
         None => render_advice(cluster, status, &summary, style),
@@ -473,7 +471,9 @@ fn abnormal_conditions(status: &EtcdClusterStatus) -> Vec<&Condition> {
                 .iter()
                 .any(|reason| first.reason == reason.to_string())
     };
-    if let Some(at) = found.iter().position(is_roll_out).filter(|_| found.first().is_some_and(is_down)) {
+    if found.first().is_some_and(is_down)
+        && let Some(at) = found.iter().position(is_roll_out)
+    {
         let roll_out = found.remove(at);
         found.insert(0, roll_out);
     }

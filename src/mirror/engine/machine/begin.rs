@@ -116,7 +116,7 @@ impl Machine {
         let begun = self.settings.active.is_some()
             && target.is_none()
             && source.as_ref().is_some_and(|source| self.is_begun(source) || self.is_new_for(source));
-        let source = source.filter(|_| !begun);
+        let source = if begun { None } else { source };
         site_problem(source.as_ref(), target.as_ref(), sample.site == SeenSite::Unreadable)
     }
 
@@ -202,7 +202,10 @@ impl Machine {
     /// Starts the watch before a distant target has answered, if the mirror continues from its checkpoint. The events
     /// are kept. [`Self::run_from`] drops them if the target turns out to have another position.
     fn watch_meanwhile(&mut self) {
-        let Some((stored, _)) = self.stored.as_ref().filter(|_| self.stage == Stage::Taking) else { return };
+        if self.stage != Stage::Taking {
+            return;
+        }
+        let Some((stored, _)) = &self.stored else { return };
         let goes_on = stored.config == self.settings.config && !self.settings.resync;
         if goes_on && matches!(stored.position, Position::Stream { .. }) {
             self.position = stored.position.clone();
@@ -238,8 +241,8 @@ impl Machine {
     }
 
     pub(super) fn on_taken(&mut self, answer: &TxnAnswer) {
-        let read = answer.read().into_iter().next().flatten();
-        let Some(stored) = read.filter(|_| answer.succeeded) else {
+        let read = if answer.succeeded { answer.read().into_iter().next().flatten() } else { None };
+        let Some(stored) = read else {
             // Another agent or mirror was faster.
             self.read_own_keys_again();
             self.own.cluster = 0;
@@ -280,7 +283,7 @@ impl Machine {
         self.position = position;
         // Evaluated before the position changes: a plan's hash contains the checkpoint that the user has seen.
         let approved = self.approved();
-        if let Some(why) = other.clone().filter(|_| !approved) {
+        if !approved && let Some(why) = other.clone() {
             return self.count(why);
         }
         self.stage = Stage::Running;

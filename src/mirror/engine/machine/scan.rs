@@ -221,12 +221,13 @@ impl Machine {
             self.scan.page = Some(Held { there: There::Unknown, ..page });
             return;
         }
-        let bound = match there.entries.last().filter(|_| there.more) {
-            Some(last) => {
-                let part = Span { start: vec![0], end: Some(next_key(&last.key)) };
-                self.keyspace.opposite(page.place, &part, Side::Target).and_then(|span| span.end)
-            }
-            None => page.span.end.clone(),
+        let bound = if there.more
+            && let Some(last) = there.entries.last()
+        {
+            let part = Span { start: vec![0], end: Some(next_key(&last.key)) };
+            self.keyspace.opposite(page.place, &part, Side::Target).and_then(|span| span.end)
+        } else {
+            page.span.end.clone()
         };
         let before = |entry: &PageEntry| bound.as_ref().is_none_or(|bound| entry.key < *bound);
         let upto = page.entries.iter().take_while(|entry| before(entry)).count();

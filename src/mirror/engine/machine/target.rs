@@ -42,7 +42,7 @@ impl Machine {
     /// only, another client may have created a key.
     fn return_to_stored_cursor(&mut self) {
         let (Position::First(scan), Some((stored, _))) = (&mut self.position, &self.stored) else { return };
-        let recorded = stored.position.scan().filter(|_| stored.config == self.settings.config);
+        let recorded = if stored.config == self.settings.config { stored.position.scan() } else { None };
         scan.cursor = recorded.and_then(|recorded| recorded.cursor.clone());
         for revision in recorded.iter().flat_map(|recorded| &recorded.written).chain([&self.last_landed]) {
             if !scan.written.contains(revision) {
@@ -315,7 +315,7 @@ impl Machine {
             Stage::ReadingOwnKeys => self.on_own_keys(own),
             Stage::Taking => {
                 let ours = own.owner.as_ref().is_some_and(|owner| owner.value == self.owner);
-                let checkpoint = own.checkpoint.clone().filter(|_| ours);
+                let checkpoint = if ours { own.checkpoint.clone() } else { None };
                 let parsed =
                     checkpoint.and_then(|stored| Some((Checkpoint::parse(&stored.value).ok()?, stored)));
                 self.own.claims.clone_from(&own.claims);
