@@ -66,10 +66,9 @@ impl Cache {
         let (known, events) = {
             let mut kinds = lock(&self.0);
             let answers = kinds.entry(kind.to_owned()).or_default();
-            (
-                answers.json.entry(what.to_owned()).or_default().clone().filter(|_| reads == Reads::Cached),
-                answers.events,
-            )
+            let json = answers.json.entry(what.to_owned()).or_default();
+            let known = if reads == Reads::Cached { json.clone() } else { None };
+            (known, answers.events)
         };
         if let Some(known) = known.and_then(|json| serde_json::from_str(&json).ok()) {
             return Ok(known);

@@ -172,7 +172,7 @@ impl<C: Controller> Task<C> {
             let place = wait_for_place(&self.object, &self.shared.queue, &self.shared.repair_queue).await;
             let is_edited = self.object.is_recently_edited();
             let ((cause, uid), pace) = (self.object.begin(), self.objects.pace(&self.object));
-            let age = read_anew.filter(|_| C::IS_CACHED).map(|at| at.elapsed().div_f64(spread));
+            let age = if C::IS_CACHED { read_anew.map(|at| at.elapsed().div_f64(spread)) } else { None };
             let reads = age.map_or(Reads::Anew, |age| choose_read_mode(cause, place.has_waited, age, pace));
             if reads == Reads::Anew {
                 (read_anew, secrets_read) = (Some(Instant::now()), Instant::now());

@@ -266,7 +266,7 @@ impl Candidate {
         let before = lease.spec.take().unwrap_or_default();
         let now = MicroTime(jiff::Timestamp::now());
         let ours = before.holder_identity.as_deref() == Some(&self.identity);
-        let acquired = before.acquire_time.filter(|_| ours).unwrap_or_else(|| now.clone());
+        let acquired = if ours && let Some(acquired) = before.acquire_time { acquired } else { now.clone() };
         let transitions = before.lease_transitions.unwrap_or_default() + i32::from(!ours);
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(self.identity.clone()),

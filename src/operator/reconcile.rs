@@ -294,7 +294,7 @@ pub(crate) async fn write_status<K: Kind>(
     context.cache().inspect(|cache| cache.forget(&K::kind(&())));
     let version =
         put_status::<K>(context, (&namespace, &name), version.as_deref(), &after).await?.resource_version;
-    if let Some(object) = context.view.object.as_ref().filter(|_| only_reports) {
+    if only_reports && let Some(object) = context.view.object.as_ref() {
         object.has_reported(version.clone());
     }
     Ok(version)

@@ -93,7 +93,10 @@ where
 {
     let ours = watcher::Config::default().labels(K::LABEL);
     watches.and((&Child::kind(&()), scope.metadata::<Child>(client)), ours, |child, sight| {
-        change_for_owner::<K>(&Child::kind(&()), child).filter(|_| sight != Sight::Listed)
+        if sight == Sight::Listed {
+            return None;
+        }
+        change_for_owner::<K>(&Child::kind(&()), child)
     })
 }
 

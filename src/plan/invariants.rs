@@ -105,8 +105,8 @@ fn check_bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
         let begins_again = may_begin_again && next.cluster_id.is_none();
         record.cluster_id.is_some() && next.cluster_id != record.cluster_id && !begins_again
     });
-    let unverified =
-        next.and_then(|next| next.cluster_id).filter(|_| record.cluster_id.is_none()).is_some_and(|id| {
+    let unverified = record.cluster_id.is_none()
+        && next.and_then(|next| next.cluster_id).is_some_and(|id| {
             let asked =
                 desired.spec.handover.as_ref().is_some_and(|handover| handover.cluster_id.parse() == Ok(id));
             let of_guests = asked && observed.guests.answers().any(|answer| answer.cluster_id == id);
@@ -126,7 +126,10 @@ fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
     let listed = observed.listed().unwrap_or_default();
     let guests: Vec<&ListedMember> =
         listed.iter().filter(|member| desired.is_guest(&member.peer_urls)).collect();
-    let step = plan.step.as_ref().filter(|_| !guests.is_empty())?;
+    if guests.is_empty() {
+        return None;
+    }
+    let step = plan.step.as_ref()?;
     let Step::Change(change) = step else {
         return violation_if(
             matches!(step, Step::Restart(_) | Step::Stop(_) | Step::Defragment(_) | Step::Resign { .. }),

@@ -82,7 +82,7 @@ impl Examiner<'_> {
                     if samples.last().and_then(|last| find_slow_member(last, &limits)).is_none() {
                         // The first may have straddled the beginning of a fault.
                         is_retry = !is_retry;
-                        in_vain = read.filter(|_| !is_retry).map(|read| (Instant::now(), read));
+                        in_vain = if is_retry { None } else { read.map(|read| (Instant::now(), read)) };
                         break;
                     }
                 }

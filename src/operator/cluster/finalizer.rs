@@ -15,7 +15,10 @@ pub(super) fn is_set(object: &EtcdCluster) -> bool {
 /// Whether the object should have the finalizer. One that was deleted beside guests keeps it as long as it has members, even if the
 /// guests leave meanwhile: its members then have the only data.
 pub(super) fn is_needed(object: &EtcdCluster) -> bool {
-    let Some(status) = object.status.as_ref().filter(|_| object.spec.handover.is_some()) else {
+    if object.spec.handover.is_none() {
+        return false;
+    }
+    let Some(status) = object.status.as_ref() else {
         return false;
     };
     match object.metadata.deletion_timestamp {

@@ -183,7 +183,10 @@ fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
     if describe_auth_bypass(inputs).is_some() || spec.has_open_peer_port() {
         return Some(false);
     }
-    status.auth.as_deref().and_then(Auth::of).filter(|_| spec.auth.enabled).map(|auth| auth != Auth::Off)
+    if !spec.auth.enabled {
+        return None;
+    }
+    status.auth.as_deref().and_then(Auth::of).map(|auth| auth != Auth::Off)
 }
 
 /// When the first certificate of each use expires. Certificates that are about to be renewed are left out.

@@ -98,11 +98,12 @@ impl Monitor {
                     answers
                 } else {
                     // The examiner need not wait for the deadline.
-                    reads.send_modify(|read| *read = (*read).max(Some(GRAVE)).filter(|_| is_busy));
+                    reads.send_modify(|read| *read = if is_busy { (*read).max(Some(GRAVE)) } else { None });
                     answers.await
                 }
             };
-            reads.send_replace(answers.iter().map(|(_, read)| *read).max().filter(|_| is_busy));
+            let slowest_read = if is_busy { answers.iter().map(|(_, read)| *read).max() } else { None };
+            reads.send_replace(slowest_read);
             let now: Vec<Pulse> = answers.into_iter().map(|(pulse, _)| pulse).collect();
             let newest = heartbeats.iter().map(Heartbeat::revision).max();
             if std::mem::replace(&mut revision, newest).is_some_and(|before| Some(before) != newest) {

@@ -25,8 +25,11 @@ pub(super) fn watch_clusters(scope: &Scope, context: &Arc<Context>) -> Watches<E
     let watches =
         objects(scope, client).and(("Pod", scope.api::<Pod>(client)), members, move |pod, sight| {
             context.memory.note_end(pod);
-            change_for_owner::<EtcdCluster>("Pod", pod)
-                .filter(|_| sight != Sight::Listed || !MemberPod::of(pod, context.now()).ready)
+            let change = change_for_owner::<EtcdCluster>("Pod", pod)?;
+            if sight == Sight::Listed && MemberPod::of(pod, context.now()).ready {
+                return None;
+            }
+            Some(change)
         });
     let watches = children::<_, PersistentVolumeClaim>(watches, scope, client);
     let watches = children::<_, Service>(watches, scope, client);

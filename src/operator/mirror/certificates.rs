@@ -40,11 +40,10 @@ pub(super) async fn provide_certificates(context: &Context, desired: &Desired, o
         (Checked::default(), context.memory.is_due(&desired.uid, Question::Certificates, CHECK_INTERVAL));
     for (site, seen) in &mut observed.clusters {
         let ClusterSeen::Formed(cluster) = seen else { continue };
-        let Some((_, fields)) = cluster
-            .client
-            .as_mut()
-            .filter(|_| cluster.has_operators_ca && cluster.namespace != desired.namespace)
-        else {
+        if !cluster.has_operators_ca || cluster.namespace == desired.namespace {
+            continue;
+        }
+        let Some((_, fields)) = cluster.client.as_mut() else {
             continue;
         };
         let Some(shared) = fields.take() else { continue };
@@ -54,17 +53,16 @@ pub(super) async fn provide_certificates(context: &Context, desired: &Desired, o
         let is_current = !is_due && known.as_ref().is_some_and(|(checked, _)| *checked == shared);
         // One that could not be written yet is used again, so that the ledger does not fill.
         let present = known.map(|(_, own)| own).or(copy);
-        let checked = match present.clone().filter(|_| is_current) {
-            Some(own) => Ok(own),
-            None => {
-                current_or_new_certificate(
-                    context,
-                    desired,
-                    (&cluster.namespace, &cluster.name),
-                    present.as_ref(),
-                )
-                .await
-            }
+        let checked = if is_current && let Some(own) = &present {
+            Ok(own.clone())
+        } else {
+            current_or_new_certificate(
+                context,
+                desired,
+                (&cluster.namespace, &cluster.name),
+                present.as_ref(),
+            )
+            .await
         };
         match &checked {
             Ok(own) => drop(after.0.insert(site.clone(), (shared, own.clone()))),

@@ -77,7 +77,7 @@ impl MirrorSample {
             MirrorState::Paused => "Paused",
             MirrorState::Stopped => "Stopped",
         };
-        let running = answer.filter(|_| state == "Running");
+        let running = if state == "Running" { answer } else { None };
         Self {
             up: answer.is_some_and(|answer| answer.phase.copies()),
             state,

@@ -79,7 +79,9 @@ impl Kind for EtcdMirror {
             let old = if is_lost { "does not answer" } else { "follows it" };
             notes.push((Reason::Switched, format!("{is} is active, and {was} {old}")));
         }
-        if let Some(resync) = after.last_resync.as_ref().filter(|_| before.last_resync != after.last_resync) {
+        if before.last_resync != after.last_resync
+            && let Some(resync) = after.last_resync.as_ref()
+        {
             let (puts, deletes) = (quorate_report::counted(resync.puts, "key"), resync.deletes);
             notes.push((Reason::Resynced, format!("{}: {puts} put, {deletes} deleted", resync.reason)));
         }

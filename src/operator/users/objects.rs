@@ -267,13 +267,10 @@ pub(super) async fn write_status(
             .await?
             .resource_version;
     let note = |reason: &str| Some((Reason::parse(reason)?, status.conditions.first()?.message.clone()));
-    let mut notes: Vec<_> = status
-        .reason
-        .as_deref()
-        .filter(|_| status.reason != before.reason)
-        .and_then(note)
-        .into_iter()
-        .collect();
+    let mut notes = Vec::new();
+    if status.reason != before.reason {
+        notes.extend(status.reason.as_deref().and_then(note));
+    }
     if let Some(ends) = status
         .certificate_expires
         .as_ref()

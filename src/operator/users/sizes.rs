@@ -66,7 +66,9 @@ impl Sizes {
                 return self.failure.replace(error).is_none() && self.wanted.has_budget();
             }
             None if self.running.is_empty() => {
-                if let Some(members) = members.filter(|_| !self.wanted.prefixes().is_empty()) {
+                if let Some(members) = members
+                    && !self.wanted.prefixes().is_empty()
+                {
                     self.start(members).await;
                 }
             }
@@ -104,7 +106,13 @@ impl Sizes {
         user: &EtcdUser,
         of_cluster: Circumstances<'a>,
     ) -> Circumstances<'a> {
-        let unmeasured = self.failure.as_deref().filter(|_| self.wanted.has_budget_for(user));
+        let unmeasured = if let Some(why) = self.failure.as_deref()
+            && self.wanted.has_budget_for(user)
+        {
+            Some(why)
+        } else {
+            None
+        };
         Circumstances { size: self.usage.of_user(&user.user_name()), unmeasured, ..of_cluster }
     }
 

@@ -378,7 +378,10 @@ async fn record_certificates(
     cluster: Option<&Cluster>,
     issued: &[&[(Holder, String)]],
 ) -> Result<bool, String> {
-    let Some(cluster) = cluster.filter(|_| issued.iter().any(|one| !one.is_empty())) else { return Ok(true) };
+    let Some(cluster) = cluster else { return Ok(true) };
+    if issued.iter().all(|one| one.is_empty()) {
+        return Ok(true);
+    }
     let add = |ledger: &mut Ledger| {
         for (holder, certificate) in issued.iter().copied().flatten() {
             ledger.record(holder, certificate);
@@ -437,8 +440,8 @@ async fn prepare_user(
         may_grant && secret::is_asked_to_end(&object, found)
             || listed.is_some_and(|(certificate, ledger)| ledger.is_revoked(&certificate))
     });
-    if let Some(name) =
-        ledger.and_then(|ledger| ledger.new_name(&object)).filter(|_| !verdict.grants.is_empty())
+    if !verdict.grants.is_empty()
+        && let Some(name) = ledger.and_then(|ledger| ledger.new_name(&object))
     {
         // This status is written in any case, and shows that etcd has no such user yet.
         let status = object.status.get_or_insert_default();
@@ -514,10 +517,11 @@ async fn write_secret_and_status(
         (Err(state), None) => state.clone(),
         (Ok(draft), None) => write_secret(context, &user.object, draft).await,
     };
-    let unwritten = draft
-        .ok()
-        .filter(|_| matches!(secret, InSecret::Failed(_)))
-        .map(|draft| (user.object.etcd_name(), draft.certificate));
+    let unwritten = if matches!(secret, InSecret::Failed(_)) {
+        draft.ok().map(|draft| (user.object.etcd_name(), draft.certificate))
+    } else {
+        None
+    };
     let is_free = unrecorded.is_none()
         && match &in_etcd {
             InEtcd::Absent => user.verdict.grants.is_empty(),
@@ -620,9 +624,11 @@ fn draft_secret(
     // The Secret's own certificate must not come back this way after a request to revoke it.
     let is_new =
         |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::stored_certificate);
-    let kept = present
-        .filter(|_| !user.is_revoked)
-        .or_else(|| unwritten.filter(|fields| has_ledger && is_new(fields) && is_current(fields)));
+    let kept = if present.is_some() && !user.is_revoked {
+        present
+    } else {
+        unwritten.filter(|fields| has_ledger && is_new(fields) && is_current(fields))
+    };
     let certificate = match kept {
         Some(kept) => kept,
         None if !has_ledger => return Err(InSecret::Failed(ledger::describe_missing_ledger(desired))),

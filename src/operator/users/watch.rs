@@ -60,7 +60,8 @@ impl Index {
     fn user(&mut self, user: &DynamicObject, sight: Sight) -> Vec<Key> {
         let hash =
             fingerprint(&json!([user.uid(), user.metadata.generation, user.labels(), user.annotations()]));
-        let after = cluster_of(user).filter(|_| sight != Sight::Deleted).map(|cluster| (hash, cluster));
+        let after =
+            if sight == Sight::Deleted { None } else { cluster_of(user).map(|cluster| (hash, cluster)) };
         let before = self.users.remove(&key_of(user));
         self.users.extend(after.clone().map(|after| (key_of(user), after)));
         if before == after {

@@ -239,16 +239,21 @@ pub fn member_endpoints(task: &Task, cluster: &EtcdCluster, is_wanted: impl Fn(&
 fn connection_flags(cluster: &EtcdCluster, hosts: impl Iterator<Item = String>) -> Vec<String> {
     let tls = cluster.served_tls() != TlsMode::Disabled;
     let scheme = if tls { "https" } else { "http" };
-    let urls = hosts.map(|host| format!("--endpoints={scheme}://{host}:{CLIENT_PORT}"));
-    let files = [("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key")]
-        .map(|(flag, file)| format!("--{flag}={TLS}/{file}"));
-    urls.chain(files.into_iter().filter(|_| tls)).collect()
+    let mut flags: Vec<String> =
+        hosts.map(|host| format!("--endpoints={scheme}://{host}:{CLIENT_PORT}")).collect();
+    if tls {
+        let files = [("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key")];
+        flags.extend(files.map(|(flag, file)| format!("--{flag}={TLS}/{file}")));
+    }
+    flags
 }
 
 /// A Pod like those of the schedule's own CronJob, for a user's command. By its container's name it does not count as a backup.
 pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> Option<Value> {
-    let template = cron_job.pointer("/spec/jobTemplate/spec/template");
-    let template = template.filter(|_| is_controlled_by(&task.uid, cron_job))?;
+    let template = cron_job.pointer("/spec/jobTemplate/spec/template")?;
+    if !is_controlled_by(&task.uid, cron_job) {
+        return None;
+    }
     let mut pod: PodManifest = serde_json::from_value(template.clone()).ok()?;
     pod.metadata.generate_name = Some(format!("{}-command-", task.name));
     pod.metadata.owner_references = base::typed_owner_references(task.owner.clone());
@@ -282,7 +287,7 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     if let Work::Backup = work {
         // Without these flags nothing is deleted. An old backup may be the only evidence of whose data are right.
         let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
-        let retention = task.rhythm.as_ref().filter(|_| dispute.is_none());
+        let retention = if dispute.is_none() { task.rhythm.as_ref() } else { None };
         command.extend(tie_flag(cluster));
         command.extend(retention.map(|rhythm| format!("--keep={}", rhythm.keep)));
         let also = retention.iter().flat_map(|rhythm| &rhythm.keep_also);
@@ -316,7 +321,7 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     let own = task.store.pod_template.clone().unwrap_or_default();
     let members = base::of_cluster(installation, &cluster.spec);
     // With the store's own tolerations, the members' nodes may not take the Pod.
-    let inherited = members.node_selector.filter(|_| own.tolerations.is_empty());
+    let inherited = if own.tolerations.is_empty() { members.node_selector } else { None };
     let spec = PodSpec {
         restart_policy: Some("Never".to_owned()),
         containers: vec![container],

@@ -135,11 +135,18 @@ pub fn stuck(pod: &Pod) -> Option<String> {
     };
     let Some(container) = status.container_statuses.iter().flatten().next() else { return unscheduled() };
     // Also while it runs again and has kept nothing yet, so that the status does not change at each try.
-    let ends = [&container.state, &container.last_state].into_iter().flatten().filter(|_| !container.ready);
-    let last = ends
-        .filter_map(|state| state.terminated.as_ref().filter(|end| end.exit_code != 0)?.message.as_deref())
-        .map(words)
-        .find(|words| !words.is_empty());
+    let last = if container.ready {
+        None
+    } else {
+        [&container.state, &container.last_state]
+            .into_iter()
+            .flatten()
+            .filter_map(|state| {
+                state.terminated.as_ref().filter(|end| end.exit_code != 0)?.message.as_deref()
+            })
+            .map(words)
+            .find(|words| !words.is_empty())
+    };
     last.or_else(|| container.state.as_ref()?.waiting.as_ref()?.message.clone())
 }
 
@@ -291,7 +298,10 @@ impl Observed {
         let is_job = |job: &&Value| job.pointer("/spec/schedule").is_none();
         let job = self.first.as_ref().or(self.job.as_ref()).filter(is_job)?;
         let runs = job.pointer("/status/conditions").is_none();
-        job.pointer("/metadata/creationTimestamp").filter(|_| runs)?.as_str()?.parse().ok()
+        if !runs {
+            return None;
+        }
+        job.pointer("/metadata/creationTimestamp")?.as_str()?.parse().ok()
     }
 
     /// The newest end.

@@ -76,7 +76,10 @@ pub(crate) fn test_result(test: &RestoreTestPod, now: Timestamp) -> Option<Drill
     let why = if pod.ended() { Some(why.unwrap_or_else(unclear)) } else { why };
     let is_over = pod.ended() || created + STARTING < now;
     let time = ended.unwrap_or(created + STARTING).to_string();
-    why.filter(|_| is_over).map(|why| Drill { time, seconds: None, problem: Some(why) })
+    if !is_over {
+        return None;
+    }
+    why.map(|why| Drill { time, seconds: None, problem: Some(why) })
 }
 
 /// The next step.
@@ -88,7 +91,7 @@ pub fn next(
     now: Timestamp,
 ) -> Option<RestoreTestStep> {
     let rhythm = task.rhythm.as_ref()?;
-    let days = rhythm.drill_every_days.filter(|_| !rhythm.paused);
+    let days = if rhythm.paused { None } else { rhythm.drill_every_days };
     if let Some(RestoreTestPod { pod, .. }) = own_test_pod(task, observed) {
         let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
         // Without a last backup, the Pod tests a former store.
@@ -107,7 +110,8 @@ pub fn next(
     });
     // The last changes before a backup reach the store some seconds after it.
     let kept = last.time.parse::<Timestamp>().ok().and_then(|made| made.checked_add(KEPT).ok());
-    if until.max(kept.filter(|_| rhythm.continuous)).is_some_and(|until| now < until) {
+    let until = if rhythm.continuous { until.max(kept) } else { until };
+    if until.is_some_and(|until| now < until) {
         return None;
     }
     let cluster = observed.cluster.as_ref()?;

@@ -228,10 +228,15 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             ),
         ),
         // The former Pod goes on with the former credentials and keys.
-        Some(_) | None if let Some(why) = observed.stuck.as_ref().filter(|_| is_continuous(task)) => (
-            Reason::BackupFailed,
-            format!("The follower with the edited spec does not start: {}.", why.trim_end_matches('.')),
-        ),
+        Some(_) | None
+            if let Some(why) = observed.stuck.as_ref()
+                && is_continuous(task) =>
+        {
+            (
+                Reason::BackupFailed,
+                format!("The follower with the edited spec does not start: {}.", why.trim_end_matches('.')),
+            )
+        }
         Some(_) | None
             if let Some(why) = status.last.as_ref().and_then(|last| last.not_recoverable.as_ref()) =>
         {

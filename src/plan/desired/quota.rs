@@ -33,7 +33,7 @@ pub fn largest_database(observed: &Observed) -> Option<u64> {
 pub fn of_members(observed: &Observed) -> Option<u64> {
     let record = &observed.record;
     let quotas = record.members.keys().filter_map(|name| observed.pods.get(name)?.quota);
-    quotas.max().or(record.member_quota).filter(|_| record.cluster_id.is_some())
+    if record.cluster_id.is_some() { quotas.max().or(record.member_quota) } else { None }
 }
 
 /// The members' quota, if they keep it instead of a lower one.

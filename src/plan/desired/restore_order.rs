@@ -67,7 +67,8 @@ impl RestoreOrder {
 /// The restore for which the cluster gives its data up.
 fn begun_restore(cluster: &EtcdCluster) -> Option<&RestoreRecord> {
     let status = cluster.status.as_ref();
-    status?.restore.as_ref().filter(|_| Record::of(status).gives_data_up())
+    let restore = status?.restore.as_ref()?;
+    if Record::of(status).gives_data_up() { Some(restore) } else { None }
 }
 
 /// The spec with the backup of an order that counts, its EtcdRestore, and its stage.

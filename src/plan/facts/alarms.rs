@@ -9,6 +9,9 @@ use super::roster::Roster;
 /// equal; members that join do not matter, because etcd refuses writes until then. And NOSPACE of a current member or guest when all
 /// databases are below their quota again. The alarms of an etcd in which no member votes are not Quorate's.
 pub(crate) fn outlived_alarm(roster: &Roster) -> Option<(MemberId, Alarm)> {
+    if roster.voters.is_empty() {
+        return None;
+    }
     let quorum = roster.inputs.observed.serving().find_map(|answer| answer.quorum.as_ref())?;
     let are_equal = roster.guests.is_empty() && roster.has_equal_voters();
     let is_over = |(id, alarm): &(MemberId, Alarm)| match (roster.lists(*id), alarm) {
@@ -17,7 +20,7 @@ pub(crate) fn outlived_alarm(roster: &Roster) -> Option<(MemberId, Alarm)> {
         (false, Alarm::NoSpace) => id.0 != 0,
         (false, Alarm::Corrupt) => id.0 != 0 && are_equal,
     };
-    quorum.alarms.iter().copied().find(is_over).filter(|_| !roster.voters.is_empty())
+    quorum.alarms.iter().copied().find(is_over)
 }
 
 /// Whether each database has at most nine tenths of the quota that its etcd has, and of the one that members get next.

@@ -84,9 +84,12 @@ pub(crate) fn first_unverified_name(inputs: Inputs) -> Option<String> {
     inputs.desired.aliases().iter().find_map(|alias| {
         let service = &alias.service;
         let state = inputs.observed.aliases.get(service).and_then(|state| state.as_ref().ok());
-        let Some(state) = state.filter(|_| slice(inputs, service).is_some()) else {
+        let Some(state) = state else {
             return Some(service.clone());
         };
+        if slice(inputs, service).is_none() {
+            return Some(service.clone());
+        }
         // A guest that advertises an address has its name by its Pod. One that has removed itself may have a Pod that is not ready.
         let is_in_use = |name: &str| {
             is_listed(inputs, service, name, false)

@@ -97,7 +97,9 @@ pub fn failure(pod: &MemberPod) -> Option<String> {
     {
         return None;
     }
-    if let Some(end) = pod.last_exit.as_ref().filter(|_| !pod.running) {
+    if !pod.running
+        && let Some(end) = pod.last_exit.as_ref()
+    {
         return Some(GuardReport::sentence(end));
     }
     if let Some(why) = &pod.unschedulable {

@@ -93,8 +93,11 @@ pub(crate) fn diagnose_member<'a>(inputs: Inputs, member: &'a Member<'a>) -> Opt
         let class = desired.spec.storage.storage_class_name.as_ref();
         let is_there = class.is_none_or(|class| !observed.missing_classes.contains(class));
         let outdated = is_there && volume.is_some_and(|volume| volume.is_outdated(desired));
+        if !outdated {
+            return None;
+        }
         let why = Symptom::StorageEdited(name);
-        return of(ReplacementCause::StorageEdited, ReplacementVolume::New, why).filter(|_| outdated);
+        return of(ReplacementCause::StorageEdited, ReplacementVolume::New, why);
     }
     // While its Pod is running, the member may answer again.
     let stopped = member.pod.is_none_or(|pod| !pod.running);
@@ -157,7 +160,10 @@ fn slow_for_too_long(inputs: Inputs, name: &str) -> Option<Symptom<'static>> {
 
 /// The reason to replace a member whose data are discarded.
 fn divergence_symptom(observed: &Observed, member: &Member) -> Option<Symptom<'static>> {
-    let dispute = observed.record.dispute.as_ref().filter(|_| member.discarded)?;
+    if !member.discarded {
+        return None;
+    }
+    let dispute = observed.record.dispute.as_ref()?;
     let compared = || dispute.members.iter().filter(|member| member.group.is_some());
     Some(Symptom::DataDiffer {
         others: compared().filter(|member| !member.discarded).count(),

@@ -42,7 +42,7 @@ pub(crate) fn uid_to_adopt(inputs: Inputs<'_>) -> Option<&String> {
     let mut uids = candidate_uids(inputs);
     let adopts = inputs.desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
         && !inputs.desired.begins_empty;
-    uids.pop_first().filter(|_| adopts && uids.is_empty())
+    if adopts && uids.len() == 1 { uids.pop_first() } else { None }
 }
 
 /// Why the bootstrap does not begin, if nothing is adopted.

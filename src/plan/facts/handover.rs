@@ -53,18 +53,16 @@ pub(crate) fn next_leaving_voter<'a>(roster: &'a Roster<'a>) -> Option<&'a Membe
 pub(crate) fn removed_by_others<'a>(roster: &Roster<'a>) -> Option<&'a str> {
     let Inputs { desired, observed } = roster.inputs;
     let record = &observed.record;
+    if record.guests.is_empty() {
+        return None;
+    }
     let is_removed = |(name, id): &(&String, &MemberId)| {
         let is_kept = observed.volumes.get(*name).is_some_and(|volume| !volume.deleting);
         let is_welcome = desired.goal() == Some(Goal::Give)
             && (knows_of_removal(roster.inputs, name) || record.joining.contains(*name));
         !roster.lists(**id) && record.leaving != Some(**id) && is_kept && !is_welcome
     };
-    record
-        .members
-        .iter()
-        .find(is_removed)
-        .filter(|_| !record.guests.is_empty())
-        .map(|(name, _)| name.as_str())
+    record.members.iter().find(is_removed).map(|(name, _)| name.as_str())
 }
 
 /// Whether etcd has told a member of its removal. Guests that have lost their data do not know the member at all.

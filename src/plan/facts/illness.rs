@@ -178,8 +178,9 @@ pub fn is_examined(observed: &Observed, name: &str) -> bool {
 /// Why a member that does not serve has fallen silent, unless it has failed in another way since.
 pub(crate) fn cause_of_silence(observed: &Observed, name: &str) -> Option<Illness> {
     let pod = observed.pods.get(name).filter(|pod| !observed.serves(name) && !pod.has_fallen_silent())?;
-    let note =
-        own_note(pod).or(pod.silence.filter(|_| pod.disconnected_at.is_some() && pod.failure().is_none()));
+    let is_disconnected = pod.disconnected_at.is_some() && pod.failure().is_none();
+    let silence = if is_disconnected { pod.silence } else { None };
+    let note = own_note(pod).or(silence);
     observed.silences.get(name).copied().or(note.map(|note| note.cause))
 }
 

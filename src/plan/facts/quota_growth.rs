@@ -28,7 +28,7 @@ pub(crate) fn quota_to_record(inputs: Inputs) -> Option<u64> {
         let mut volumes = observed.record.members.keys().filter_map(|name| observed.volumes.get(name));
         volumes.all(|volume| volume.bytes().is_some_and(|bytes| bytes >= volume_for(*quota)))
     };
-    let before = observed.record.grown_quota.filter(|_| desired.grown_quota().is_some());
+    let before = if desired.grown_quota().is_some() { observed.record.grown_quota } else { None };
     next_quota(inputs).filter(fits).or(before)
 }
 

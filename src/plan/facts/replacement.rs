@@ -181,8 +181,10 @@ pub(crate) fn intent_to_record(roster: &Roster, name: &str, volume: &Volume) -> 
 /// The planned change of a voter that leaves because its data are discarded: a new member uses its volume, if that is known to work.
 pub(crate) fn wipe_of_discarded(roster: &Roster) -> Option<Intent> {
     let Inputs { desired, observed } = roster.inputs;
-    let member =
-        witnesses::discarded_voter_to_remove(roster).filter(|_| roster.voters.len() <= desired.replicas)?;
+    if roster.voters.len() > desired.replicas {
+        return None;
+    }
+    let member = witnesses::discarded_voter_to_remove(roster)?;
     let wipe = Intent::Wipe(member.id);
     let works = member.volume.is_some_and(|volume| is_usable(desired, volume))
         && (member.healthy || member.has_bad_data() || member.intent() == Some(wipe));

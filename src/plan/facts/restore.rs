@@ -17,7 +17,10 @@ pub(crate) fn requested_backup<'a>(desired: &'a Desired, observed: &Observed) ->
 
 /// The same, once the cluster should run.
 pub fn wanted<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
-    requested_backup(desired, observed).filter(|_| !desired.stops_members())
+    if desired.stops_members() {
+        return None;
+    }
+    requested_backup(desired, observed)
 }
 
 /// Name of the EtcdRestore that asks for the restore.

@@ -172,7 +172,10 @@ pub(crate) fn pending_removal(roster: &Roster) -> Option<Removal> {
     let (removal, is_next) = if leaves_first || roster.voters.len() > desired.replicas {
         (Removal::Next, true)
     } else {
-        let learner = roster.learners.first().filter(|_| adds_first(roster))?;
+        let learner = roster.learners.first()?;
+        if !adds_first(roster) {
+            return None;
+        }
         (Removal::AfterPromotion, roster.has_caught_up(learner))
     };
     Some(if is_next && roster.all_healthy() { removal } else { Removal::Planned })
@@ -215,7 +218,7 @@ pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<
         (stays, Some(member.id) == roster.leader)
     });
     let is_free = replaced.is_none() && repaired.is_empty();
-    let spread = keeping_the_spread(observed, &order, count).filter(|_| is_free);
+    let spread = if is_free { keeping_the_spread(observed, &order, count) } else { None };
     spread.unwrap_or_else(|| order.into_iter().take(count).collect())
 }
 

@@ -42,7 +42,10 @@ pub fn change(inputs: Inputs) -> Option<SlotChange> {
         return (is_done || desired.stops_members())
             .then(|| SlotChange::Release(RollOutSlot { since: None, ..held.clone() }));
     }
-    let limit = limit.filter(|_| lacks_slot(inputs))?;
+    let limit = limit?;
+    if !lacks_slot(inputs) {
+        return None;
+    }
     let former = outdated_pods(inputs).find_map(|(_, pod)| pod.settings.clone());
     let slot = RollOutSlot { since: Some(observed.now.to_string()), former };
     let is_revert = desired.slot.as_ref().is_some_and(|last| last.former == Some(settings::hash(desired)));

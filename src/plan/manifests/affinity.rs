@@ -208,7 +208,8 @@ fn even_spread_constraint(desired: &Desired, key: &str, action: &str) -> Topolog
 fn required_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadConstraint> {
     let placement = &desired.spec.placement;
     // The scheduler counts only the zones that this Pod may use.
-    let min_domains = placement.min_zones.filter(|_| pod.avoids.zones.is_empty() && !pod.has_own_nodes);
+    let may_use_all_zones = pod.avoids.zones.is_empty() && !pod.has_own_nodes;
+    let min_domains = if may_use_all_zones { placement.min_zones } else { None };
     (placement.zones == Zones::Required && !pod.is_placed)
         .then(|| TopologySpreadConstraint { min_domains, ..even_spread_constraint(desired, ZONE, HARD) })
 }

@@ -236,7 +236,9 @@ fn connection_config_map(Inputs { desired, observed }: Inputs, authority: Option
     }
     // Members go on serving while the Secret with their CA is missing or damaged, so their clients keep that CA.
     let published = || Some(only_certificates(found?.pointer("/data/ca.crt")?.as_str()?));
-    if let Some(authority) = authority.map(str::to_owned).or_else(published).filter(|_| desired.tls()) {
+    if desired.tls()
+        && let Some(authority) = authority.map(str::to_owned).or_else(published)
+    {
         data.insert("ca.crt".to_owned(), authority.into());
         if let Some(secret) = desired.client_secret() {
             data.insert("clientSecret".to_owned(), secret.into());

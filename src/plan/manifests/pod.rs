@@ -194,7 +194,7 @@ pub fn role_labels(desired: &Desired, member: &str, pod: &MemberPod, serves: boo
         json!({names::ROLE: serves.then_some(names::VOTER), names::IN_BUDGET: counts.then_some("true")});
     let mut metadata =
         json!({"name": member, "namespace": desired.namespace, "uid": pod.uid, "labels": labels});
-    if let Some(metadata) = metadata.as_object_mut().filter(|_| serves) {
+    if serves && let Some(metadata) = metadata.as_object_mut() {
         metadata.insert("resourceVersion".to_owned(), pod.resource_version.clone().into());
     }
     json!({"metadata": metadata})
@@ -343,7 +343,7 @@ fn etcd_arguments(desired: &Desired, member: &PodIdentity, memory: Option<u64>) 
     let (quota, extra) = (desired.quota_bytes, &desired.spec.extra_args);
     let log =
         log_limits(desired.version.minor, member.volume_bytes.map(|volume| (volume, quota)), memory, extra);
-    let progress = progress_interval(desired.version.minor, extra).filter(|_| !member.is_template);
+    let progress = if member.is_template { None } else { progress_interval(desired.version.minor, extra) };
     let tokens = desired.spec.auth.jwt.as_ref().map(|jwt| {
         format!(
             "--auth-token=jwt,priv-key={JWT_DIR}/jwt-token.pem,sign-method={},ttl={}",

@@ -13,7 +13,10 @@ const MIN_REQUEST_BYTES: u64 = 512 << 20;
 /// Requests disk for so many copies of a database, and a quarter more, unless the user has set an amount.
 pub(crate) fn request_disk(pod: &mut PodManifest, database_bytes: u64, copies: u64) {
     let bytes = (database_bytes / 4).saturating_mul(5 * copies);
-    let Some(container) = pod.spec.containers.first_mut().filter(|_| bytes >= MIN_REQUEST_BYTES) else {
+    if bytes < MIN_REQUEST_BYTES {
+        return;
+    }
+    let Some(container) = pod.spec.containers.first_mut() else {
         return;
     };
     let resources = container.resources.get_or_insert_default();

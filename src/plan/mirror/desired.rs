@@ -64,8 +64,11 @@ impl Desired {
     pub fn of(object: &EtcdMirror, installation: &Installation) -> Result<Self, InvalidSpec> {
         let mut spec = object.spec.clone();
         let source = object.status.as_ref().and_then(|status| status.source.clone());
-        let reverted_to =
-            source.filter(|_| is_reverted(object)).map(|source| std::mem::replace(&mut spec.active, source));
+        let reverted_to = if is_reverted(object) {
+            source.map(|source| std::mem::replace(&mut spec.active, source))
+        } else {
+            None
+        };
         let invalid = |field, message: String| InvalidSpec { field, message };
         let sites: [MirrorSite; 2] = spec.sites.clone().try_into().map_err(|sites: Vec<MirrorSite>| {
             invalid("sites", format!("there are {} sites. Use exactly two.", sites.len()))
@@ -140,8 +143,9 @@ pub(super) fn invalid_duration(spec: &EtcdMirrorSpec) -> Option<InvalidSpec> {
 /// done.
 fn finished_requests(object: &EtcdMirror) -> RequestsDone {
     let status = object.status.clone().unwrap_or_default();
-    let asked =
-        |annotation: &str| object.annotations().get(annotation).cloned().filter(|_| status.term.is_some());
+    let asked = |annotation: &str| {
+        if status.term.is_some() { object.annotations().get(annotation).cloned() } else { None }
+    };
     let done = status.requests_done.clone().unwrap_or_else(|| RequestsDone {
         verify: asked(names::VERIFY),
         resync: asked(names::RESYNC),

@@ -123,7 +123,9 @@ pub fn secret_copy(desired: &Desired, name: &str, fields: &Fields) -> Value {
         "type": "Opaque",
     });
     // The apiserver does not store an empty field.
-    if let Some(secret) = secret.as_object_mut().filter(|_| !data.is_empty()) {
+    if !data.is_empty()
+        && let Some(secret) = secret.as_object_mut()
+    {
         secret.insert("data".to_owned(), data.into());
     }
     sealed(secret)

@@ -149,8 +149,9 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     // The other declaration of a pair may have switched the sites, so only the agent knows which one is active.
     let is_known = desired.spec.agent.site.is_none() || agent.is_some_and(|agent| agent.term.is_some());
     let input = inputs.iter().find(|input| input.site.name == active && !input.service.is_empty());
-    if let Some(input) = input.filter(|_| is_known) {
-        let input = Some(input).filter(|_| !agent.is_some_and(|agent| agent.withdrawn));
+    if is_known && let Some(input) = input {
+        let is_withdrawn = agent.is_some_and(|agent| agent.withdrawn);
+        let input = if is_withdrawn { None } else { Some(input) };
         ensure_object(desired, observed, &mut plan, ObjectKind::ConfigMap, active_map(desired, input));
     }
     for site in &desired.sites {
@@ -210,7 +211,7 @@ pub fn active(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus)
     let reported = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok()?.active.clone());
     let known = |name: &String| desired.sites.iter().any(|site| site.name == *name);
     // Only an agent reports a term. Without a term, `before.source` is only a copy of the spec.
-    let once = before.source.clone().filter(|_| before.term.is_some());
+    let once = if before.term.is_some() { before.source.clone() } else { None };
     reported.or(once).filter(known).unwrap_or_else(|| desired.spec.active.clone())
 }
 
@@ -244,8 +245,12 @@ fn fences_roles(desired: &Desired) -> bool {
 /// The role of an EtcdCluster's client Secret, for a fence of roles. The other site of a pair is an EtcdCluster, too, and usually
 /// has the same name as this one.
 fn client_role(desired: &Desired, site: &MirrorSite) -> Option<String> {
-    let twin = desired.other(&site.name).cluster_ref.as_ref().filter(|_| desired.spec.agent.site.is_some());
-    let cluster = site.cluster_ref.as_ref().or(twin).filter(|_| fences_roles(desired))?;
+    if !fences_roles(desired) {
+        return None;
+    }
+    let twin =
+        if desired.spec.agent.site.is_some() { desired.other(&site.name).cluster_ref.as_ref() } else { None };
+    let cluster = site.cluster_ref.as_ref().or(twin)?;
     Some(names::client_certificate(&cluster.name))
 }
 
@@ -267,10 +272,9 @@ fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Resu
                 service: external.endpoints.clone(),
                 authority: tls.and_then(|(_, fields)| fields.text("ca.crt")),
                 // A fence of roles lets the agent's own user write, so applications must not use it.
-                secret: external
-                    .client_secret
-                    .clone()
-                    .or_else(|| tls.filter(|_| !fences_roles(desired)).map(|(name, _)| name.to_owned())),
+                secret: external.client_secret.clone().or_else(|| {
+                    if fences_roles(desired) { None } else { tls.map(|(name, _)| name.to_owned()) }
+                }),
             })
         }
         (None, Some(_)) => of_cluster(desired, site, bootstrapped_cluster(desired, observed, site)?),
@@ -446,7 +450,8 @@ fn credential_mounts(use_: &str, site: &str, tls: Named, auth: Named) -> (Creden
     let auth_mount = auth.map(|(secret, _)| mount("auth", secret));
     let file =
         |mount: &Option<Mount>, name: &str| mount.as_ref().map(|mount| format!("{}/{name}", mount.folder));
-    let pair = tls_mount.clone().filter(|_| tls.is_some_and(|(_, fields)| fields.has("tls.crt")));
+    let has_certificate = tls.is_some_and(|(_, fields)| fields.has("tls.crt"));
+    let pair = if has_certificate { tls_mount.clone() } else { None };
     let credentials = CredentialFiles {
         authority_file: file(&tls_mount, "ca.crt"),
         certificate_file: file(&pair, "tls.crt"),

@@ -22,7 +22,10 @@ pub fn git_has(object: &EtcdMirror) -> Option<&str> {
     let value = object.annotations().get(GIT_HAS)?;
     let committed =
         object.status.as_ref().and_then(|status| status.requests_done.as_ref()?.committed.as_ref());
-    value.split(' ').next().filter(|_| committed != Some(value))
+    if committed == Some(value) {
+        return None;
+    }
+    value.split(' ').next()
 }
 
 /// The annotation's value, if Git has the site that the command has chosen.
@@ -34,7 +37,7 @@ pub fn committed_override(object: &EtcdMirror) -> Option<String> {
     let is_in_file =
         file.is_some_and(|file| file.pointer("/spec/active").is_some_and(|active| active != old));
     let has_new = is_in_file || (object.spec.active != old && is_written_by_others(object));
-    object.annotations().get(GIT_HAS).filter(|_| has_new).cloned()
+    if has_new { object.annotations().get(GIT_HAS).cloned() } else { None }
 }
 
 /// Whether `spec.active` is only Git's old value again, after the sites were switched.

@@ -342,9 +342,12 @@ impl StatusInputs<'_> {
         } else {
             ""
         };
-        let message = match self.failover().filter(|_| problem.reason != ProblemReason::FailoverRefused) {
-            Some(failover) => format!("{}. {first}{failover}", problem.message.trim_end_matches('.')),
-            None => problem.message.clone(),
+        let message = if problem.reason != ProblemReason::FailoverRefused
+            && let Some(failover) = self.failover()
+        {
+            format!("{}. {first}{failover}", problem.message.trim_end_matches('.'))
+        } else {
+            problem.message.clone()
         };
         Some((problem.reason.may_pass(), api_reason(problem.reason), message))
     }
@@ -365,7 +368,8 @@ impl StatusInputs<'_> {
     /// The reason why the agent does not copy.
     fn standing(&self) -> Option<(Reason, String)> {
         let finding = self.plan.findings.first().map(reason_and_message);
-        let problem = || self.problem().filter(|_| !self.copies()).map(|(_, reason, text)| (reason, text));
+        let problem =
+            || if self.copies() { None } else { self.problem().map(|(_, reason, text)| (reason, text)) };
         finding.or_else(problem).or_else(|| self.silent())
     }
 
@@ -525,9 +529,11 @@ fn initial_sync(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Option<Stat
                 agent.phase,
                 AgentPhase::InitialSync | AgentPhase::Streaming | AgentPhase::Resyncing
             );
-            previous_condition(before, INITIAL_SYNC_COMPLETE).filter(|_| !reads).or_else(|| {
+            if !reads && let Some(previous) = previous_condition(before, INITIAL_SYNC_COMPLETE) {
+                Some(previous)
+            } else {
                 Some(new_statement(INITIAL_SYNC_COMPLETE, false, Reason::InitialSync, message.to_owned()))
-            })
+            }
         }
         None => previous_condition(before, INITIAL_SYNC_COMPLETE),
     }

@@ -130,7 +130,9 @@ impl Comparisons {
     /// Drops the last result and the running round, so that a new one begins. A member that computes its hash is still waited for.
     pub fn begin_again(&mut self, reads_keys: bool) {
         (self.last, self.round, self.rounds) = (None, None, 0);
-        self.asked.take_if(|_| reads_keys);
+        if reads_keys {
+            self.asked = None;
+        }
     }
 
     /// Gives the running round a newer revision. No member must have been asked for its hash yet.
@@ -180,7 +182,10 @@ impl Comparisons {
         if (&self.about.0, self.about.1) != (&voters.starts, voters.urgent) {
             (self.about, self.rounds) = ((voters.starts.clone(), voters.urgent), 0);
         }
-        let place = voters.at.filter(|_| self.asked.is_none())?;
+        if self.asked.is_some() {
+            return None;
+        }
+        let place = voters.at?;
         if self.round.is_none() && !self.is_due(voters, now) {
             return None;
         }
@@ -357,7 +362,7 @@ mod tests {
 
     #[test]
     fn what_comes_to_nothing_is_tried_again_later_each_time() {
-        let refused = |id| EQUAL.filter(|_| id != 3);
+        let refused = |id| if id == 3 { None } else { EQUAL };
         let rounds = |asked: &[(i64, u64)]| -> Vec<i64> {
             asked.iter().filter(|(_, id)| *id == 3).map(|(second, _)| *second).collect()
         };

@@ -163,13 +163,15 @@ impl MemberPod {
 
     /// What the Pod waits for, while a node may still come or a pull succeed.
     pub fn awaited(&self) -> Option<String> {
+        if !self.may_wait {
+            return None;
+        }
         let node = self
             .unschedulable
             .as_ref()
             .map(|why| format!("finds no node yet: {}", why.trim_end_matches('.')));
         let image = self.lacks_image().filter(|why| may_be_pulled(why));
         node.or(image.map(|why| format!("waits for its image: {}", why.trim_end_matches('.'))))
-            .filter(|_| self.may_wait)
     }
 
     /// Whether the Pod finds no node, and some node lacks the resources that it requests (the scheduler's `NodeResourcesFit`).
@@ -204,7 +206,10 @@ impl MemberPod {
     /// How etcd or the guard last ended, if the kubelet has not reported the container ready since. A member that was
     /// healthy again before its kubelet stopped reporting is not down because of an earlier end.
     pub fn standing_exit(&self) -> Option<&GuardReport> {
-        self.last_exit.as_ref().filter(|_| !self.ready && !self.last_called_ready)
+        if self.ready || self.last_called_ready {
+            return None;
+        }
+        self.last_exit.as_ref()
     }
 
     /// Why etcd last ended, if it ended by itself and is not ready again.

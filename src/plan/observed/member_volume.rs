@@ -203,7 +203,10 @@ fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
 
 /// The size of a volume in bytes. Some file systems grow only when the next Pod starts; such a volume counts as grown.
 fn capacity_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
-    let status = claim.status.as_ref().filter(|_| resize_pending(claim).is_none())?;
+    if resize_pending(claim).is_some() {
+        return None;
+    }
+    let status = claim.status.as_ref()?;
     parse_bytes(&status.capacity.as_ref()?.get("storage")?.0).ok()
 }
 

@@ -131,7 +131,7 @@ impl MemberPod {
             may_wait: may_wait(waits_since(pod), now),
             disrupted: !is_evicted
                 && condition("DisruptionTarget").is_some_and(|condition| condition.status == "True"),
-            evicted: status.message.clone().filter(|_| is_evicted),
+            evicted: if is_evicted { status.message.clone() } else { None },
             waiting: waiting_reason(&status.init_container_statuses.clone().unwrap_or_default())
                 .or_else(|| waiting_reason(&containers)),
             stuck: is_stuck.then(|| describe_stuck_container(&pod.name_any())),
@@ -243,7 +243,10 @@ fn restored_from(container: &ContainerStatus) -> Option<RestoredFrom> {
 
 fn unrecorded_resources(pod: &Pod) -> Option<ResourceRequirements> {
     let before: i64 = pod.annotations().get(names::RESIZE_AFTER)?.parse().ok()?;
-    let etcd = etcd_of(pod).filter(|_| pod.metadata.generation > Some(before))?;
+    if pod.metadata.generation <= Some(before) {
+        return None;
+    }
+    let etcd = etcd_of(pod)?;
     Some(etcd.resources.clone().unwrap_or_default())
 }
 
@@ -273,9 +276,12 @@ fn lacks_guard(pod: &Pod, container: &ContainerStatus) -> bool {
         .filter(|volume| volume.name == IMAGE_VOLUME);
     let image =
         volumes.filter_map(|volume| Some((&volume.name, volume.image.as_ref()?.reference.as_deref()?)));
-    let Some((volume, image)) = image.into_iter().next().filter(|_| !is_running(container)) else {
+    let Some((volume, image)) = image.into_iter().next() else {
         return false;
     };
+    if is_running(container) {
+        return false;
+    }
     let mounts = etcd_of(pod).into_iter().flat_map(|etcd| etcd.volume_mounts.iter().flatten());
     let folder =
         mounts.into_iter().find(|mount| mount.name == *volume).map(|mount| mount.mount_path.as_str());

@@ -168,8 +168,8 @@ impl Record {
 
     /// Whether the cluster restarts from a backup, in the place of data that a user has given up.
     pub fn gives_data_up(&self) -> bool {
-        let begins = self.bootstrap.as_ref().filter(|_| self.cluster_id.is_none());
-        begins.is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS)
+        self.cluster_id.is_none()
+            && self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS)
     }
 
     /// Number of recorded voters; before the cluster is recorded, the number of first members.

@@ -213,7 +213,9 @@ fn target_cluster<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&
             "spec.startFrom of {name} asks for another restore. Finish that one, or remove it"
         ));
     }
-    if let Some(status) = cluster.status.as_ref().filter(|_| restore.spec.from.survivor.is_some()) {
+    if restore.spec.from.survivor.is_some()
+        && let Some(status) = cluster.status.as_ref()
+    {
         if claims_quorum(status) {
             return Err(format!("{name} has quorum, so it needs no recovery and keeps its data"));
         }
@@ -285,7 +287,7 @@ fn requested_state(spec: &EtcdRestoreSpec, observed: &Observed) -> Result<StartF
         (from.store.as_ref().ok_or("spec.from names no backup")?, None)
     };
     Ok(StartFrom {
-        cluster: from.cluster.clone().or_else(|| cluster.filter(|_| file.is_none()).cloned()),
+        cluster: from.cluster.clone().or_else(|| if file.is_none() { cluster.cloned() } else { None }),
         cluster_id: from.cluster_id.clone(),
         file,
         revision: from.revision,

@@ -86,8 +86,9 @@ pub fn plan_beside(desired: &Desired, observed: &Observed, problems: Vec<Finding
             break;
         }
     }
-    if let Some(until) =
-        cluster.defers(Work::Objects).filter(|_| cluster.mode == Mode::Paused && changes_objects(&cluster))
+    if let Some(until) = cluster.defers(Work::Objects)
+        && cluster.mode == Mode::Paused
+        && changes_objects(&cluster)
     {
         draft.report(Finding::waiting(Reason::RollOutPending, ObjectsWait { until }));
     }

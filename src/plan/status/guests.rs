@@ -30,10 +30,11 @@ pub(crate) fn add_guest_answers(summary: &Summary, status: &mut HandoverStatus) 
     let roster = &summary.cluster.roster;
     let is_named = summary.inputs.desired.goal() == Some(Goal::Take)
         && summary.handover_stage().is_some_and(|stage| stage.reason == Reason::WaitingForGuest);
-    status.stop = roster
-        .as_ref()
-        .filter(|_| is_named)
-        .and_then(|roster| Some(roster.guests.last()?.listed.id.to_string()));
+    status.stop = if is_named {
+        roster.as_ref().and_then(|roster| Some(roster.guests.last()?.listed.id.to_string()))
+    } else {
+        None
+    };
     for row in &mut status.guests {
         let guest = roster
             .iter()

@@ -35,10 +35,15 @@ pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) 
         Some(answer) if answer.leader == Some(answer.member_id) => "leader",
         Some(_) => "follower",
     };
-    let illness = illness::illness_of(observed, name).filter(|_| summary.stopped.is_none());
-    let probation = summary
-        .first_of(&[Reason::MemberIll])
-        .filter(|_| illness::avoided_member(summary.inputs) == Some(name));
+    let illness = if summary.stopped.is_none() { illness::illness_of(observed, name) } else { None };
+    let probation = if let Some(ill) = summary.first_of(&[Reason::MemberIll])
+        && illness::avoided_member(summary.inputs) == Some(name)
+    {
+        Some(ill)
+    } else {
+        None
+    };
+    let reported = if healthy && illness.is_none() { probation } else { finding.or(probation) };
     let mark = observed.record.high_water.get(name);
     let since = observed.record.unhealthy_since.get(name).unwrap_or(&observed.now);
     let health = match finding {
@@ -67,10 +72,7 @@ pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) 
         unhealthy_since: (!healthy && observed.record.cluster_id.is_some() && summary.stopped.is_none())
             .then(|| since.to_string()),
         illness: illness.map(|illness| illness.to_string()),
-        message: finding
-            .filter(|_| !healthy || illness.is_some())
-            .or(probation)
-            .map(|finding| finding.message.clone()),
+        message: reported.map(|finding| finding.message.clone()),
         node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
         version: member_version(observed, name, ran),
         db_size: answer.map(|answer| answer.db_size_bytes),

@@ -105,7 +105,10 @@ pub fn before_record(stored: &EtcdClusterStatus, observed: &Observed, now: Times
     let mut status = stored.clone();
     let serves = observed.survey.keys().any(|name| observed.serves(name));
     let is_ready = |condition: &&mut Condition| condition.type_ == READY && condition.status == "True";
-    let Some(ready) = status.conditions.iter_mut().find(is_ready).filter(|_| !serves) else { return status };
+    if serves {
+        return status;
+    }
+    let Some(ready) = status.conditions.iter_mut().find(is_ready) else { return status };
     let statement =
         statement_of(READY, false, Reason::MemberDown, "No member can read with quorum.".to_owned());
     *ready = statement.condition(ready.observed_generation, Time(now));
@@ -143,7 +146,9 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
         status.members.clear();
         status.restore.clone_from(&desired.restore);
     }
-    if let Some(id) = status.cluster_id.as_ref().filter(|_| before.cluster_id.is_none()) {
+    if before.cluster_id.is_none()
+        && let Some(id) = status.cluster_id.as_ref()
+    {
         // What was seen of other data does not hold for these.
         status.auth = None;
         status.fenced_by.clear();
@@ -160,7 +165,7 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
                 MemberStatus {
                     name: name.clone(),
                     // A member that was replaced on its volume has other data.
-                    version: known.version.clone().filter(|_| known.member_id == member_id),
+                    version: if known.member_id == member_id { known.version.clone() } else { None },
                     member_id,
                     joining: record.joining.contains(name),
                     unverified: record.unverified.contains(id),

@@ -84,7 +84,7 @@ impl<'a> Summary<'a> {
     /// The same, once no member runs and none should.
     pub(super) fn at_rest(&self) -> Option<&Finding> {
         let Inputs { desired, observed } = self.inputs;
-        self.stopped.as_ref().filter(|_| desired.stops_members() && observed.pods.is_empty())
+        if desired.stops_members() && observed.pods.is_empty() { self.stopped.as_ref() } else { None }
     }
 
     /// Reports that the only member is being restarted or defragmented, while nothing is known to be wrong with it.
@@ -125,7 +125,10 @@ impl<'a> Summary<'a> {
 
     /// Set while quorum is counted over members and guests.
     pub(super) fn beside_guests(&self) -> Option<BesideGuests<'a>> {
-        let stage = self.handover_stage().filter(|_| self.cluster.permits(Work::Handover))?;
+        if !self.cluster.permits(Work::Handover) {
+            return None;
+        }
+        let stage = self.handover_stage()?;
         let (healthy, voters) =
             self.cluster.roster.as_ref().map_or((0, 0), |roster| (roster.healthy(), roster.size()));
         let count = match voters {

@@ -90,7 +90,10 @@ const DRAIN_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
 /// Whether a leaving voter may still have clients. It is stopped for that, as for a restart; when it takes no new connection, it has
 /// told them to reconnect.
 fn still_has_clients(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
-    let Some(pod) = member.pod.filter(|_| member.answer.is_some()) else { return false };
+    let Some(pod) = member.pod else { return false };
+    if member.answer.is_none() {
+        return false;
+    }
     // With its Pod it would lose its volume, and could not come back if another voter failed just then.
     let is_needed = safety::check_disruption(roster, Disruption::Absence(member)).is_err();
     if is_needed || !pod.deleting && member.volume.is_none_or(|volume| volume.deleting) {

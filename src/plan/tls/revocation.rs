@@ -167,10 +167,10 @@ impl Ledger {
         let revoked = self.0.values().filter(|issued| issued.revoked.is_some() && issued.holder.name == own);
         let taken: BTreeSet<&String> = revoked.filter_map(|issued| issued.login.as_ref()).collect();
         let is_free = |name: &String| !taken.contains(&digest(name));
-        (2..taken.len() + 3)
-            .map(|number| format!("{own}/{number}"))
-            .find(is_free)
-            .filter(|_| !is_free(&user.etcd_name()))
+        if is_free(&user.etcd_name()) {
+            return None;
+        }
+        (2..taken.len() + 3).map(|number| format!("{own}/{number}")).find(is_free)
     }
 
     /// The serial numbers of the revoked certificates, and since when they are.

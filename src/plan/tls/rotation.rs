@@ -91,7 +91,7 @@ pub fn due(desired: &Desired, credentials: &Credentials, members: &[String]) -> 
                 }
             };
             // An authority that may not sign another one cannot sign its successor.
-            why.filter(|_| authority.may_cross).map(|why| RotationStep::Rotate { why, request })
+            if authority.may_cross { why.map(|why| RotationStep::Rotate { why, request }) } else { None }
         }
         RotationStage::Overlap(since) => {
             (now >= since + before && every_member(|seen| seen.current)).then_some(RotationStep::Retire)

@@ -99,7 +99,10 @@ pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertifi
 
 /// etcd's HTTP gateway passes requests on with the server certificate. One without a login runs as the user of that common name.
 pub fn describe_gateway_bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
-    let secret = &desired.secrets().filter(|_| desired.spec.auth.enabled)?.server;
+    if !desired.spec.auth.enabled {
+        return None;
+    }
+    let secret = &desired.secrets()?.server;
     let name = common_name(&text_field(server?, "tls.crt").ok()?)?;
     (name == "root" || name == names::client_certificate(&desired.name) || name.contains('/')).then(|| {
         format!(

@@ -57,7 +57,7 @@ pub fn changes_to_update(
         fences,
     ));
     let mut roles = store.roles_of.get(name).cloned();
-    if let Some(credential) = wanted.credential.clone().filter(|_| !has_user) {
+    if !has_user && let Some(credential) = wanted.credential.clone() {
         changes.push(AuthChange::AddUser(own(), credential));
         roles = Some(Vec::new());
     }

@@ -198,7 +198,8 @@ fn allowed_prefixes<'a>(
     consent: &'a NamespaceAccess,
     permission: &Permission,
 ) -> impl Iterator<Item = &'a String> {
-    let readable = consent.read_only_prefixes.iter().filter(|_| permission.access == Access::Read);
+    let readable: &[String] =
+        if permission.access == Access::Read { &consent.read_only_prefixes } else { &[] };
     consent.prefixes.iter().chain(readable)
 }
 

@@ -180,9 +180,11 @@ pub fn status(
         InSecret::OfFormerCa | InSecret::Untouched | InSecret::Failed(_) => {}
     }
     let is_renewed = status.certificate_expires != had_expiry;
-    let doubt = circumstances
-        .unaccepted(user, is_true(&status.conditions, READY) && !is_renewed)
-        .filter(|_| matches!(secret, InSecret::Written(Some(_))));
+    let doubt = if matches!(secret, InSecret::Written(Some(_))) {
+        circumstances.unaccepted(user, is_true(&status.conditions, READY) && !is_renewed)
+    } else {
+        None
+    };
     match etcd {
         InEtcd::Present { cluster_id, .. } => status.cluster_id = Some(cluster_id.clone()),
         InEtcd::Absent | InEtcd::Taken => status.cluster_id = None,
@@ -201,10 +203,14 @@ pub fn status(
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
     let ((mut reason, mut type_), mut message) = reason_and_message(user, refusal, etcd, secret);
-    if let Some(doubt) = doubt.filter(|_| type_ == READY) {
+    if type_ == READY
+        && let Some(doubt) = doubt
+    {
         ((reason, message), type_) = (doubt, RECONCILING);
     }
-    if let Some(why) = circumstances.unmeasured.filter(|_| reason == Reason::Healthy) {
+    if reason == Reason::Healthy
+        && let Some(why) = circumstances.unmeasured
+    {
         reason = Reason::NotEnforced;
         message = format!(
             "{message} The budget of its namespace is not enforced, because the keys cannot be measured: {why}. If that lasts, the cluster's owner should run kubectl quorate doctor."

@@ -244,5 +244,5 @@ pub fn restrict_over_budget(
 fn cleans_up_until(user: &EtcdUser, now: Timestamp) -> Option<Timestamp> {
     let since: Timestamp = user.annotations().get(names::CLEAN_UP)?.trim().parse().ok()?;
     let age = now.duration_since(since);
-    since.checked_add(CLEAN_UP).ok().filter(|_| -CLEAN_UP / 2 < age && age < CLEAN_UP)
+    if -CLEAN_UP / 2 < age && age < CLEAN_UP { since.checked_add(CLEAN_UP).ok() } else { None }
 }

@@ -55,9 +55,11 @@ impl Release {
         };
         // A restore in place keeps its minor version until it has ended, because the former data may still be taken back.
         let restores = !is_same && Record::of(status).gives_data_up();
-        let before = chosen
-            .filter(|_| (restores || status.is_some_and(has_run)) && !is_same)
-            .and_then(recorded_choice);
+        let before = if (restores || status.is_some_and(has_run)) && !is_same {
+            chosen.and_then(recorded_choice)
+        } else {
+            None
+        };
         Ok(match before.filter(|before| asked.version.minor != before.version.minor) {
             Some(before) if restores => Self { now: before, next: None, downgrade },
             Some(before) if asked.version.minor < before.version.minor => {

@@ -31,8 +31,9 @@ impl Release {
     pub fn status(&self, observed: &Observed) -> VersionStatus {
         // What etcd does counts, also if another client has asked for it, or an earlier status was lost.
         // etcd 3.5 does not tell; if only such members answer, the downgrade is over.
-        let going_on = going_down(observed)
-            .unwrap_or_else(|| self.downgrade.filter(|_| running_versions(observed).next().is_none()));
+        let going_on = going_down(observed).unwrap_or_else(|| {
+            if running_versions(observed).next().is_none() { self.downgrade } else { None }
+        });
         let (now, downgrade) = match &self.next {
             Some(next) if can_open(observed, next.version.minor) => (next.clone(), going_on),
             Some(next) => (self.now.clone(), Some(next.version.minor)),
@@ -86,8 +87,8 @@ pub fn of_joiner(inputs: Inputs) -> Option<Desired> {
 /// The versions that the members run, with the formats of their data, and the members' names. Until the cluster is on record, all
 /// answers count.
 fn running_versions(observed: &Observed) -> impl Iterator<Item = (Version, Option<Minor>, &String)> {
-    let first = observed.survey.iter().filter(|_| observed.record.cluster_id.is_none());
-    let first = first.filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
+    let survey = if observed.record.cluster_id.is_none() { Some(&observed.survey) } else { None };
+    let first = survey.into_iter().flatten().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
     let answers = observed.known_answers().chain(first);
     answers.filter_map(|(name, answer)| Some((answer.version.parse().ok()?, answer.format, name)))
 }

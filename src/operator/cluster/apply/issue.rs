@@ -286,7 +286,10 @@ fn subject_names(desired: &Desired, member: &str, peer: bool) -> Result<Vec<SanT
         subjects.push(SanType::IpAddress(std::net::Ipv4Addr::LOCALHOST.into()));
         subjects.push(SanType::IpAddress(std::net::Ipv6Addr::LOCALHOST.into()));
     }
-    for name in dns.into_iter().chain(desired.further_names().into_iter().filter(|_| !peer)) {
+    if !peer {
+        dns.extend(desired.further_names());
+    }
+    for name in dns {
         subjects.push(match name.parse() {
             Ok(address) => SanType::IpAddress(address),
             Err(_) => SanType::DnsName(name.try_into()?),

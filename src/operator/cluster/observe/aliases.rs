@@ -57,7 +57,9 @@ pub(super) async fn observe_aliases(
                     add_child(desired, observed, ObjectKind::Service, address);
                 }
                 let mut state = AliasState::of(service.as_ref(), &others);
-                if let Some(service) = service.filter(|_| desired.spec.handover.is_none()) {
+                if desired.spec.handover.is_none()
+                    && let Some(service) = service
+                {
                     // A Role of an earlier release lacks this permission, which the alias itself does not need.
                     let found = match list("StatefulSets", &sets, &all).await {
                         Err(error) if error.is_forbidden() => Vec::new(),

@@ -108,8 +108,8 @@ async fn own_certificates(
         });
     // A Secret that was restored from a copy may have lost its labels. Its certificates then prove that it belongs to
     // this cluster.
-    let unusable_holder =
-        stored.as_ref().filter(|_| !matches!(found.authority, SecretState::Usable(_))).map(whose);
+    let is_usable = matches!(found.authority, SecretState::Usable(_));
+    let unusable_holder = if is_usable { None } else { stored.as_ref().map(whose) };
     if let Some(holder @ (Holder::Earlier | Holder::Other(_))) = unusable_holder {
         found.taken.insert(names::authority(&desired.name), holder);
     }
@@ -332,8 +332,10 @@ async fn ask_for_auth_state(
     credentials: &Credentials,
     addresses: &BTreeMap<String, Address>,
 ) -> Option<Auth> {
-    let identity =
-        credentials.operator.as_ref().filter(|_| status.is_none_or(|status| status.handover.is_none()))?;
+    if status.is_some_and(|status| status.handover.is_some()) {
+        return None;
+    }
+    let identity = credentials.operator.as_ref()?;
     let seen = status.and_then(|status| status.auth.as_deref()).and_then(Auth::of);
     let wanted = desired.spec.auth.enabled;
     let never_used = !wanted && seen.is_none_or(|seen| seen == Auth::Off);

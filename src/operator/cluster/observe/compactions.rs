@@ -120,7 +120,7 @@ impl Compactions {
             let are_equal = found.hashes.len() == voters.len() && compare(&found.hashes) == Comparison::Equal;
             // The revision did not exist at that time, so it was hashed later.
             let before = revisions.iter().rfind(|(_, revision)| *revision < found.revision);
-            let covered = before.filter(|_| are_equal).map(|(at, _)| *at);
+            let covered = if are_equal { before.map(|(at, _)| *at) } else { None };
             if covered.is_some()
                 && lists_equal_at.is_none()
                 && counters.await.copied_since(&verified).is_empty()

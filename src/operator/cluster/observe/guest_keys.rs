@@ -108,7 +108,8 @@ pub(super) async fn compare_guest_keys(context: &Context, desired: &Desired, obs
     let lasting = state.failures.as_ref().filter(|failures| failures.count >= FAILURES_BEFORE_REPORT);
     observed.examination.guest_keys_error = lasting.map(|failures| failures.why.clone());
     // An earlier result does not count while the comparison keeps failing (W-5).
-    observed.guests.keys = state.result.as_ref().filter(|_| lasting.is_none()).map(|(keys, _)| keys.clone());
+    observed.guests.keys =
+        if lasting.is_none() { state.result.as_ref().map(|(keys, _)| keys.clone()) } else { None };
     context.memory.keep(&desired.uid, state);
 }
 

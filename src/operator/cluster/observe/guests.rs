@@ -69,8 +69,8 @@ pub(super) async fn observe_guests(
         .known_answers()
         .find(|(_, answer)| answer.quorum.is_some() && answer.leader == Some(answer.member_id));
     let leader = leader.and_then(|(name, _)| observed.addresses.get(name).cloned());
-    if let Some(leader) =
-        leader.filter(|_| observed.record.guests.keys().any(|id| observed.guest_answer(*id).is_none()))
+    if let Some(leader) = leader
+        && observed.record.guests.keys().any(|id| observed.guest_answer(*id).is_none())
     {
         observed.guests.heard = context.etcd.heard(leader, listening_time(desired)).await.ok();
     }
@@ -164,7 +164,9 @@ async fn ask_through_endpoints(
     guests.entry = Some(entry);
     let peer =
         listed.iter().flatten().flat_map(|member| &member.peer_urls).find(|url| url.starts_with("https://"));
-    if let Some(url) = peer.filter(|_| observed.record.cluster_id.is_none() && !handover.auto_tls)
+    if observed.record.cluster_id.is_none()
+        && !handover.auto_tls
+        && let Some(url) = peer
         && let Some(peer) = observed.guests.access.address(url)
     {
         observed.guests.distrust = probe_peer_trust(context, desired, observed, &peer).await?;

@@ -155,7 +155,9 @@ impl HashRounds {
         }
         if is_new || differs && is_settled {
             self.begin_again();
-            self.result.take_if(|_| !differs || is_settled);
+            if !differs || is_settled {
+                self.result = None;
+            }
         }
         self.occasions = occasions;
     }
@@ -350,7 +352,9 @@ impl HashRounds {
     }
 
     fn end(&mut self, result: Compared) {
-        self.early.take_if(|_| !self.comparisons.is_requested());
+        if !self.comparisons.is_requested() {
+            self.early = None;
+        }
         (self.progress, self.unconfirmed) = (Progress::default(), None);
         if !result.differs() {
             self.verified.clone_from(&self.begun);
@@ -411,7 +415,7 @@ impl HashRounds {
         observed.examination.early_comparison = self.early;
         observed.comparison_error.clone_from(&self.error);
         observed.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
-        let reader = self.comparisons.reader().filter(|_| !self.reads_keys);
+        let reader = if self.reads_keys { None } else { self.comparisons.reader() };
         if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
             exempt_busy_member(
                 observed,
@@ -498,7 +502,7 @@ fn recorded_voters(desired: &Desired, observed: &Observed) -> Voters {
     let can_be_asked = serving.len() == ids.len()
         && ids.len() + participating_learners(observed).len() > 1
         && record.defragmentation.is_none();
-    let revision = serving.iter().map(|answer| answer.revision).min().filter(|_| can_be_asked);
+    let revision = if can_be_asked { serving.iter().map(|answer| answer.revision).min() } else { None };
     let leader = serving.iter().find_map(|answer| answer.leader);
     // A user may end a tie by writing the keys again.
     let waits = complaining_members(observed).next().is_some() || record.is_tie();

@@ -42,7 +42,10 @@ pub(super) async fn find_unheard_members(
     let leads = |(name, answer): &(&String, &Answer)| {
         answer.quorum.is_some() && answer.leader == Some(answer.member_id) && is_in_service(name)
     };
-    let leader = observed.known_answers().find(leads).filter(|_| !silent.is_empty());
+    if silent.is_empty() {
+        return Default::default();
+    }
+    let leader = observed.known_answers().find(leads);
     let Some((address, leader)) =
         leader.and_then(|(name, answer)| Some((observed.addresses.get(name)?, answer.member_id)))
     else {
@@ -50,7 +53,10 @@ pub(super) async fn find_unheard_members(
     };
     let within = listening_time(desired);
     let cause = async |name: &String| {
-        let address = observed.addresses.get(name).filter(|_| is_examined(observed, name))?;
+        let address = observed.addresses.get(name)?;
+        if !is_examined(observed, name) {
+            return None;
+        }
         match tokio::time::timeout(within + METRICS_DEADLINE, context.etcd.heard(address.clone(), within))
             .await
         {

@@ -81,13 +81,15 @@ impl fmt::Display for Disputed<'_> {
             "The members' {subject} differ: {discarded} must be rebuilt from {}, {by}.",
             right.join(", ")
         )?;
-        match right.first().filter(|_| self.needs_consent()) {
-            Some(name) => write!(
+        if let Some(name) = right.first()
+            && self.needs_consent()
+        {
+            write!(
                 formatter,
                 " spec.repair.mode is Manual, so start that with `kubectl quorate resolve {cluster} --keep {name}`."
-            ),
-            None => Ok(()),
+            )?;
         }
+        Ok(())
     }
 }
 

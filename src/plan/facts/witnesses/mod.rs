@@ -44,8 +44,11 @@ pub(crate) fn update_record(roster: &Roster, removal: Option<Removal>, new: &mut
     new.unverified
         .extend(roster.voters.iter().filter(|voter| will_copy(roster, voter)).map(|voter| voter.id));
     new.unverified.extend(joined.iter().chain(&observed.copied));
-    new.removal_check =
-        removal::next_removal_check(roster, removal).filter(|_| joined.is_empty() && new.dispute.is_none());
+    new.removal_check = if joined.is_empty() && new.dispute.is_none() {
+        removal::next_removal_check(roster, removal)
+    } else {
+        None
+    };
 }
 
 /// Whether a voter lacks so many entries that it may get the leader's database. Half of etcd's limit allows for the writes after the

@@ -126,7 +126,10 @@ fn storage_class(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
 fn quota_that_waits(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     let Inputs { desired, observed } = inputs;
     let own = parse_bytes(&desired.spec.quota_backend).ok()?;
-    let (name, bytes) = smallest_volume(inputs).filter(|_| desired.quota_bytes < own)?;
+    if desired.quota_bytes >= own {
+        return None;
+    }
+    let (name, bytes) = smallest_volume(inputs)?;
     let volume = observed.volumes.get(name)?;
     let class = volume.storage_class.as_deref().unwrap_or_default();
     let size = &desired.spec.storage.size;

@@ -27,12 +27,15 @@ pub(crate) fn pod_problem<'a>(
     if pod.ready || pod.deleting || illness::cause_of_silence(observed, name).is_some() {
         return None;
     }
-    if let Some(report) = pod.refusal().filter(|_| pod.failure() != Some(Failure::DiskFull)) {
+    if let Some(report) = pod.refusal()
+        && pod.failure() != Some(Failure::DiskFull)
+    {
         return Some(MemberProblem::GuardRefused { name, report });
     }
     // Also while the container runs again for a moment.
-    if let Some(report) =
-        pod.standing_exit().filter(|_| pod.ended_recently && pod.failure() == Some(Failure::DiskFull))
+    if let Some(report) = pod.standing_exit()
+        && pod.ended_recently
+        && pod.failure() == Some(Failure::DiskFull)
     {
         return Some(MemberProblem::DiskFull { name, report });
     }
@@ -79,7 +82,9 @@ pub(crate) fn pod_problem<'a>(
     if first_start && pod.last_exit.is_none() && !is_late {
         return None; // It is starting for the first time, so nothing is wrong yet.
     }
-    if let Some(report) = pod.standing_exit().filter(|_| pod.failure() == Some(Failure::BadFlags)) {
+    if let Some(report) = pod.standing_exit()
+        && pod.failure() == Some(Failure::BadFlags)
+    {
         return Some(MemberProblem::Exited { name, report, exit: Exit::BadFlags });
     }
     silent_member_problem(observed, name, pod, repairs_wait)

@@ -126,7 +126,7 @@ fn plan_to_begin(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
         return None;
     }
     let restarts = needs_restart(roster, next);
-    let restart_pod_uid = next.pod.filter(|_| restarts).map(|pod| pod.uid.clone());
+    let restart_pod_uid = if restarts { next.pod.map(|pod| pod.uid.clone()) } else { None };
     let record =
         DefragmentationStatus { member: next.name.clone(), since: observed.now.to_string(), restart_pod_uid };
     let mut plan = Plan {

@@ -15,7 +15,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
     // Without quorum no choice could be carried out.
-    if let Some(dispute) = record.dispute.as_ref().filter(|_| roster.is_some()) {
+    if roster.is_some()
+        && let Some(dispute) = record.dispute.as_ref()
+    {
         plan.findings.insert(0, Disputed { inputs, dispute }.into());
     }
     if record.removal_state() == Some(RemovalCheckState::Waiting) {

@@ -140,7 +140,7 @@ fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestam
             || Running::of(observed).is_some_and(|replacement| replacement.id == id)
     });
     if is_of_former_cluster(inputs, volume) {
-        return observed.now.checked_add(ROLLBACK_PERIOD).ok().filter(|_| owned);
+        return if owned { observed.now.checked_add(ROLLBACK_PERIOD).ok() } else { None };
     }
     if observed.record.removal_state() == Some(RemovalCheckState::NotCompared) {
         return None;

@@ -68,7 +68,14 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         let before = own_note(pod).filter(|note| observed.now.duration_since(note.since) < PROBATION);
         let since = before.map_or(observed.now, |note| note.since);
         let note = SilenceNote { cause, since, until: since, check_seconds: 0 };
-        match check_seconds(roster, member, pod).filter(|_| *ordered.get_or_insert(member.id) == member.id) {
+        let seconds_to_order = if let Some(seconds) = check_seconds(roster, member, pod)
+            && *ordered.get_or_insert(member.id) == member.id
+        {
+            Some(seconds)
+        } else {
+            None
+        };
+        match seconds_to_order {
             Some(_)
                 if before.is_some_and(|note| {
                     note.until > observed.now + (ORDER_VALIDITY - ORDER_RENEWAL_INTERVAL)
@@ -108,8 +115,8 @@ fn known_cause(roster: &Roster, member: &Member) -> Option<Illness> {
     let Inputs { observed, .. } = roster.inputs;
     let slow = SlowMember::current(observed)
         .filter(|slow| slow.name == member.name && slow.loses_clients(roster.inputs) && member.is_down());
-    let cause = observed.silences.get(&member.name).copied().or(slow.map(|slow| slow.cause));
-    cause.filter(|_| is_examined(observed, &member.name))
+    let cause = observed.silences.get(&member.name).copied().or(slow.map(|slow| slow.cause))?;
+    if is_examined(observed, &member.name) { Some(cause) } else { None }
 }
 
 /// How long the guard checks before it stops etcd; `None` if it must not.
@@ -127,5 +134,5 @@ fn check_seconds(roster: &Roster, member: &Member, pod: &MemberPod) -> Option<u1
         && disconnected_lately(observed, pod).is_none()
         && !defragmentation::may_be_working(observed, &member.name, pod)
         && safety::check_disruption(roster, Disruption::Absence(member)).is_ok();
-    u16::try_from(check.as_secs()).ok().filter(|_| may_stop)
+    if may_stop { u16::try_from(check.as_secs()).ok() } else { None }
 }

@@ -125,10 +125,19 @@ fn check_restart(roster: &Roster, member: &Member, plan: &Plan) -> Result<(), Wa
 fn next_leader<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
     let Observed { record, pods, .. } = cluster.inputs.observed;
     let examination = &cluster.inputs.observed.internal().vitals;
-    let id = *record.members.get(slow).filter(|_| record.guests.is_empty())?;
+    if !record.guests.is_empty() {
+        return None;
+    }
+    let id = *record.members.get(slow)?;
     if let Some(roster) = cluster.roster.as_ref() {
-        let other = roster.successor(|other| other.id != id).filter(|_| roster.leader == Some(id))?;
+        if roster.leader != Some(id) {
+            return None;
+        }
+        let other = roster.successor(|other| other.id != id)?;
         return roster.unknown_ids.is_empty().then_some((&other.name, other.id));
+    }
+    if !examination.is_slow(slow) {
+        return None;
     }
     let is_fit = |(name, id): &(&String, &MemberId)| {
         examination.fast.contains(*name)
@@ -136,12 +145,7 @@ fn next_leader<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberI
             && !record.is_discarded(**id)
             && pods.get(*name).is_some_and(|pod| !pod.deleting)
     };
-    record
-        .members
-        .iter()
-        .find(is_fit)
-        .filter(|_| examination.is_slow(slow))
-        .map(|(name, id)| (name.as_str(), *id))
+    record.members.iter().find(is_fit).map(|(name, id)| (name.as_str(), *id))
 }
 
 #[derive(Debug, thiserror::Error)]

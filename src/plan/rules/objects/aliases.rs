@@ -86,7 +86,13 @@ fn guest_ip(guest: &Guest) -> Option<String> {
     // A name in another domain may lead elsewhere than to that Pod.
     let is_local = PodName::of_url(&asked.url, "")
         .is_some_and(|name| matches!(name.domain.as_str(), "svc" | "svc.cluster.local"));
-    if is_ip { Some(address.name) } else { asked.pod.as_ref()?.ip.clone().filter(|_| is_local) }
+    if is_ip {
+        Some(address.name)
+    } else if is_local {
+        asked.pod.as_ref()?.ip.clone()
+    } else {
+        None
+    }
 }
 
 fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &mut Plan) {
@@ -108,7 +114,9 @@ fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &
             service,
             may_stop: are_unlisted || observed.record.cluster_id.is_none(),
         });
-    } else if let Some(set) = state.stateful_sets.first().filter(|_| desired.spec.handover.is_none()) {
+    } else if desired.spec.handover.is_none()
+        && let Some(set) = state.stateful_sets.first()
+    {
         plan.report(AliasProblem::CanReturn { service, set, desired });
     }
     let is_new = aliases::slice(inputs, service).is_none();
@@ -129,7 +137,8 @@ fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &
         };
         Some(serving.filter_map(endpoint).collect())
     } else {
-        endpoints_with_hostnames(inputs, alias, state, plan).filter(|_| !is_new || serving.next().is_some())
+        let endpoints = endpoints_with_hostnames(inputs, alias, state, plan);
+        if !is_new || serving.next().is_some() { endpoints } else { None }
     };
     if let Some(endpoints) = endpoints {
         publish_endpoints(inputs, service, state, endpoints, plan);

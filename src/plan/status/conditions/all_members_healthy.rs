@@ -42,7 +42,9 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         return statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.scaling());
     }
     let of = |reason: Reason| summary.first_of(&[reason]);
-    if let Some(replacing) = of(Reason::Replacing).filter(|_| summary.stalled().is_none()) {
+    if let Some(replacing) = of(Reason::Replacing)
+        && summary.stalled().is_none()
+    {
         let rest =
             of(Reason::MembershipRefused).map(|refused| format!(" {}", refused.message)).unwrap_or_default();
         return statement_of(

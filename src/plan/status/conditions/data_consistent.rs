@@ -32,7 +32,9 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
             ),
         );
     }
-    if let Some(error) = observed.comparison_error.as_ref().filter(|_| observed.is_not_compared) {
+    if observed.is_not_compared
+        && let Some(error) = observed.comparison_error.as_ref()
+    {
         return of(
             Reason::DataNotCompared,
             format!(

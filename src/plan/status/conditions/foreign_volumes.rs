@@ -13,7 +13,9 @@ use crate::status::summary::statement_of;
 
 pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
-    if let Some(question) = ask_about_volumes(inputs).filter(|_| observed.record.bootstrap.is_none()) {
+    if observed.record.bootstrap.is_none()
+        && let Some(question) = ask_about_volumes(inputs)
+    {
         return Some(statement_of(FOREIGN_VOLUMES, true, question.reason, question.message));
     }
     let of_ours = |volume: &&Volume| is_labelled(desired, volume);

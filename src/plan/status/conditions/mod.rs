@@ -37,13 +37,16 @@ pub(super) fn all_conditions(
     let quorum_safe = quorum_safe(summary, &ready);
     let all = [
         // A cluster that is stopped on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
-        Some(ready).filter(|_| summary.at_rest().is_none()),
+        if summary.at_rest().is_none() { Some(ready) } else { None },
         Some(with_warning(summary, members)),
         Some(up_to_date(summary)),
         Some(quorum_safe),
         // Members are not compared with each other beside guests.
-        data_consistent::consistency_condition(before, summary.inputs)
-            .filter(|_| summary.beside_guests().is_none()),
+        if summary.beside_guests().is_none() {
+            data_consistent::consistency_condition(before, summary.inputs)
+        } else {
+            None
+        },
         certificates_condition(summary),
         foreign_volumes(summary.inputs),
         summary.handover_stage().map(|stage| condition_from_finding(HANDOVER, true, stage)),

@@ -43,7 +43,8 @@ pub(super) fn progress_condition(
     let was_overdue =
         of(STALLED).is_some_and(|stalled| stalled.reason == Reason::ProgressDeadlineExceeded.to_string());
     // Each new Pod is progress.
-    let created = observed.pods.values().filter_map(|pod| pod.created).max().filter(|_| restarts_members);
+    let created =
+        if restarts_members { observed.pods.values().filter_map(|pod| pod.created).max() } else { None };
     let since = of(RECONCILING)
         .map(|condition| condition.last_transition_time.0)
         .map(|since| created.map_or(since, |at| since.max(at)));

@@ -12,7 +12,9 @@ use crate::status::summary::{BesideGuests, Summary, condition_from_finding, stat
 pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
     let at_risk = |message| statement_of(QUORUM_SAFE, false, Reason::OneFailureFromOutage, message);
     let safe = |message| statement_of(QUORUM_SAFE, true, Reason::Healthy, message);
-    if let Some((is_safe, count)) = summary.beside_foreign_voters().filter(|_| summary.stopped.is_none()) {
+    if summary.stopped.is_none()
+        && let Some((is_safe, count)) = summary.beside_foreign_voters()
+    {
         return if is_safe {
             safe(count)
         } else {

@@ -61,8 +61,8 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
         return condition_from_finding(READY, false, alarm);
     }
     let (healthy, voters) = (summary.healthy.len(), summary.voters);
-    if let Some(pending) =
-        summary.first_of(&[Reason::AuthPending]).filter(|_| is_closed(summary.inputs.observed))
+    if let Some(pending) = summary.first_of(&[Reason::AuthPending])
+        && is_closed(summary.inputs.observed)
     {
         return condition_from_finding(READY, false, pending);
     }
@@ -133,7 +133,7 @@ fn no_service(summary: &Summary) -> Statement {
     // A slow leader delays the reads of all members. That the others sync shows that they follow it.
     let examination = &summary.inputs.observed.internal().vitals;
     let has_quorum = examination.slow.is_some() && examination.fast.len() + 1 >= needed;
-    if let Some(slow) = summary.first_of(&[Reason::MemberSlow]).filter(|_| has_quorum) {
+    if has_quorum && let Some(slow) = summary.first_of(&[Reason::MemberSlow]) {
         return condition_from_finding(READY, false, slow);
     }
     if answering >= needed {

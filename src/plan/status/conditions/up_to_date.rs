@@ -43,9 +43,12 @@ fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
 pub(super) fn up_to_date(summary: &Summary) -> Statement {
     let mut statement = of_spec(summary);
     for (reason, sentence) in summary.cluster.deferred() {
-        match reason.filter(|_| statement.status) {
-            Some(reason) => statement = statement_of(UP_TO_DATE, false, reason, sentence),
-            None => statement.message = format!("{} {sentence}", statement.message),
+        if statement.status
+            && let Some(reason) = reason
+        {
+            statement = statement_of(UP_TO_DATE, false, reason, sentence);
+        } else {
+            statement.message = format!("{} {sentence}", statement.message);
         }
     }
     let unreadable = &summary.inputs.observed.internal().next_pods.unreadable;

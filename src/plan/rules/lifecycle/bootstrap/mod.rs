@@ -92,14 +92,14 @@ fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
     };
     let own: BTreeMap<_, _> =
         of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
-    let (uid, volumes) =
-        match desired.adopt.as_ref().or_else(|| {
-            existing_volumes::uid_to_adopt(inputs).filter(|_| observed.record.bootstrap.is_none())
-        }) {
-            _ if !own.is_empty() => (&desired.uid, own),
-            Some(adopt) => (adopt, of(adopt)),
-            None => return None,
-        };
+    let adopt = desired.adopt.as_ref().or_else(|| {
+        if observed.record.bootstrap.is_none() { existing_volumes::uid_to_adopt(inputs) } else { None }
+    });
+    let (uid, volumes) = match adopt {
+        _ if !own.is_empty() => (&desired.uid, own),
+        Some(adopt) => (adopt, of(adopt)),
+        None => return None,
+    };
     if volumes.is_empty() {
         return Some(stalled_plan(Start::NothingToAdopt { cluster: &desired.name, uid }));
     }

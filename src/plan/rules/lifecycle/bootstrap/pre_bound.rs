@@ -26,7 +26,10 @@ pub(crate) fn pre_bound(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<P
         .filter_map(|name| Some((name.as_str(), observed.pods.get(name)?.refusal()?.stamp.as_ref()?)))
         .filter(|(_, stamp)| stored_identity(stamp).is_some())
         .collect();
-    let (_, first) = stamps.first_key_value().filter(|_| !desired.begins_empty)?;
+    if desired.begins_empty {
+        return None;
+    }
+    let (_, first) = stamps.first_key_value()?;
     if bootstrap.adopted.as_ref() == Some(&first.cluster_uid) {
         return Some(adopt_pre_bound_volumes(inputs, &stamps));
     }
@@ -78,7 +81,9 @@ fn adopt_pre_bound_volumes(Inputs { desired, observed }: Inputs, stamps: &BTreeM
     }
     let mut refused =
         observed.pods.iter().filter(|(name, pod)| stamps.contains_key(name.as_str()) && !pod.deleting);
-    if let Some((name, pod)) = refused.next().filter(|_| plan.ensure.is_empty()) {
+    if let Some((name, pod)) = refused.next()
+        && plan.ensure.is_empty()
+    {
         plan.step = Some(Step::DeletePod(pod.precondition(name, PodDeletion::Adopted)));
     }
     plan

@@ -105,7 +105,10 @@ fn begin_handover(inputs: Inputs, plan: &mut Draft) {
     let refusals = refusal::before_first_member(desired, &observed.guests);
     let entry = observed.guests.entry.as_ref().and_then(|entry| entry.as_ref().ok());
     let is_blocked = !refusals.is_empty() || plan.findings.iter().any(|finding| finding.stalled);
-    if let Some(entry) = entry.filter(|_| !is_blocked && observed.guests.keys.is_some()) {
+    if !is_blocked
+        && observed.guests.keys.is_some()
+        && let Some(entry) = entry
+    {
         let listed = entry.quorum.iter().flat_map(|quorum| &quorum.members);
         plan.replace(Some(plan_to_store(Record {
             bootstrap: Some(new_bootstrap_record(inputs, 0, 0)),
@@ -272,7 +275,7 @@ fn promote_learner(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Pla
         .pod
         .and_then(|pod| pod.running_since)
         .is_some_and(|since| since + GUEST_DIAL_TIMEOUT <= observed.now);
-    if let Some(guest) = undialled.filter(|_| has_waited) {
+    if has_waited && let Some(guest) = undialled {
         return plan.report(Refusal::Undialled { guest: guest.name.clone(), url: desired.peer_url(name) });
     }
     let joins = || Stage::Joins {

@@ -242,9 +242,9 @@ fn scale_down(roster: &Roster, plan: &mut Plan) {
     if leaving.is_empty() {
         let is_held = roster.all_healthy() || roster.inputs.observed.record.is_tie();
         let why = roster.voters.iter().find_map(|voter| safety::spares_data(roster, voter).err());
-        plan.report(match why.filter(|_| is_held) {
-            Some(why) => Scaling::Held { voters, wanted, why },
-            None => Scaling::CannotShrink { voters, wanted, healthy: roster.healthy() },
+        plan.report(match why {
+            Some(why) if is_held => Scaling::Held { voters, wanted, why },
+            Some(_) | None => Scaling::CannotShrink { voters, wanted, healthy: roster.healthy() },
         });
         return;
     }

@@ -206,7 +206,11 @@ fn backup_to_start_from<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'
     let bootstrap = observed.record.bootstrap.as_ref()?;
     // Several members could restore different backups.
     let bootstraps = observed.record.cluster_id.is_none() && bootstrap.serials.len() == 1;
-    desired.spec.start_from.as_ref().filter(|_| bootstraps && !volume.started && volume.identity.is_none())
+    if bootstraps && !volume.started && volume.identity.is_none() {
+        desired.spec.start_from.as_ref()
+    } else {
+        None
+    }
 }
 
 fn certificates_exist(observed: &Observed, member: &str) -> bool {
@@ -285,7 +289,7 @@ fn delete_if_replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) ->
     // Until the status names the version of the data, the Pod may be the only sign of it (I-13).
     let shows_version = !member.joins && member.desired().release.is_too_old(observed);
     if pod.ended() {
-        return delete(PodDeletion::Ended { phase: &pod.phase }).filter(|_| !shows_version);
+        return if shows_version { None } else { delete(PodDeletion::Ended { phase: &pod.phase }) };
     }
     let answers = observed.survey.get(name).is_some_and(Result::is_ok);
     if pod.ready || answers {

@@ -132,8 +132,10 @@ fn size_to_request(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan)
     let of_spec = Some(desired.spec.storage.size.clone()).filter(|size| volume.is_smaller_than(size));
     let is_for_quota = for_quota.is_some();
     let larger = |size: &String| parse_bytes(size).unwrap_or_default();
-    let Some(wanted) = for_quota.into_iter().chain(of_spec).max_by_key(larger).filter(|_| volume.bound)
-    else {
+    if !volume.bound {
+        return volume.requested.clone();
+    }
+    let Some(wanted) = for_quota.into_iter().chain(of_spec).max_by_key(larger) else {
         return volume.requested.clone();
     };
     let class = volume.storage_class.as_deref().unwrap_or_default();

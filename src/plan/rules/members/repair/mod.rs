@@ -133,7 +133,8 @@ fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<
         return Some(Obstacle::FailedLately(failed));
     }
     if found.cause != ReplacementCause::Down {
-        return rate_limit(roster.inputs, command).filter(|_| matches!(found.why, Symptom::SlowSince(_)));
+        let is_slow = matches!(found.why, Symptom::SlowSince(_));
+        return if is_slow { rate_limit(roster.inputs, command) } else { None };
     }
     if observed.homeless && member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
         return Some(Obstacle::NoMatchingNode);

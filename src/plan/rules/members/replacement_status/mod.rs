@@ -37,7 +37,7 @@ const MAX_KEPT_REPAIRS: usize = 10;
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     // Beside guests a replacement neither starts nor advances.
-    let roster = cluster.roster.as_ref().filter(|_| !cluster.permits(Work::Handover));
+    let roster = if cluster.permits(Work::Handover) { None } else { cluster.roster.as_ref() };
     let deferred = cluster.defers(Work::Replacement);
     let Inputs { desired, observed } = inputs;
     let mut busy = observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
@@ -78,8 +78,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
     }
     delete_old_repairs(observed, plan);
-    if let Some(Running { name, object, .. }) =
-        Running::of(observed).filter(|_| cluster.permits(Work::Health))
+    if cluster.permits(Work::Health)
+        && let Some(Running { name, object, .. }) = Running::of(observed)
     {
         let progress = object.status.message.as_deref().unwrap_or_default();
         let message = format!("EtcdMemberReplacement {} for {name}: {progress}", object.name);

@@ -149,8 +149,10 @@ fn run_preflight_checks(
 
 /// The labels that the new member needs, if no node has them.
 fn missing_node(observed: &Observed, replacement: &Replacement) -> Option<NoNode> {
-    let placement =
-        replacement.spec.placement.clone().filter(|_| observed.placeless.contains(&replacement.name))?;
+    if !observed.placeless.contains(&replacement.name) {
+        return None;
+    }
+    let placement = replacement.spec.placement.clone()?;
     Some(NoNode(placement.node_selector))
 }
 

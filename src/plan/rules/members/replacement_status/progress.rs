@@ -33,7 +33,9 @@ pub(crate) fn assess_running(
     let new = new_member(roster, &running);
     let mut assessment = assess_current_phase(roster, &running, new.as_deref());
     assessment.new_member = new;
-    if let Some(volume) = failed_meanwhile(roster, &running).filter(|_| assessment.phase == Phase::Running) {
+    if assessment.phase == Phase::Running
+        && let Some(volume) = failed_meanwhile(roster, &running)
+    {
         assessment.strategy = Some(ReplacementStrategy::RemoveFirst);
         assessment.volume = Some(volume);
         assessment.message = Progress::FailedMeanwhile(running.name).to_string();
@@ -114,14 +116,16 @@ fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str
         );
     }
     if old.is_none() && (votes || whole) {
-        let outcome = match new.filter(|_| votes) {
-            None => Outcome::ScaledDown(name),
-            Some(new) if new == name => Outcome::SameVolume(name),
-            Some(new) => Outcome::Replaced { name, new },
+        let outcome = match new {
+            Some(new) if votes && new == name => Outcome::SameVolume(name),
+            Some(new) if votes => Outcome::Replaced { name, new },
+            Some(_) | None => Outcome::ScaledDown(name),
         };
         return Assessment::new(Phase::Complete, "Done", outcome);
     }
-    if let Some(old) = old.filter(|_| replacement.how != How::AddFirst || votes) {
+    if (replacement.how != How::AddFirst || votes)
+        && let Some(old) = old
+    {
         // A new member that votes already is one voter more than the list will have.
         let list = if replacement.how == How::AddFirst { voters - 1 } else { voters };
         if let Err(why) = safety::check_disruption(roster, Disruption::Leave { member: old, list }) {

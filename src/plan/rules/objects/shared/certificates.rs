@@ -43,8 +43,11 @@ pub(super) fn plan_certificates(cluster: &Cluster, plan: &mut Plan) -> Option<St
             }
             let members = holders(desired, &observed.record, &observed.volumes);
 
-            let change = rotation::due(desired, &observed.credentials, &members)
-                .filter(|_| cluster.permits(Work::CaRotation));
+            let change = if cluster.permits(Work::CaRotation) {
+                rotation::due(desired, &observed.credentials, &members)
+            } else {
+                None
+            };
             plan.ensure.extend(
                 change.map(Ensure::ChangeAuthority).or_else(|| ca_owners::add_missing_owners(inputs)),
             );
