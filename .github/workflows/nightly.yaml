@@ -23,6 +23,7 @@ jobs:
           - kubernetes-1.30
           - kubernetes-1.33
           - addons
+          - company
           - clients
           - dashboards
           - diagnosis

@@ -1,4 +1,4 @@
-# expect: podTemplate.metadata.labels may not begin with quorate.dev/ or app.kubernetes.io/
+# expect: podTemplate.metadata.labels may not begin with quorate.dev/, or be app.kubernetes.io/name
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:

@@ -141,25 +141,27 @@ spec:
                           annotations:
                             additionalProperties:
                               type: string
-                            description: "Additional annotations of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                            description: "Additional annotations of the Pods. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                             maxProperties: 32
                             type: object
                             x-kubernetes-validations:
-                            - message: "podTemplate.metadata.annotations may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                            - message: "podTemplate.metadata.annotations may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                               rule: >-
-                                self.all(key, !key.startsWith('quorate.dev/') &&
-                                !key.startsWith('app.kubernetes.io/'))
+                                self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                                self) && !('app.kubernetes.io/component' in self) &&
+                                !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                           labels:
                             additionalProperties:
                               type: string
-                            description: "Additional labels of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                            description: "Additional labels of the Pods. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                             maxProperties: 32
                             type: object
                             x-kubernetes-validations:
-                            - message: "podTemplate.metadata.labels may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                            - message: "podTemplate.metadata.labels may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                               rule: >-
-                                self.all(key, !key.startsWith('quorate.dev/') &&
-                                !key.startsWith('app.kubernetes.io/'))
+                                self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                                self) && !('app.kubernetes.io/component' in self) &&
+                                !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                         type: object
                       nodeSelector:
                         additionalProperties:

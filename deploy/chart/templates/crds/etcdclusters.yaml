@@ -622,15 +622,15 @@ spec:
                     - messageExpression: "'image.repository ' + self + ' must be a repository without tag or digest, such as registry.example/etcd. The tag comes from spec.version; use image.digest for a digest.'"
                       rule: self.matches('^([a-zA-Z0-9.-]+(:[0-9]+)?/)?[a-z0-9]+([._/-]+[a-z0-9]+)*$')
                   tagPrefix:
-                    description: "Text before the version number in the image's tag, such as \"\" if the tag is 3.6.18. Default: the text that is set for the installation, else v."
+                    description: "Text before the version number in the image's tag, such as \"\" if the tag is 3.6.18. For a tag with a suffix, write the whole tag with {version} in it, such as \"{version}-0\". Default: the text that is set for the installation, else v."
                     maxLength: 64
                     nullable: true
                     type: string
                     x-kubernetes-validations:
                     - message: >-
                         image.tagPrefix is the text before the version number in the tag, of letters,
-                        digits, _, . and -. Use v, or "" for no text.
-                      rule: self.matches('^([a-zA-Z0-9_][a-zA-Z0-9_.-]*)?$')
+                        digits, _, . and -. Use v, "" for no text, or a whole tag such as {version}-0.
+                      rule: self.matches('^([a-zA-Z0-9_][a-zA-Z0-9_.-]*)?([{]version[}][a-zA-Z0-9_.-]*)?$')
                 type: object
               logLevel:
                 default: Info
@@ -1350,26 +1350,28 @@ spec:
                         additionalProperties:
                           maxLength: 4096
                           type: string
-                        description: "Additional annotations of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                        description: "Additional annotations of the Pods. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                         maxProperties: 32
                         type: object
                         x-kubernetes-validations:
-                        - message: "podTemplate.metadata.annotations may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                        - message: "podTemplate.metadata.annotations may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                           rule: >-
-                            self.all(key, !key.startsWith('quorate.dev/') &&
-                            !key.startsWith('app.kubernetes.io/'))
+                            self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                            self) && !('app.kubernetes.io/component' in self) &&
+                            !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                       labels:
                         additionalProperties:
                           maxLength: 4096
                           type: string
-                        description: "Additional labels of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                        description: "Additional labels of the Pods. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                         maxProperties: 32
                         type: object
                         x-kubernetes-validations:
-                        - message: "podTemplate.metadata.labels may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                        - message: "podTemplate.metadata.labels may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                           rule: >-
-                            self.all(key, !key.startsWith('quorate.dev/') &&
-                            !key.startsWith('app.kubernetes.io/'))
+                            self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                            self) && !('app.kubernetes.io/component' in self) &&
+                            !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                     type: object
                   priorityClassName:
                     description: "Priority class of the members' Pods. Default: the default class of the Kubernetes cluster."
@@ -3125,25 +3127,27 @@ spec:
                               annotations:
                                 additionalProperties:
                                   type: string
-                                description: "Additional annotations of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                                description: "Additional annotations of the Pods. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                                 maxProperties: 32
                                 type: object
                                 x-kubernetes-validations:
-                                - message: "podTemplate.metadata.annotations may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                                - message: "podTemplate.metadata.annotations may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                                   rule: >-
-                                    self.all(key, !key.startsWith('quorate.dev/') &&
-                                    !key.startsWith('app.kubernetes.io/'))
+                                    self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                                    self) && !('app.kubernetes.io/component' in self) &&
+                                    !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                               labels:
                                 additionalProperties:
                                   type: string
-                                description: "Additional labels of the Pods. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                                description: "Additional labels of the Pods. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                                 maxProperties: 32
                                 type: object
                                 x-kubernetes-validations:
-                                - message: "podTemplate.metadata.labels may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its Pods by them. Use a prefix of your own."
+                                - message: "podTemplate.metadata.labels may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                                   rule: >-
-                                    self.all(key, !key.startsWith('quorate.dev/') &&
-                                    !key.startsWith('app.kubernetes.io/'))
+                                    self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                                    self) && !('app.kubernetes.io/component' in self) &&
+                                    !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                             type: object
                           nodeSelector:
                             additionalProperties:
@@ -3311,26 +3315,28 @@ spec:
                         additionalProperties:
                           maxLength: 4096
                           type: string
-                        description: "Additional annotations of the claims. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                        description: "Additional annotations of the claims. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                         maxProperties: 32
                         type: object
                         x-kubernetes-validations:
-                        - message: "storage.metadata.annotations may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its volumes by them. Use a prefix of your own."
+                        - message: "storage.metadata.annotations may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                           rule: >-
-                            self.all(key, !key.startsWith('quorate.dev/') &&
-                            !key.startsWith('app.kubernetes.io/'))
+                            self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                            self) && !('app.kubernetes.io/component' in self) &&
+                            !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                       labels:
                         additionalProperties:
                           maxLength: 4096
                           type: string
-                        description: "Additional labels of the claims. Names that begin with quorate.dev/ or app.kubernetes.io/ are refused. Default: none."
+                        description: "Additional labels of the claims. Names that begin with quorate.dev/ are refused, and so are app.kubernetes.io/name, component, managed-by and instance. Default: none."
                         maxProperties: 32
                         type: object
                         x-kubernetes-validations:
-                        - message: "storage.metadata.labels may not begin with quorate.dev/ or app.kubernetes.io/: the operator finds its volumes by them. Use a prefix of your own."
+                        - message: "storage.metadata.labels may not begin with quorate.dev/, or be app.kubernetes.io/name, component, managed-by or instance: the operator and Argo CD find their objects by these keys. Use another key."
                           rule: >-
-                            self.all(key, !key.startsWith('quorate.dev/') &&
-                            !key.startsWith('app.kubernetes.io/'))
+                            self.all(key, !key.startsWith('quorate.dev/')) && !('app.kubernetes.io/name' in
+                            self) && !('app.kubernetes.io/component' in self) &&
+                            !('app.kubernetes.io/managed-by' in self) && !('app.kubernetes.io/instance' in self)
                     type: object
                   onDelete:
                     default: Retain
