@@ -36,8 +36,14 @@ fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
     text
 }
 
-/// A connection that has failed before has tonic's error in its `Debug` form, which ends with the system's message.
+/// Removes the `Debug` forms that libraries put into their messages. kube appends that of the apiserver's answer. A connection that has
+/// failed before has that of tonic's error, which ends with the system's message.
 fn readable_message(text: String) -> String {
+    if let Some((message, _)) = text.split_once(" (Status { status: ")
+        && text.ends_with("})")
+    {
+        return message.to_owned();
+    }
     let readable = text.split_once("tonic::transport::Error(").and_then(|(before, debug)| {
         Some(format!("{before}{}", debug.rsplit_once("message: \"")?.1.split_once('"')?.0))
     });
@@ -50,5 +56,11 @@ mod tests {
     fn the_debug_form_of_a_transport_error_is_reduced_to_its_cause() {
         let debug = r#"failed: tonic::transport::Error(Transport, ConnectError(Os { code: 111, message: "Connection refused" }))"#;
         assert_eq!(super::chain(&std::io::Error::other(debug)), "failed: Connection refused");
+    }
+
+    #[test]
+    fn the_debug_form_of_an_answer_of_the_apiserver_is_left_out() {
+        let debug = "ApiError: it is ill: InternalError (Status { status: Some(Failure), code: 500 })";
+        assert_eq!(super::chain(&std::io::Error::other(debug)), "ApiError: it is ill: InternalError");
     }
 }

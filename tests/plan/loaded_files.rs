@@ -425,6 +425,11 @@ fn a_tls_alert_is_not_blamed_on_network_policies() {
         // New Pods would load the same CA.
         (&TlsFailure::Expired, 1, "Renew it with the same key"),
         (&alert, 900, "the alert BadCertificate"),
+        (
+            &TlsFailure::ServerCertificate("it is not valid yet".to_owned()),
+            900,
+            "the clock of the operator's node.",
+        ),
     ] {
         let mut cluster = Cluster::without_notes(ca.secrets(&ca.root(-1, ca_ends)));
         cluster.reconcile(day(2));

@@ -12,6 +12,7 @@ use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::rules::plan;
+use quorate_plan::tls::chains::{read_chains, rejects_server_certificate};
 use quorate_plan::tls::credentials::{ClientCa, operator_identity};
 use quorate_plan::tls::pem::{is_loadable, trust};
 use quorate_plan::tls::user_certificates::{
@@ -533,5 +534,33 @@ fn common_names_that_defeat_auth_or_have_no_user_are_reported() {
         );
         let hints = problem_messages(&THREE, [&root, &root, &root, &named(name)], now());
         assert_eq!(hints.join("").contains("lacks the common name main-client"), !is_user, "{name}");
+    }
+}
+
+#[test]
+fn a_ca_with_a_negative_serial_number_is_reported() {
+    let negative = include_str!("../fixtures/certificates/negative-serial.crt");
+    let (good, bad) = (fields(PKCS1, AUTHORITY), fields(PKCS1, &format!("{AUTHORITY}{negative}")));
+    let messages = problem_messages(&THREE, [&bad, &good, &good, &good], now());
+    assert!(
+        messages[0].starts_with("own-server: ca.crt has a certificate with a negative serial"),
+        "{messages:?}"
+    );
+}
+
+#[test]
+fn a_ca_that_has_not_issued_the_servers_certificate_is_not_published() {
+    let (good, other) = (secret(&fields(PKCS1, AUTHORITY)), ca("other").pem);
+    for (trust, is_published) in [(other.clone(), false), (format!("{other}{AUTHORITY}"), true)] {
+        let (desired, operator) = (desired(), secret(&fields(PKCS1, &trust)));
+        assert_eq!(rejects_server_certificate(&operator, &good), !is_published);
+
+        let mut observed = quorate_fixtures::healthy();
+        observed.record = plan(&desired, &observed).record.unwrap_or(observed.record);
+        let secrets = [&good, &good, &operator, &good].map(|secret| Some(secret.clone()));
+        observed.examination.files.chains = read_chains(&required(&desired, &[]), &secrets, None);
+        observed.credentials.trust = Some(trust);
+        let line = other.lines().nth(2).unwrap();
+        assert_eq!(format!("{:?}", plan(&desired, &observed).ensure).contains(line), is_published);
     }
 }

@@ -16,6 +16,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::Observed;
 use quorate_plan::rules::{plan, plan_beside};
 use quorate_plan::status::status;
+use quorate_plan::tls::credentials::SecretProblem;
 use serde_json::json;
 
 use crate::loaded_files::with_expiring_ca;
@@ -109,5 +110,22 @@ fn beside_each_stalled_reason_a_remedy_runs_or_the_status_names_the_blocker() {
         {
             assert!(!blockers.contains(&harmless), "{case}, {harmless}");
         }
+    }
+}
+
+#[test]
+fn a_broken_secret_for_applications_blocks_no_restart() {
+    let (desired, observed) = prepared(with_expiring_ca());
+    let secrets = desired.secrets().unwrap();
+    for (secret, restarts) in [(secrets.client.clone().unwrap(), true), (secrets.peer.clone(), false)] {
+        let mut observed = observed.clone();
+        observed.credentials.problems.push(SecretProblem {
+            secret,
+            what: "does not exist".to_owned(),
+            ends: None,
+        });
+        let plan = plan(&desired, &observed);
+        assert!(plan.findings.iter().any(|finding| finding.reason == Reason::SecretDamaged), "{plan:#?}");
+        assert_eq!(matches!(plan.step, Some(Step::Restart(_))), restarts, "{plan:#?}");
     }
 }

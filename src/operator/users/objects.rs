@@ -20,6 +20,7 @@ use quorate_plan::names;
 use quorate_plan::names::is_name;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::read_limits::read_limits;
+use quorate_plan::tls::chains::rejects_server_certificate;
 use quorate_plan::tls::credentials::{ClientCa, SecretState};
 use quorate_plan::tls::{credentials, pem};
 use quorate_plan::users::consent;
@@ -144,19 +145,19 @@ pub(super) async fn read_certificates(
         };
         return Ok((root, Some(ca)));
     };
-    // Users get its CAs, and must keep theirs while it has none.
-    let root = credentials::operator_identity(named(&own.operator).await?.as_ref())
-        .filter(|root| pem::is_loadable(&root.authority));
+    // Users get its CAs, and must keep theirs while it has none, or the wrong ones.
+    let (operator, server) = (named(&own.operator).await?, named(&own.server).await?);
+    let is_wrong = operator
+        .as_ref()
+        .zip(server.as_ref())
+        .is_some_and(|(operator, server)| rejects_server_certificate(operator, server));
+    let root = credentials::operator_identity(operator.as_ref())
+        .filter(|root| !is_wrong && pem::is_loadable(&root.authority));
     let Some((ca, identity)) = desired.spec.tls.ca_secret_ref.as_ref().zip(root.as_ref()) else {
         return Ok((root, None));
     };
     let trust = String::from_utf8_lossy(&identity.authority).into_owned();
-    let ca = ClientCa::own(
-        named(&ca.name).await?.as_ref(),
-        named(&own.server).await?.as_ref(),
-        trust,
-        context.now(),
-    );
+    let ca = ClientCa::own(named(&ca.name).await?.as_ref(), server.as_ref(), trust, context.now());
     Ok((
         root,
         Some(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_etcd::tls_failure::TlsFailure;
 
 use super::maintenance::awaits_window;
 use super::owned::owns_pod;
@@ -176,9 +177,15 @@ pub(crate) fn describe_tls_failures(Inputs { desired, observed }: Inputs<'_>) ->
     let first = failures.values().next()?;
     let members: Vec<&str> =
         failures.iter().filter(|(_, failure)| *failure == first).map(|(name, _)| name.as_str()).collect();
+    let failure = format!("The TLS handshake with {} fails: {first}.", members.join(", "));
+    // Members read their certificates for each connection, so a restart would only cost the quorum.
+    if matches!(first, TlsFailure::ServerCertificate(_)) {
+        return Some(format!(
+            "{failure} Pods get changed certificates within two minutes. If this lasts, check the server's certificate, and the clock of the operator's node."
+        ));
+    }
     Some(format!(
-        "The TLS handshake with {} fails: {first}. Pods get changed certificates within two minutes, but etcd reads its CAs only when it starts. If this lasts, restart the members together; their data stay: kubectl -n {} delete pod {}.",
-        members.join(", "),
+        "{failure} Pods get changed certificates within two minutes, but etcd reads its CAs only when it starts. If this lasts, the nodes' clocks are right and applications cannot connect either, restart the members together; their data stay: kubectl -n {} delete pod {}.",
         desired.namespace,
         members.join(" ")
     ))

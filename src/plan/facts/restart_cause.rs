@@ -2,11 +2,13 @@
 
 use jiff::SignedDuration;
 use quorate_api::cluster::RepairMode;
+use quorate_api::replacement::Phase;
 
 use super::defragmentation::must_restart;
 use super::loaded_files::restarts_for_renewed_ca;
 use super::replacement::Running;
 use super::unfit_node::must_move;
+use crate::actions::{Plan, StatusUpdate};
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
@@ -77,6 +79,14 @@ pub(crate) fn is_replaced_instead(inputs: Inputs, name: &str) -> bool {
     let is_replaced =
         Running::of(observed).is_some_and(|it| observed.record.members.get(name) == Some(&it.id));
     is_replaced || desired.spec.repair.mode == RepairMode::Auto && must_move(inputs, name).is_some()
+}
+
+/// Whether a member is replaced instead, also if only this plan starts that, which the observation does not show yet.
+pub(crate) fn is_leaving(inputs: Inputs, plan: &Plan, name: &str) -> bool {
+    let id = inputs.observed.record.members.get(name).map(ToString::to_string);
+    let begins =
+        |update: &StatusUpdate| update.status.phase == Some(Phase::Running) && update.status.member_id == id;
+    is_replaced_instead(inputs, name) || plan.replacements.iter().any(begins)
 }
 
 /// A kubelet enlarges a mounted file system within this time, if the storage driver can do that.

@@ -69,6 +69,7 @@ const RULES: &[(Work, Rule)] = &[
     // This rule is late, so that all other steps continue if Kubernetes refuses to delete what is left over.
     (Work::Cleanup, retire::rule),
     (Work::Defragmentation, defragmentation::record_next_member),
+    (Work::Objects, shared::report_client_secret),
 ];
 
 pub fn plan(desired: &Desired, observed: &Observed) -> Plan {

@@ -107,6 +107,18 @@ pub fn read_chains(
     wanted.into_iter().filter_map(read).collect()
 }
 
+/// Whether no CA in the Secret `operator` has issued the certificate in the Secret `server`. `false` if either cannot be read.
+pub fn rejects_server_certificate(operator: &Secret, server: &Secret) -> bool {
+    let (Ok(sent), Ok(trusted)) =
+        (Use::Server.chain(server, "tls.crt"), Use::Operator.chain(operator, "ca.crt"))
+    else {
+        return false;
+    };
+    let sent = parse_all(&sent);
+    let Some((leaf, intermediates)) = sent.split_first() else { return false };
+    find_anchors(leaf, intermediates, &parse_all(&trusted)).0.is_empty()
+}
+
 /// The CAs that members read in a Secret; `None` if there are none.
 pub(super) fn read_bundle(use_: Use, secret: &Secret) -> Option<Bundle> {
     let blocks = use_.chain(secret, "ca.crt").ok()?;

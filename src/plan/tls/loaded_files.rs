@@ -37,6 +37,16 @@ pub struct ObservedFiles {
     pub loaded: BTreeMap<String, LoadedFiles>,
 }
 
+impl ObservedFiles {
+    /// Whether the CAs of the operator's Secret must not be published, because clients would refuse the members with them.
+    pub(crate) fn rejects_server_certificate(&self) -> bool {
+        let is_rejected = |chain: &Chain| {
+            chain.use_ == Use::Server && chain.verifier == Use::Operator && chain.anchors.is_empty()
+        };
+        self.chains.iter().any(is_rejected)
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Files {

@@ -279,10 +279,24 @@ fn check_only_certificates(secret: &Secret) -> Result<(), String> {
     let is_plain_certificate = |block: &Block| {
         block.label().ends_with("CERTIFICATE") && block.decode().is_some_and(|der| is_plain(&der))
     };
-    if !PemFile::parse(&text_field(secret, "ca.crt")?).blocks(Reader::Etcd).iter().all(is_plain_certificate) {
+    let file = text_field(secret, "ca.crt")?;
+    let blocks = PemFile::parse(&file).blocks(Reader::Etcd);
+    if blocks.iter().filter_map(Block::decode).any(|der| has_negative_serial(&der)) {
+        return Err(
+            "ca.crt has a certificate with a negative serial number, which etcd refuses. Issue that CA again"
+                .to_owned(),
+        );
+    }
+    if !blocks.iter().all(is_plain_certificate) {
         return Err("ca.crt has a block that is not a plain certificate, such as a key or a TRUSTED CERTIFICATE. Keep only blocks of the type CERTIFICATE".to_owned());
     }
     Ok(())
+}
+
+/// Go refuses these since 1.23 (`parseCertificate` in crypto/x509).
+fn has_negative_serial(der: &CertificateDer) -> bool {
+    X509Certificate::from_der(der)
+        .is_ok_and(|(_, certificate)| certificate.raw_serial().first().is_some_and(|byte| byte & 0x80 != 0))
 }
 
 /// Checks that the key belongs to the certificate. It may be PKCS#8, PKCS#1 or SEC1, as cert-manager, cfssl and openssl

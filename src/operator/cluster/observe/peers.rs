@@ -33,9 +33,21 @@ pub(super) async fn ask_for_peers(context: &Context, Inputs { desired, observed 
     let within = silence::listening_time(desired);
     let add_heard = peers.iter_mut().filter_map(|(name, connected)| {
         let (address, connected) = (observed.addresses.get(name)?.clone(), connected.as_mut().ok()?);
-        Some(async move { connected.extend(context.etcd.heard(address, within).await.unwrap_or_default()) })
+        Some(async move {
+            (name.clone(), context.etcd.heard(address, within).await.map(|heard| connected.extend(heard)))
+        })
     });
-    join_all(add_heard.collect::<Vec<_>>()).await;
+    let results = join_all(add_heard.collect::<Vec<_>>()).await;
+    // Only the leader hears all members. Without its answer, that a member is missing from the metrics proves nothing.
+    let leader = observed
+        .known_answers()
+        .find(|(_, answer)| answer.leader == Some(answer.member_id))
+        .map(|(name, _)| name);
+    if let Some(why) =
+        results.into_iter().find(|(name, _)| Some(name) == leader).and_then(|(_, result)| result.err())
+    {
+        peers.values_mut().for_each(|connected| *connected = Err(why.clone()));
+    }
     peers
 }
 

@@ -6,7 +6,6 @@
 //! is not restarted. The status prints the [`Wait`] that this rule returns.
 
 use quorate_api::reason::Reason;
-use quorate_api::replacement::Phase;
 use quorate_etcd::flags::most_entries_of_a_snapshot;
 use quorate_etcd::membership::Call;
 use quorate_etcd::version::Minor;
@@ -14,13 +13,13 @@ use serde_json::{Value, json};
 
 use crate::actions::finding::Finding;
 use crate::actions::wait::{DisruptionBlocker, Wait};
-use crate::actions::{Draft, Ensure, Plan, StatusUpdate, Step};
+use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
 use crate::desired::settings;
 use crate::facts::canary::{has_less, has_passed, runs_spec};
 use crate::facts::defragmentation::must_restart;
 use crate::facts::loaded_files::needs_renewed_ca_now;
-use crate::facts::restart_cause::{RestartCause, find_restart_cause, is_replaced_instead};
+use crate::facts::restart_cause::{RestartCause, find_restart_cause, is_leaving};
 use crate::facts::roster::Roster;
 use crate::facts::safety::Disruption;
 use crate::facts::upgrade_backup::{awaited_backup, holds_back};
@@ -192,14 +191,6 @@ fn report_obstacles(Inputs { observed, .. }: Inputs, due: &[Due], plan: &mut Pla
         );
         plan.report(Finding::waiting(Reason::RollingOut, message));
     }
-}
-
-/// Whether a member is replaced instead, also if only this plan starts that, which the observation does not show yet.
-fn is_leaving(inputs: Inputs, plan: &Plan, name: &str) -> bool {
-    let id = inputs.observed.record.members.get(name).map(ToString::to_string);
-    let begins =
-        |update: &StatusUpdate| update.status.phase == Some(Phase::Running) && update.status.member_id == id;
-    is_replaced_instead(inputs, name) || plan.replacements.iter().any(begins)
 }
 
 /// Gives a member the resources of the spec while it runs. With less memory than etcd needs, it would end: so one member

@@ -22,7 +22,7 @@ use crate::actions::{Draft, Plan, Step, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::illness::{PROBATION, SlowMember, SlowRestart, avoided_member, measured_slow_voter};
 use crate::facts::owned::owns_pod;
-use crate::facts::restart_cause::is_replaced_instead;
+use crate::facts::restart_cause::is_leaving;
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety;
 use crate::facts::safety::Disruption;
@@ -111,7 +111,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 /// The member's clients are waiting, so other writes of the plan do not delay its restart.
 fn check_restart(roster: &Roster, member: &Member, plan: &Plan) -> Result<(), Wait> {
     waits::check_problems(plan, Interruption::Restart)?;
-    if is_replaced_instead(roster.inputs, &member.name) {
+    if is_leaving(roster.inputs, plan, &member.name) {
         return Err(Wait::Replacement);
     }
     waits::check_no_edit_waits(roster.inputs)?;

@@ -8,10 +8,12 @@ use self::certificates::{plan_certificates, secret_problem, unknown_ca};
 use self::user_cas::{ca_problems, note_loaded_files};
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
+use crate::desired::Desired;
 use crate::facts::budget;
 use crate::manifests::network;
 use crate::observed::Inputs;
 use crate::steps::objects::{ensure_object, taken_names};
+use crate::tls::credentials::SecretProblem;
 use crate::tls::pem;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -20,11 +22,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     plan.ensure.extend(note_loaded_files(inputs));
     let trust = if desired.secrets().is_some() {
         plan.report_all(ca_problems(inputs));
-        plan.report_all(
-            observed.credentials.problems.iter().map(|problem| secret_problem(observed, problem)),
-        );
+        let problems =
+            observed.credentials.problems.iter().filter(|problem| is_needed_by_members(desired, problem));
+        plan.report_all(problems.map(|problem| secret_problem(observed, problem)));
         plan.report_all(unknown_ca(inputs));
-        observed.credentials.trust.clone().filter(|trust| pem::is_loadable(trust.as_bytes()))
+        let is_wrong = observed.internal().files.rejects_server_certificate();
+        observed.credentials.trust.clone().filter(|trust| !is_wrong && pem::is_loadable(trust.as_bytes()))
     } else if desired.tls() {
         plan_certificates(cluster, plan)
     } else {
@@ -39,4 +42,21 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             plan.ensure.extend(removal.map(|manifest| Ensure::Apply { kind, manifest }));
         }
     }
+}
+
+/// Reports the Secret for applications. No member mounts it, so this rule comes after those whose restarts it would block.
+pub(crate) fn report_client_secret(cluster: &Cluster, plan: &mut Draft) {
+    let Inputs { desired, observed } = cluster.inputs;
+    let problems =
+        observed.credentials.problems.iter().filter(|problem| !is_needed_by_members(desired, problem));
+    if desired.secrets().is_some() {
+        plan.report_all(problems.map(|problem| secret_problem(observed, problem)));
+    }
+}
+
+fn is_needed_by_members(desired: &Desired, problem: &SecretProblem) -> bool {
+    desired.secrets().is_none_or(|secrets| {
+        secrets.client.as_ref() != Some(&problem.secret)
+            || [&secrets.server, &secrets.peer, &secrets.operator].contains(&&problem.secret)
+    })
 }
