@@ -93,7 +93,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let mut object = arguments.object();
     let (status, quota) = match clusters::read_cluster(&host, &arguments.cluster).await {
         Ok(cluster) => {
-            clusters::read_inherited(&host, &cluster).await.add_without_record(&mut object.metadata);
+            clusters::read_inherited(&host, &cluster).await.add_untracked_metadata(&mut object.metadata);
             (cluster.status.unwrap_or_default(), cluster.spec.quota_backend)
         }
         // Earlier releases needed this permission only for a dry run.

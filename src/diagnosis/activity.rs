@@ -2,7 +2,7 @@
 
 use etcd_client::{EventType, WatchResponse};
 
-use crate::tree::{Amount, Grouping, Tree, whole};
+use crate::tree::{Amount, Grouping, Tree, key_as_single_part};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Writes {
@@ -52,7 +52,7 @@ impl Activity {
             let writes =
                 Writes { puts, deletes: 1 - puts, bytes: (pair.key().len() + pair.value().len()) as u64 };
             self.prefixes.add(parts, writes);
-            self.keys.add(whole(pair.key()), writes);
+            self.keys.add(key_as_single_part(pair.key()), writes);
         }
     }
 }

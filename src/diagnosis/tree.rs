@@ -209,7 +209,7 @@ impl Amount for u64 {
 }
 
 /// A key as the one part of a tree of keys. Longer ones count together if they begin alike.
-pub(crate) fn whole(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn key_as_single_part(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::once(key.get(..MAX_PART).unwrap_or(key))
 }
 

@@ -10,7 +10,7 @@ use foldhash::quality::RandomState;
 use quorate_backup::bolt::Damage;
 
 use crate::records::{DatabaseFile, Record};
-use crate::tree::{Amount, Grouping, Tree, whole};
+use crate::tree::{Amount, Grouping, Tree, key_as_single_part};
 
 /// So many remembered keys take 36 MiB. With more, the file is read several times, each for a share of the keys.
 const MAX_REMEMBERED: usize = 3_500_000;
@@ -80,14 +80,14 @@ pub struct Usage {
 
 impl Usage {
     pub fn of(file: &DatabaseFile, grouping: &Grouping) -> Result<Self, Damage> {
-        Self::within(file, grouping, MAX_REMEMBERED)
+        Self::with_key_limit(file, grouping, MAX_REMEMBERED)
     }
 
-    fn within(file: &DatabaseFile, grouping: &Grouping, remembered: usize) -> Result<Self, Damage> {
+    fn with_key_limit(file: &DatabaseFile, grouping: &Grouping, remembered: usize) -> Result<Self, Damage> {
         // A key has one share, so the loop ends at the latest with as many shares as keys.
         let mut shares = 1;
         loop {
-            if let Some(usage) = Self::in_shares(file, grouping, remembered, shares)? {
+            if let Some(usage) = Self::scan_in_shards(file, grouping, remembered, shares)? {
                 return Ok(Self { leases: file.leases()?, ..usage });
             }
             shares *= 4;
@@ -95,7 +95,7 @@ impl Usage {
     }
 
     /// `None` if a share has too many keys to remember.
-    fn in_shares(
+    fn scan_in_shards(
         file: &DatabaseFile,
         grouping: &Grouping,
         remembered: usize,
@@ -135,7 +135,7 @@ impl Usage {
         let Some(parts) = grouping.parts(record.key) else { return };
         self.prefixes.add(parts, size);
         if !is_live {
-            self.history.add(whole(record.key), bytes);
+            self.history.add(key_as_single_part(record.key), bytes);
         } else if self.largest.get(MAX_LARGEST_KEYS - 1).is_none_or(|(least, _)| bytes > *least) {
             let place = self.largest.partition_point(|(other, _)| *other >= bytes);
             self.largest.insert(place, (bytes, record.key.to_vec()));
@@ -204,7 +204,7 @@ mod tests {
             let (file, expected) = database(seed);
             let file = DatabaseFile::open(file).unwrap();
             for remembered in [MAX_REMEMBERED, 30] {
-                let usage = Usage::within(&file, &GROUPING, remembered).unwrap();
+                let usage = Usage::with_key_limit(&file, &GROUPING, remembered).unwrap();
                 assert_eq!((usage.all, usage.prefixes.sum(), usage.revision), (expected, expected, 2999));
             }
         }

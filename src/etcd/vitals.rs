@@ -10,13 +10,13 @@ use crate::metrics::Requests;
 /// A member is slow if it takes this many times as long as each of the others.
 const SLOWNESS_FACTOR: u32 = 5;
 /// Shorter times never count. etcd's manual asks for syncs of 10 ms.
-pub const NOTICEABLE: Duration = Duration::from_millis(50);
+pub const MIN_SLOW_LATENCY: Duration = Duration::from_millis(50);
 /// A member that gets more than a quarter of a core is slow because of its load, which would follow the leadership and the clients.
 const STARVED_MILLICORES: u64 = 250;
 /// This many samples in a row must agree.
-pub const SAMPLES: usize = 3;
+pub const REQUIRED_SAMPLES: usize = 3;
 /// A write takes several such times, so clients begin to fail. One sample less is then enough.
-pub const GRAVE: Duration = Duration::from_millis(400);
+pub const SEVERE_LATENCY: Duration = Duration::from_millis(400);
 /// The size of the read by which the operator checks a member. Its other routine requests are empty.
 const CHECK_BYTES: u64 = 5;
 
@@ -114,13 +114,15 @@ impl Examination {
         self.slow.as_ref().is_some_and(|slow| slow.member == member)
     }
 
-    /// Takes the verdict of the last [`SAMPLES`] samples. Fewer prove nothing, unless they are [`GRAVE`].
+    /// Takes the verdict of the last [`REQUIRED_SAMPLES`] samples. Fewer prove nothing, unless they are [`SEVERE_LATENCY`].
     pub fn judge(&mut self, samples: &[Sample], limits: &MemberLimits) {
         let last = |count: usize| samples.get(samples.len().checked_sub(count)?..);
         let is_grave =
-            |sample: &Sample| find_slow_member(sample, limits).is_some_and(|slow| slow.own >= GRAVE);
-        let last =
-            last(SAMPLES - 1).filter(|last| last.iter().all(is_grave)).or(last(SAMPLES)).unwrap_or_default();
+            |sample: &Sample| find_slow_member(sample, limits).is_some_and(|slow| slow.own >= SEVERE_LATENCY);
+        let last = last(REQUIRED_SAMPLES - 1)
+            .filter(|last| last.iter().all(is_grave))
+            .or(last(REQUIRED_SAMPLES))
+            .unwrap_or_default();
         let found: Vec<Option<Slow>> = last.iter().map(|sample| find_slow_member(sample, limits)).collect();
         let is = |name: &str, slow: &Option<Slow>| slow.as_ref().is_some_and(|slow| slow.member == name);
         self.slow =
@@ -138,7 +140,7 @@ impl Examination {
     }
 
     /// Takes the bytes that a member's Go runtime holds. The warning ends at a lower level, so that it does not come and go.
-    pub fn weigh(&mut self, member: &str, bytes: u64, limit: u64) {
+    pub fn update_memory_warning(&mut self, member: &str, bytes: u64, limit: u64) {
         if is_near_limit(bytes, limit) {
             self.short_of_memory.insert(member.to_owned());
         } else if bytes <= limit / 5 * 4 {
@@ -168,7 +170,7 @@ fn has_clients(samples: &[Sample], member: &str) -> Option<bool> {
         after.watches == before.watches
             && after.received_bytes.saturating_sub(before.received_bytes) > checks.saturating_mul(CHECK_BYTES)
     };
-    let has_readers = counters.len() >= SAMPLES && counters.iter().all(reads_keys);
+    let has_readers = counters.len() >= REQUIRED_SAMPLES && counters.iter().all(reads_keys);
     Some(first.of_applications != last.of_applications || has_streams || has_readers)
 }
 
@@ -183,11 +185,14 @@ pub fn find_slow_member(sample: &Sample, limits: &MemberLimits) -> Option<Slow> 
     let of = |bottleneck, (member, vitals, own, others): (&String, &Vitals, _, _)| {
         (!vitals.is_occupied).then(|| Slow { member: member.clone(), bottleneck, own, others })
     };
-    if let Some(found) = outlier(NOTICEABLE.max(limits.spec.heartbeat * 3 / 2), |vitals| Some(vitals.connect))
+    if let Some(found) =
+        outlier(MIN_SLOW_LATENCY.max(limits.spec.heartbeat * 3 / 2), |vitals| Some(vitals.connect))
     {
         return of(Bottleneck::Network, found);
     }
-    if let Some(found) = outlier(NOTICEABLE, |vitals| Some(vitals.answer.saturating_sub(vitals.connect))) {
+    if let Some(found) =
+        outlier(MIN_SLOW_LATENCY, |vitals| Some(vitals.answer.saturating_sub(vitals.connect)))
+    {
         // A member that is too slow to send its metrics uses little.
         let used = found.1.millicores.unwrap_or_default();
         return match limits.of(found.0).millicores {
@@ -196,7 +201,7 @@ pub fn find_slow_member(sample: &Sample, limits: &MemberLimits) -> Option<Slow> 
             Some(_) | None => None,
         };
     }
-    of(Bottleneck::Disk, outlier(NOTICEABLE, |vitals| vitals.sync)?)
+    of(Bottleneck::Disk, outlier(MIN_SLOW_LATENCY, |vitals| vitals.sync)?)
 }
 
 #[cfg(test)]
@@ -320,7 +325,7 @@ mod tests {
     fn a_warning_about_memory_ends_below_the_level_at_which_it_begins() {
         let mut examination = Examination::default();
         let warns = [82, 90, 82, 80].map(|bytes| {
-            examination.weigh("a", bytes, 100);
+            examination.update_memory_warning("a", bytes, 100);
             examination.short_of_memory.contains("a")
         });
         assert_eq!(warns, [false, true, true, false]);

@@ -28,14 +28,14 @@ use crate::tail::{Tail, TailError};
 use crate::{durable, log, output, volume};
 
 /// Interval of the checks for the log of a first boot. A member can vote for this long before its stamp says so.
-const FIRST_LOOK: Duration = Duration::from_millis(50);
+const FIRST_BOOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Interval at which the mark is updated, so the longest time by which it lags behind.
 const MARK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Old data are deleted only after etcd has run on the new ones for this long, or for their retention time if that is
 /// shorter.
-const OLD_DATA_RETENTION: Duration = Duration::from_mins(10);
+const MAX_FIRST_PRUNE_DELAY: Duration = Duration::from_mins(10);
 
 /// Interval of the later checks for expired data.
 const PRUNE_INTERVAL: Duration = Duration::from_mins(10);
@@ -59,7 +59,7 @@ const SMALL_DATABASE: u64 = 500_000_000;
 const PUBLICATION_LOOK: Duration = Duration::from_millis(200);
 
 /// How long a process that inherited etcd's log may keep it open after etcd has ended.
-const LOG_TIME: Duration = Duration::from_secs(1);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limit of orphans reaped at a time; the others wait for the next round.
 const MAX_REAPED: usize = 1000;
@@ -172,7 +172,7 @@ impl<'a> Supervisor<'a> {
         if self.stamp.phase == Phase::Fresh {
             self.restamp(Stamp { phase: Phase::Starting, ..self.stamp.clone() })?;
         }
-        self.poll();
+        self.record_wal_progress();
         let mut boots_left = FIRST_BOOTS;
         loop {
             let ended = self.run_once()?;
@@ -210,7 +210,7 @@ impl<'a> Supervisor<'a> {
         let status = self.watch(pid);
         let ran_for = begun.elapsed();
         self.wait_for_log();
-        self.poll();
+        self.record_wal_progress();
         let lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner).kept();
         Ok(Ended { status, ran_for, lines, refusal: self.refusal.take() })
     }
@@ -249,21 +249,21 @@ impl<'a> Supervisor<'a> {
     fn watch(&mut self, etcd: Pid) -> Status {
         let mut look_at = Instant::now() + self.poll_interval();
         let mut prune_at =
-            self.config.keep_old_data.map(|kept| Instant::now() + kept.min(OLD_DATA_RETENTION));
+            self.config.keep_old_data.map(|kept| Instant::now() + kept.min(MAX_FIRST_PRUNE_DELAY));
         loop {
             if let Some(status) = self.stopper.reap(|| reap_children(etcd)) {
                 return status;
             }
             let now = Instant::now();
             if now >= look_at {
-                self.poll();
+                self.record_wal_progress();
                 look_at = Instant::now() + self.poll_interval();
             }
             if prune_at.is_some_and(|prune_at| now >= prune_at) {
                 self.prune();
                 prune_at = Some(Instant::now() + PRUNE_INTERVAL);
             }
-            self.check_publication();
+            self.restart_if_publication_is_lost();
             if self.refusal.is_some() {
                 self.stopper.send(Signal::KILL);
             }
@@ -278,7 +278,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Stops an etcd that has missed its publication, once.
-    fn check_publication(&mut self) {
+    fn restart_if_publication_is_lost(&mut self) {
         if self.publication != Publication::Awaited {
             return;
         }
@@ -304,7 +304,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn poll_interval(&self) -> Duration {
-        if self.has_started() { MARK_INTERVAL } else { FIRST_LOOK }
+        if self.has_started() { MARK_INTERVAL } else { FIRST_BOOT_POLL_INTERVAL }
     }
 
     /// Waits a second between two first boots; returns `true` if a signal tells the guard to end.
@@ -333,7 +333,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn wait_for_log(&mut self) {
-        let end = Instant::now() + LOG_TIME;
+        let end = Instant::now() + OUTPUT_DRAIN_TIMEOUT;
         while self.open_logs > 0 {
             match self.events.recv_timeout(end.saturating_duration_since(Instant::now())) {
                 Ok(Event::LogClosed) => self.open_logs -= 1,
@@ -345,7 +345,7 @@ impl<'a> Supervisor<'a> {
 
     /// Reads the log, sets the stamp to `started` as soon as the log is more than blank, and raises the mark. Failures
     /// are retried at the next check; they are no reason to stop a database.
-    fn poll(&mut self) {
+    fn record_wal_progress(&mut self) {
         let unreadable = match self.tail.advance() {
             Err(TailError::Absent(_)) => return,
             Err(_) => true,
@@ -375,7 +375,7 @@ impl<'a> Supervisor<'a> {
         }
         let steps = volume::is_discarding(volume).and_then(|discarding| {
             let rest = if discarding { finish_discarding().to_vec() } else { Vec::new() };
-            let old = volume::old_backups(volume, kept_for, SystemTime::now())?;
+            let old = volume::expired_set_aside_data(volume, kept_for, SystemTime::now())?;
             Ok(rest
                 .into_iter()
                 .chain(old.iter().flat_map(|name| steps_to_discard_data(name)))

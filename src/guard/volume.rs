@@ -145,7 +145,11 @@ fn list_entries(directory: &Path) -> Result<Vec<String>, VolumeError> {
 }
 
 /// Names of old data that were put aside longer ago than `kept_for`.
-pub fn old_backups(volume: &Path, kept_for: Duration, now: SystemTime) -> Result<Vec<String>, VolumeError> {
+pub fn expired_set_aside_data(
+    volume: &Path,
+    kept_for: Duration,
+    now: SystemTime,
+) -> Result<Vec<String>, VolumeError> {
     let mut old = Vec::new();
     for name in list_entries(volume)?.into_iter().filter(|name| backup_number(name).is_some()) {
         let path = volume.join(&name);

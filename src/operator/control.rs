@@ -20,7 +20,7 @@ use crate::change::{Change, Key};
 use crate::context::{Context, View};
 use crate::failure::{ReconcileError, pause_after};
 use crate::metrics::ReconcileLabels;
-use crate::pace::{OLDEST, Pace};
+use crate::pace::{MAX_CACHE_AGE, Pace};
 use crate::queue::{Place, Queue, Urgency};
 use crate::read::read;
 use crate::reconcile::{Action, Kind, reconcile};
@@ -99,7 +99,7 @@ impl<K: Kind> Controller for OfKind<K> {
 
 /// Runs the controller of one kind. Its reconciles end when it is dropped.
 pub(crate) async fn run_controller<K: Kind>(scope: &Scope, shared: &Arc<Shared>) {
-    shared.context.metrics.introduce::<K::Sample>();
+    shared.context.metrics.register_kind::<K::Sample>();
     wait_for_crd::<K>(scope, &shared.context).await;
     reconcile_changes(
         OfKind::<K>(scope.clone(), PhantomData),
@@ -157,12 +157,12 @@ impl<C: Controller> Task<C> {
     /// Ends when the object is gone.
     async fn run(self) {
         tokio::select! {
-            () = self.reconciles() => {}
+            () = self.run_reconciles() => {}
             () = self.object.monitor.run(|| self.object.note_heartbeat_change()) => {}
         }
     }
 
-    async fn reconciles(&self) {
+    async fn run_reconciles(&self) {
         let (mut failures, mut read_anew) = (0, None::<Instant>);
         let mut secrets_read = Instant::now();
         // Objects that were read at the same time are not read at the same time again.
@@ -214,7 +214,11 @@ impl<C: Controller> Task<C> {
         match action {
             Action::Wait(least) | Action::Quiet(least) => {
                 self.object.set_waiting(matches!(action, Action::Wait(_)));
-                let pause = if C::IS_CACHED { self.objects.pace(&self.object).pause(least) } else { least };
+                let pause = if C::IS_CACHED {
+                    self.objects.pace(&self.object).time_until_check(least)
+                } else {
+                    least
+                };
                 self.object.check_in(pause.mul_f64(rand::random_range(0.9..1.0)));
             }
             Action::ReadAnew => self.object.wake(Cause::Work),
@@ -255,7 +259,7 @@ impl<C: Controller> Task<C> {
             publish_mistake(&context, &*object, what).await;
         }
         let (word, took) =
-            (result.as_ref().map_or_else(ReconcileError::word, |_| "success"), begun.elapsed());
+            (result.as_ref().map_or_else(ReconcileError::metric_label, |_| "success"), begun.elapsed());
         tracing::debug!(result = word, ?took, "reconciled");
         context.metrics.duration.observe(took.as_secs_f64());
         let labels = ReconcileLabels { kind: C::kind(), result: word };
@@ -285,8 +289,8 @@ async fn wait_for_place(object: &Arc<Tracked>, queue: &Arc<Queue>, repair_queue:
 /// fails, all of them get their status first.
 fn choose_read_mode(cause: Cause, is_crowded: bool, age: Duration, pace: Pace) -> Reads {
     match cause {
-        Cause::Check if age < pace.oldest() => Reads::Cached,
-        Cause::Version | Cause::Change if is_crowded && age < OLDEST => Reads::Cached,
+        Cause::Check if age < pace.max_cache_age() => Reads::Cached,
+        Cause::Version | Cause::Change if is_crowded && age < MAX_CACHE_AGE => Reads::Cached,
         Cause::Check | Cause::Version | Cause::Change | Cause::Work | Cause::Edit => Reads::Anew,
     }
 }
@@ -330,7 +334,7 @@ mod tests {
         let empty: Vec<u8> = Vec::new();
         let panics = async { Ok(Action::Wait(Duration::from_secs(u64::from(empty[1])))) };
         let error = catch_panic(panics).await.unwrap_err();
-        assert_eq!(error.word(), "panic");
+        assert_eq!(error.metric_label(), "panic");
         assert!(error.to_string().contains("index out of bounds"), "{error}");
         assert!(catch_panic(async { Ok(Action::AwaitChange) }).await.is_ok());
     }

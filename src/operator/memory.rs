@@ -217,7 +217,7 @@ impl Memory {
     }
 
     /// The answers to these questions were lost with their observation.
-    pub(crate) fn forget_questions(&self, uid: &str) {
+    pub(crate) fn reset_question_timers(&self, uid: &str) {
         self.clear(uid, |state| state.asked.clear());
     }
 
@@ -275,7 +275,11 @@ impl Memory {
 
     /// What a member's log said about refused peers, unless it is older than `pause`.
     #[expect(clippy::option_option, reason = "the log may be unread, or have said nothing")]
-    pub(crate) fn translated(&self, uid: &str, pause: SignedDuration) -> Option<Option<Translated>> {
+    pub(crate) fn cached_translated_peer(
+        &self,
+        uid: &str,
+        pause: SignedDuration,
+    ) -> Option<Option<Translated>> {
         let (read, found) = self.read(uid, |state| state.translated.clone())?;
         ((self.clock)().duration_since(read) < pause).then_some(found)
     }
@@ -288,7 +292,7 @@ impl Memory {
     /// The refusal of an earlier write, while it is too early to repeat the write.
     pub(crate) fn standing_refusal(&self, desired: &Desired, what: &str) -> Option<Finding> {
         let now = (self.clock)();
-        self.read(&desired.uid, |state| state.refusals.standing(what, desired.generation, now))
+        self.read(&desired.uid, |state| state.refusals.standing_error(what, desired.generation, now))
     }
 
     /// Records that a write was refused. Returns whether the finding is new.
@@ -298,7 +302,7 @@ impl Memory {
     }
 
     pub(crate) fn was_accepted(&self, desired: &Desired, what: &str) {
-        self.clear(&desired.uid, |state| state.refusals.accepted(what));
+        self.clear(&desired.uid, |state| state.refusals.mark_accepted(what));
     }
 
     /// Records that an apply has not changed the object's resourceVersion, because an admission policy reverts it.
@@ -314,7 +318,12 @@ impl Memory {
     }
 
     /// The hash of a recent apply that changed nothing, if the object still has the same resourceVersion.
-    pub(crate) fn futile(&self, uid: &str, object: &(ObjectKind, String), version: &str) -> Option<u64> {
+    pub(crate) fn reverted_manifest_hash(
+        &self,
+        uid: &str,
+        object: &(ObjectKind, String),
+        version: &str,
+    ) -> Option<u64> {
         let now = (self.clock)();
         self.read(uid, |state| {
             let futile = state.futile.get(object)?;
@@ -324,7 +333,7 @@ impl Memory {
     }
 
     /// The state of all nodes, unless it is older than `pause`.
-    pub(crate) fn fleet(&self, pause: SignedDuration) -> Option<Fleet> {
+    pub(crate) fn cached_fleet(&self, pause: SignedDuration) -> Option<Fleet> {
         let (read, fleet) = lock(&self.nodes).fleet.clone()?;
         ((self.clock)().duration_since(read) < pause).then_some(fleet)
     }
@@ -336,7 +345,7 @@ impl Memory {
     }
 
     /// The taints that a node has had for at least `pause`: network plugins, for example, set some for a moment.
-    pub(crate) fn lasting(&self, node: &str, taints: Vec<Taint>, pause: SignedDuration) -> Vec<Taint> {
+    pub(crate) fn lasting_taints(&self, node: &str, taints: Vec<Taint>, pause: SignedDuration) -> Vec<Taint> {
         let (now, mut nodes) = ((self.clock)(), lock(&self.nodes));
         let before = nodes.taints.remove(node).unwrap_or_default();
         let since = |taint: Taint| {
@@ -379,7 +388,7 @@ mod tests {
             assert_eq!(uids(), [uid], "an object of the same name replaces the earlier one");
         }
         memory.forget("EtcdCluster", "test", "main");
-        memory.forget_questions("second");
+        memory.reset_question_timers("second");
         assert!(uids().is_empty());
     }
 }

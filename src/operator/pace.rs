@@ -14,11 +14,11 @@ const SECRET_READ_INTERVAL: Duration = Duration::from_mins(3);
 /// All objects of a kind that wait have one full read in this time together. They may wait for something that is not watched: a Secret, or a storage class.
 const ONE_WAITING_READ: Duration = Duration::from_millis(1500);
 /// No cached answer gets older than this, on average.
-pub(crate) const OLDEST: Duration = Duration::from_mins(20);
+pub(crate) const MAX_CACHE_AGE: Duration = Duration::from_mins(20);
 /// An object that waits is checked again after this part of the time in which nothing has changed.
 const BACK_OFF: u32 = 10;
 /// After a change, an object counts as waiting for this time.
-pub(crate) const SETTLING: Duration = Duration::from_mins(1);
+pub(crate) const SETTLING_PERIOD: Duration = Duration::from_mins(1);
 /// When all objects must be read, as at the operator's start, quiet ones follow each other at this interval.
 pub(crate) const ONE_AFTER_ANOTHER: Duration = Duration::from_millis(100);
 
@@ -36,19 +36,19 @@ pub struct Pace {
 
 impl Pace {
     /// The time until the next check, if the reconcile has asked for `least`.
-    pub fn pause(self, least: Duration) -> Duration {
+    pub fn time_until_check(self, least: Duration) -> Duration {
         let longest = (ONE_CHECK * self.objects).clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1);
         least.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF) })
     }
 
     /// The age of the cache at which a check reads everything anew.
-    pub fn oldest(self) -> Duration {
-        if self.is_quiet && self.unchanged >= SETTLING {
-            return OLDEST;
+    pub fn max_cache_age(self) -> Duration {
+        if self.is_quiet && self.unchanged >= SETTLING_PERIOD {
+            return MAX_CACHE_AGE;
         }
         (ONE_WAITING_READ * self.waiting)
-            .max((self.unchanged / BACK_OFF).clamp(CHECK_INTERVAL_RANGE.0, SETTLING))
-            .min(OLDEST)
+            .max((self.unchanged / BACK_OFF).clamp(CHECK_INTERVAL_RANGE.0, SETTLING_PERIOD))
+            .min(MAX_CACHE_AGE)
     }
 
     /// The age of the cached Secrets at which a check reads them anew.
@@ -64,14 +64,14 @@ mod tests {
     /// The pause and the age, in seconds.
     fn of(is_quiet: bool, unchanged: u64, objects: u32, waiting: u32) -> (u64, u64) {
         let pace = Pace { is_quiet, unchanged: Duration::from_secs(unchanged), objects, waiting };
-        (pace.pause(Duration::from_secs(1)).as_secs(), pace.oldest().as_secs())
+        (pace.time_until_check(Duration::from_secs(1)).as_secs(), pace.max_cache_age().as_secs())
     }
 
     #[test]
     fn quiet_objects_share_a_fixed_load() {
         let quiet = [1, 10, 100, 1000, 5000].map(|objects| of(true, 3600, objects, 0));
         assert_eq!(quiet, [(5, 1200), (5, 1200), (25, 1200), (120, 1200), (120, 1200)]);
-        let pace = |objects| Pace { is_quiet: true, unchanged: OLDEST, objects, waiting: 0 };
+        let pace = |objects| Pace { is_quiet: true, unchanged: MAX_CACHE_AGE, objects, waiting: 0 };
         assert_eq!([1, 10, 40].map(|objects| pace(objects).oldest_secret().as_secs()), [180, 180, 600]);
         assert_eq!(of(true, 10, 1000, 1), (120, 5), "it has just changed");
     }

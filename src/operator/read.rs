@@ -86,7 +86,7 @@ pub(crate) async fn read_or_use_cache<T: Found, E>(
     let request = async {
         let begun = Instant::now();
         let repair = view.object.as_ref().map(|object| &object.repair_priority);
-        let turn = view.requests.turn(view.is_edited, repair).await;
+        let turn = view.requests.wait_for_turn(view.is_edited, repair).await;
         context.metrics.observe_read_wait(turn.priority, begun.elapsed());
         request.await
     };

@@ -183,7 +183,7 @@ pub async fn reconcile<K: Kind>(
                 context.cache().inspect(|cache| cache.forget(&K::kind(&())));
             }
             Err(ReconcileError::Apply(ApplyError::Cached)) => {
-                context.memory.forget_questions(&uid);
+                context.memory.reset_question_timers(&uid);
                 return Ok(Action::ReadAnew);
             }
             Err(error) => return Err(error),
@@ -295,7 +295,7 @@ pub(crate) async fn write_status<K: Kind>(
     let version =
         put_status::<K>(context, (&namespace, &name), version.as_deref(), &after).await?.resource_version;
     if only_reports && let Some(object) = context.view.object.as_ref() {
-        object.has_reported(version.clone());
+        object.mark_reported(version.clone());
     }
     Ok(version)
 }

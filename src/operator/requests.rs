@@ -54,7 +54,7 @@ impl Default for Requests {
 
 impl Requests {
     /// Waits until a read may be sent. If its cluster loses a member meanwhile, it counts as one for a repair from then on.
-    pub(crate) async fn turn(&self, is_edited: bool, repair: Option<&RepairPriority>) -> Turn<'_> {
+    pub(crate) async fn wait_for_turn(&self, is_edited: bool, repair: Option<&RepairPriority>) -> Turn<'_> {
         let needs_repair = async {
             match repair {
                 Some(repair) => repair.wait_until_active().await,
@@ -115,7 +115,9 @@ mod tests {
         is_edited: bool,
         repair: Option<&RepairPriority>,
     ) -> Vec<Turn<'a>> {
-        (0..50).map_while(|_| unconstrained(requests.turn(is_edited, repair)).now_or_never()).collect()
+        (0..50)
+            .map_while(|_| unconstrained(requests.wait_for_turn(is_edited, repair)).now_or_never())
+            .collect()
     }
 
     fn degraded() -> RepairPriority {
@@ -129,7 +131,7 @@ mod tests {
         let requests = Requests::default();
         let at_once = || immediate(&requests, false, None).len();
         assert_eq!(at_once(), 12);
-        requests.turn(true, None).await;
+        requests.wait_for_turn(true, None).await;
         assert_eq!(at_once(), 2);
         sleep(YIELD).await;
         assert_eq!(at_once(), 12);
@@ -160,7 +162,7 @@ mod tests {
         let (requests, priority) = (Requests::default(), RepairPriority::default());
         priority.note_members(3, Reason::Healthy);
         let _taken = immediate(&requests, false, None);
-        let mut turn = pin!(requests.turn(false, Some(&priority)));
+        let mut turn = pin!(requests.wait_for_turn(false, Some(&priority)));
         assert!(timeout(YIELD, &mut turn).await.is_err());
         priority.note_heartbeat_change();
         assert_eq!(timeout(YIELD, turn).await.unwrap().priority, ReadPriority::Repair);

@@ -11,7 +11,7 @@ use crate::cache::Cache;
 use crate::change::{Change, Key, Revision};
 use crate::cluster::monitor::Monitor;
 use crate::lock::lock;
-use crate::pace::{ONE_AFTER_ANOTHER, Pace, SETTLING};
+use crate::pace::{ONE_AFTER_ANOTHER, Pace, SETTLING_PERIOD};
 use crate::queue::Urgency;
 use crate::repair_priority::RepairPriority;
 
@@ -59,8 +59,8 @@ struct State {
 
 impl State {
     /// The time since the last change. What happened before the operator's start counts as long ago.
-    fn unchanged(&self) -> Duration {
-        self.changed.map_or(SETTLING * 10, |changed| changed.elapsed())
+    fn time_since_change(&self) -> Duration {
+        self.changed.map_or(SETTLING_PERIOD * 10, |changed| changed.elapsed())
     }
 }
 
@@ -93,11 +93,11 @@ impl Tracked {
     }
 
     /// A reconcile has changed something, whose effect no watch may report.
-    pub(crate) fn has_changed(&self) {
+    pub(crate) fn mark_changed(&self) {
         lock(&self.state).changed = Some(Instant::now());
     }
 
-    pub(crate) fn has_reported(&self, resource_version: Option<String>) {
+    pub(crate) fn mark_reported(&self, resource_version: Option<String>) {
         lock(&self.state).reported = resource_version;
     }
 
@@ -137,7 +137,7 @@ impl Tracked {
     }
 
     pub(crate) fn is_recently_edited(&self) -> bool {
-        lock(&self.state).edited.is_some_and(|edited| edited.elapsed() < SETTLING)
+        lock(&self.state).edited.is_some_and(|edited| edited.elapsed() < SETTLING_PERIOD)
     }
 
     pub(crate) fn urgency(&self) -> Urgency {
@@ -242,12 +242,12 @@ impl Objects {
         let count = |objects: usize| u32::try_from(objects).unwrap_or(u32::MAX);
         let waits = |object: &&Arc<Tracked>| {
             let state = lock(&object.state);
-            state.waits || state.unchanged() < SETTLING
+            state.waits || state.time_since_change() < SETTLING_PERIOD
         };
         let all = lock(&self.all);
         let (objects, waiting) = (count(all.len()), count(all.values().filter(waits).count()));
         let state = lock(&object.state);
-        Pace { is_quiet: !state.waits, unchanged: state.unchanged(), objects, waiting }
+        Pace { is_quiet: !state.waits, unchanged: state.time_since_change(), objects, waiting }
     }
 
     /// Stops tracking an object that does not exist, unless something new is known of it. Returns whether it has.
@@ -326,7 +326,7 @@ mod tests {
         assert_eq!(next(&object).await, Some((0, Urgency::Edited, Cause::Edit)));
         // The event may come before the answer to the write.
         seen(1, "2");
-        object.has_reported(Some("2".to_owned()));
+        object.mark_reported(Some("2".to_owned()));
         assert_eq!(next(&object).await, None);
         seen(1, "3");
         assert_eq!(next(&object).await, Some((0, Urgency::Changed, Cause::Version)));

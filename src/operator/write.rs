@@ -78,7 +78,9 @@ pub(crate) async fn server_side_apply(
 ) -> Result<bool, ApplyError> {
     let name = name_of(manifest);
     let (object, applied) = ((kind, name.clone()), fingerprint(manifest));
-    if before.is_some_and(|before| context.memory.futile(of, &object, before) == Some(applied)) {
+    if before
+        .is_some_and(|before| context.memory.reverted_manifest_hash(of, &object, before) == Some(applied))
+    {
         return Ok(false);
     }
     let what = format!("{kind} {name}");
@@ -178,7 +180,7 @@ async fn patch_inherited(
     let owner = context.inheritance.owner.as_deref().unwrap_or_default();
     let version = patch.pointer("/metadata/resourceVersion").and_then(Value::as_str).unwrap_or_default();
     let (key, applied) = ((*kind, format!("{name}/inherited")), fingerprint(patch));
-    if context.memory.futile(owner, &key, version) == Some(applied) {
+    if context.memory.reverted_manifest_hash(owner, &key, version) == Some(applied) {
         return Ok(None);
     }
     let (parameters, patch) = (merge_parameters(), Patch::Merge(patch));

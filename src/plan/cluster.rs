@@ -26,10 +26,11 @@ impl<'a> Cluster<'a> {
 
     /// The member list, if members may be added, removed or restarted: it has quorum and no unknown member, and nothing stands against
     /// a handover. Otherwise the rules `health` and `handover` report why.
-    pub(crate) fn settled(&self) -> Option<&Roster<'a>> {
+    pub(crate) fn roster_if_changeable(&self) -> Option<&Roster<'a>> {
         let roster = self.roster.as_ref()?;
         let is_refused = self.mode == Mode::Handover
-            && (refusal::of_recorded(self.inputs).is_some() || handover::removed_by_others(roster).is_some());
+            && (refusal::find_for_recorded_cluster(self.inputs).is_some()
+                || handover::removed_by_others(roster).is_some());
         (roster.unknown_ids.is_empty() && roster.has_quorum() && !is_refused).then_some(roster)
     }
 
@@ -38,7 +39,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// If the mode defers this work: until when, as the end of a sentence.
-    pub(crate) fn defers(&self, work: Work) -> Option<&'static str> {
+    pub(crate) fn deferred_until(&self, work: Work) -> Option<&'static str> {
         (self.mode.permits(work) == Permit::Waits).then_some(())?;
         match self.mode {
             Mode::Bootstrap => Some("the bootstrap has finished"),
@@ -52,15 +53,15 @@ impl<'a> Cluster<'a> {
     }
 
     /// A sentence for each request of a user that the mode defers. An edit of the spec has the reason for UpToDate, too.
-    pub(crate) fn deferred(&self) -> impl Iterator<Item = (Option<Reason>, String)> {
+    pub(crate) fn deferral_messages(&self) -> impl Iterator<Item = (Option<Reason>, String)> {
         Work::ALL.into_iter().filter_map(|work| {
-            let until = self.defers(work)?;
-            let (reason, what) = self.requested(work)?;
+            let until = self.deferred_until(work)?;
+            let (reason, what) = self.requested_work(work)?;
             Some((reason, format!("{what} waits until {until}.")))
         })
     }
 
-    fn requested(&self, work: Work) -> Option<(Option<Reason>, &'static str)> {
+    fn requested_work(&self, work: Work) -> Option<(Option<Reason>, &'static str)> {
         let Inputs { desired, observed } = self.inputs;
         let (record, credentials) = (&observed.record, &observed.credentials);
         let mut members = record.members.keys();
@@ -114,7 +115,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Why the members are stopped on purpose, or are being stopped.
-    pub(crate) fn stopped(&self) -> Option<Stopped<'a>> {
+    pub(crate) fn why_stopped(&self) -> Option<Stopped<'a>> {
         let Inputs { desired, observed } = self.inputs;
         let ordered = restore::ordered_by(desired).map(Stopped::ForRestore);
         let otherwise = match self.mode {

@@ -162,7 +162,7 @@ impl Inherited {
     }
 
     /// Adds the metadata to an object that is not the operator's, and so gets no record. Its own values take precedence.
-    pub fn add_without_record(&self, object: &mut ObjectMeta) {
+    pub fn add_untracked_metadata(&self, object: &mut ObjectMeta) {
         for (inherited, own) in
             [(&self.labels, &mut object.labels), (&self.annotations, &mut object.annotations)]
         {

@@ -421,7 +421,7 @@ fn check_membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Opti
         .or_else(|| violation_if(has_unknown_member, Violation::UnknownMember))
         .or_else(|| {
             let mut list = List::of(observed, listed);
-            change.calls.iter().find_map(|call| list.make(desired, observed, change, call))
+            change.calls.iter().find_map(|call| list.apply_call(desired, observed, change, call))
         })
 }
 
@@ -479,7 +479,7 @@ impl List {
     }
 
     /// Applies one call to the list. Returns the invariant that it breaks, if any.
-    fn make(
+    fn apply_call(
         &mut self,
         desired: &Desired,
         observed: &Observed,

@@ -88,8 +88,8 @@ fn all_pods() -> Vec<(&'static str, Value)> {
         ("command", manifests::pod_for_command(&task, &cron_job, &[]).unwrap()),
         ("restore test", test),
         ("check", check),
-        ("inspection", json!(model(&cluster).inspection("main-0", None, 60)[0])),
-        ("upload", json!(model(&cluster).upload("upload", 1))),
+        ("inspection", json!(model(&cluster).inspection_pod("main-0", None, 60)[0])),
+        ("upload", json!(model(&cluster).receiver_pod("upload", 1))),
         ("agent", template(&mirror::manifests::deployment(&agent, &[], 1))),
     ]
 }
@@ -134,14 +134,14 @@ fn a_store_that_places_its_pods_does_not_get_the_members_node_selector() {
 
 #[test]
 fn a_volume_is_read_on_its_members_node_whatever_the_spec_selects() {
-    let spec = model(&cluster()).inspection("main-0", Some("n1"), 60)[0].spec.clone().unwrap();
+    let spec = model(&cluster()).inspection_pod("main-0", Some("n1"), 60)[0].spec.clone().unwrap();
     assert_eq!(json!([spec.node_name, spec.node_selector]), json!(["n1", {"kubernetes.io/os": "linux"}]));
 }
 
 #[test]
 fn an_inspection_asks_for_little_and_then_for_what_a_member_has() {
     let own = json!({"requests": {"memory": "1Gi"}, "limits": {"memory": "2Gi"}});
-    let pods = model(&object("EtcdCluster", &json!({"resources": own}))).inspection("main-0", None, 60);
+    let pods = model(&object("EtcdCluster", &json!({"resources": own}))).inspection_pod("main-0", None, 60);
     let [little, larger] = pods.map(|pod| json!(pod)["spec"]["containers"][0]["resources"].clone());
     assert_eq!(little["requests"]["memory"], "64Mi");
     assert_eq!((&little["limits"], &larger), (&own["limits"], &own));

@@ -293,7 +293,7 @@ fn only_the_namespace_over_its_budget_loses_writes() {
     }
     let (usage, now) = (meter.finish(), Timestamp::UNIX_EPOCH + SignedDuration::from_hours(1));
     assert_eq!(["a/app", "b/app"].map(|name| usage.of_user(name).unwrap().bytes), [10, 1006]);
-    assert_eq!([18, 19].map(|growth| usage.pause(growth, false).as_secs()), [60, 5]);
+    assert_eq!([18, 19].map(|growth| usage.measurement_interval(growth, false).as_secs()), [60, 5]);
     let writes = |users: &[EtcdUser], usage: &Usage| {
         let mut verdicts = judge_all(&consents, None, users);
         restrict_over_budget(&consents, (users, &mut verdicts), usage, now);

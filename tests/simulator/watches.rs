@@ -65,7 +65,8 @@ impl Watches {
             }
         }
         let objects = if self.behaviour == "work" { 1 } else { 1000 };
-        let oldest = Pace { is_quiet: false, unchanged: Duration::ZERO, objects, waiting: objects }.oldest();
+        let oldest =
+            Pace { is_quiet: false, unchanged: Duration::ZERO, objects, waiting: objects }.max_cache_age();
         let is_recent =
             |at: Millis| Duration::from_millis(world.now - at) < oldest || self.behaviour == "forget";
         if self.read_anew.is_some_and(is_recent) { self.view(Reads::Cached) } else { self.anew(world) }

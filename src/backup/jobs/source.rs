@@ -13,7 +13,7 @@ use quorate_etcd::address::{Address, own_client_url};
 use super::error::JobError;
 
 /// How long a member may take to report its state.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const STATUS_DEADLINE: Duration = Duration::from_secs(3);
 
 /// The member that gives the snapshot, and whether it reads with quorum.
 pub(super) async fn choose_source(members: &Reached) -> Result<(String, Client, bool), JobError> {
@@ -40,8 +40,9 @@ pub(super) async fn read_with_quorum(
     member: &str,
 ) -> Result<(ClusterId, i64), JobError> {
     let answer = client.get("x", Some(GetOptions::new().with_count_only()));
-    let late = |_| JobError::Late(format!("{member} does not answer a read in {} s", PATIENCE.as_secs()));
-    let answer = tokio::time::timeout(PATIENCE, answer).await.map_err(late)??;
+    let late =
+        |_| JobError::Late(format!("{member} does not answer a read in {} s", STATUS_DEADLINE.as_secs()));
+    let answer = tokio::time::timeout(STATUS_DEADLINE, answer).await.map_err(late)??;
     Ok(answer
         .header()
         .map_or((ClusterId(0), 0), |header| (ClusterId(header.cluster_id()), header.revision())))
@@ -55,7 +56,7 @@ pub(super) fn advertised_url(member: &etcd_client::Member) -> Option<(String, Ad
 
 /// The URL of a member that reads with quorum while this one does not. A copy of this one would count as the newest backup.
 async fn find_member_with_quorum(members: &Reached, client: &mut Client) -> Option<String> {
-    let list = tokio::time::timeout(PATIENCE, client.member_list()).await.ok()?.ok()?;
+    let list = tokio::time::timeout(STATUS_DEADLINE, client.member_list()).await.ok()?.ok()?;
     let own = list.header()?;
     let listed = list.members().iter().filter_map(advertised_url);
     let mut found = None;
@@ -76,7 +77,7 @@ async fn find_member_with_quorum(members: &Reached, client: &mut Client) -> Opti
 async fn find_best_survivor(members: &Reached) -> Option<(String, Address)> {
     let each = members.addresses.iter().filter(|(name, _)| !members.discarded.contains(*name)).map(
         async |(name, address)| {
-            let found = tokio::time::timeout(PATIENCE, tokio::net::lookup_host(&address.dial)).await;
+            let found = tokio::time::timeout(STATUS_DEADLINE, tokio::net::lookup_host(&address.dial)).await;
             let found: Vec<_> = found.ok().and_then(Result::ok).into_iter().flatten().collect();
             let one = |found: SocketAddr| {
                 (name.clone(), Address { dial: found.to_string(), name: address.name.clone() })
@@ -90,7 +91,7 @@ async fn find_best_survivor(members: &Reached) -> Option<(String, Address)> {
             let mut client = members.dialer.connect(&address).await.ok()?;
             Some(client.status().await.ok()?.raft_applied_index())
         };
-        let applied = tokio::time::timeout(PATIENCE, ask).await.ok().flatten()?;
+        let applied = tokio::time::timeout(STATUS_DEADLINE, ask).await.ok().flatten()?;
         Some((applied, name, address))
     });
     let answers = join_all(applied).await.into_iter().flatten();

@@ -10,7 +10,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::SMALL_DATABASE;
 
-use super::source::{PATIENCE, advertised_url};
+use super::source::{STATUS_DEADLINE, advertised_url};
 use crate::bolt::Damage;
 use crate::contents::KeySummary;
 use crate::inspect::Snapshot;
@@ -159,7 +159,7 @@ async fn list_other_voters(members: &Reached, client: &mut Client, source: &str)
         let list = client.member_list().await.ok()?;
         Some((status.header()?.member_id(), status.leader(), list))
     };
-    let (own, leader, list) = tokio::time::timeout(PATIENCE, ask).await.ok().flatten()?;
+    let (own, leader, list) = tokio::time::timeout(STATUS_DEADLINE, ask).await.ok().flatten()?;
     let mut listed: Vec<_> =
         list.members().iter().filter(|member| member.id() != own && !member.is_learner()).collect();
     listed.sort_by_key(|member| member.id() == leader);

@@ -42,7 +42,7 @@ impl Host {
     ) -> Result<T, Problem> {
         match tokio::time::timeout(self.timeout, sent).await {
             Ok(answer) => answer.map_err(|error| classify(error, &request, &self.address)),
-            Err(_) => Err(self.late()),
+            Err(_) => Err(self.timeout_error()),
         }
     }
 
@@ -52,7 +52,7 @@ impl Host {
         let created = tokio::time::timeout(self.timeout, pods.create(&PostParams::default(), pod)).await;
         let request =
             Request { verb: "create", resource: "pods", name: None, namespace: Some(&self.namespace) };
-        match created.map_err(|_| self.late())? {
+        match created.map_err(|_| self.timeout_error())? {
             Ok(pod) => Ok(pod.name_any()),
             // Quotas and policies answer with the same code as a missing right, so their words are needed.
             Err(kube::Error::Api(refusal)) if refusal.is_forbidden() => {
@@ -63,7 +63,7 @@ impl Host {
     }
 
     /// The error after the deadline.
-    pub(crate) fn late(&self) -> Problem {
+    pub(crate) fn timeout_error(&self) -> Problem {
         Problem::Timeout { address: self.address.clone(), seconds: self.timeout.as_secs_f64() }
     }
 

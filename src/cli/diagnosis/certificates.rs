@@ -5,7 +5,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_client::handshake::probe_expiry;
 use quorate_diagnosis::doctor::Certificate;
-use quorate_diagnosis::doctor::certificates::{WARNING, expiry_times};
+use quorate_diagnosis::doctor::certificates::{EXPIRY_WARNING_PERIOD, expiry_times};
 use quorate_etcd::address::Address;
 use quorate_etcd::survey::Survey;
 
@@ -49,7 +49,7 @@ pub(super) async fn read_certificates(members: &Members, survey: &Survey) -> Vec
         served.extend(url.and_then(of));
     }
     let ask = async |(what, address, needed_for): (String, Address, _)| {
-        let expires = probe_expiry(&address, WARNING).await;
+        let expires = probe_expiry(&address, EXPIRY_WARNING_PERIOD).await;
         let expires = expires.map(|seconds| Timestamp::from_second(i64::try_from(seconds?).ok()?).ok());
         Certificate { what, expires, needed_for }
     };

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use super::prefix_history;
 use super::screen::{
-    WIDEST, cut_middle, format_paragraph, format_size, heading_cells, plain_cell, table_lines,
+    MAX_COLUMNS, cut_middle, format_paragraph, format_size, heading_cells, plain_cell, table_lines,
 };
 use super::source::{Source, at_any, is_outage, wait_for_answer};
 use crate::backup::location::StoreOptions;
@@ -372,7 +372,7 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
                 let ink =
                     [('+', Ink::Good), ('-', Ink::Bad)].into_iter().find(|(sign, _)| line.starts_with(*sign));
                 style.paint(
-                    &cut_middle(&format!("    {line}"), style.width.unwrap_or(WIDEST), style),
+                    &cut_middle(&format!("    {line}"), style.width.unwrap_or(MAX_COLUMNS), style),
                     ink.map_or(Ink::Faint, |(_, ink)| ink),
                 )
             };

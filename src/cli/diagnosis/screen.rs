@@ -9,7 +9,7 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 use crate::style::{Cell, Ink, Style};
 
 /// Columns of a line without a terminal. A key may have megabytes.
-pub(super) const WIDEST: usize = 400;
+pub(super) const MAX_COLUMNS: usize = 400;
 /// A name keeps this many columns, even if the terminal then wraps the line.
 const NARROWEST_NAME: usize = 12;
 /// A narrower terminal has no room for bars.
@@ -93,7 +93,7 @@ pub(super) fn table_lines(rows: &[Vec<Cell>], style: &Style) -> Vec<String> {
     let widths: Vec<usize> = (0..rows.first().map_or(0, Vec::len).saturating_sub(1)).map(width).collect();
     let room = style
         .width
-        .unwrap_or(WIDEST)
+        .unwrap_or(MAX_COLUMNS)
         .saturating_sub(widths.iter().map(|width| width + 2).sum())
         .max(NARROWEST_NAME);
     let line = |row: &Vec<Cell>| {

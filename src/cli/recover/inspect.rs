@@ -79,8 +79,8 @@ impl Inspection<'_> {
         );
         let seconds = i64::try_from(self.patience.as_secs()).unwrap_or(i64::MAX).saturating_add(60);
         let inherited = Inherited::shared_by(&self.model.cluster.metadata, &claim.metadata);
-        let [little, larger] = self.model.inspection(member, node.as_deref(), seconds).map(|mut pod| {
-            inherited.add_without_record(&mut pod.metadata);
+        let [little, larger] = self.model.inspection_pod(member, node.as_deref(), seconds).map(|mut pod| {
+            inherited.add_untracked_metadata(&mut pod.metadata);
             pod
         });
         let pod = match CommandPod::create(host, &little).await {

@@ -234,7 +234,7 @@ impl InPlace {
 
     pub(super) async fn create(&self, object: &EtcdRestore) -> Result<EtcdRestore, Problem> {
         let mut object = object.clone();
-        clusters::read_inherited(&self.host, &self.found).await.add_without_record(&mut object.metadata);
+        clusters::read_inherited(&self.host, &self.found).await.add_untracked_metadata(&mut object.metadata);
         let create = async |dry_run| {
             let parameters = PostParams { dry_run, ..PostParams::default() };
             let restores = self.host.objects::<EtcdRestore>();

@@ -89,8 +89,8 @@ pub(crate) async fn upload_file(
         return Ok((name, FILE.to_owned()));
     }
     let inherited = crate::clusters::read_inherited(host, cluster).await;
-    let mut pod = start_receiver_pod(host, cluster, &name, bytes).await?;
-    inherited.add_without_record(&mut pod.metadata);
+    let mut pod = receiver_pod_manifest(host, cluster, &name, bytes).await?;
+    inherited.add_untracked_metadata(&mut pod.metadata);
     if found.is_none() {
         let claim = json!({
             "metadata": {"name": name, "ownerReferences": [cluster.owner_ref(&())]},
@@ -101,7 +101,7 @@ pub(crate) async fn upload_file(
             },
         });
         let mut claim: PersistentVolumeClaim = serde_json::from_value(claim)?;
-        inherited.add_without_record(&mut claim.metadata);
+        inherited.add_untracked_metadata(&mut claim.metadata);
         claims.send("create", Some(&name), claims.api.create(&PostParams::default(), &claim)).await?;
     }
     let pod = CommandPod::create(host, &pod).await?;
@@ -133,7 +133,7 @@ fn hash_and_size(path: &Path) -> io::Result<(u64, u64)> {
 }
 
 /// The Pod, with the user, limits and image of a member's.
-async fn start_receiver_pod(
+async fn receiver_pod_manifest(
     host: &Host,
     cluster: &EtcdCluster,
     claim: &str,
@@ -145,7 +145,7 @@ async fn start_receiver_pod(
     let (member, image) = newest.and_then(|pod| pod.spec.clone()).zip(image).context(
         "no member has a Pod that shows Quorate's image: set spec.state to Running, or put the file into a bucket or on a volume",
     )?;
-    Ok(Model { cluster, member, image }.upload(claim, bytes))
+    Ok(Model { cluster, member, image }.receiver_pod(claim, bytes))
 }
 
 async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> anyhow::Result<()> {

@@ -24,7 +24,7 @@ use crate::style::strip_control_characters;
 use crate::version::USUAL_NAMESPACE;
 
 /// Time between two looks. The operator asks every member, and renews its Lease, every 2 s.
-pub(super) const PAUSE: Duration = Duration::from_secs(3);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The operator may see that a new etcd serves before its kubelet does.
 const FIRST_PROBES: SignedDuration = SignedDuration::from_secs(30);
 /// No operator writes so long after its last renewal.
@@ -53,7 +53,7 @@ pub(crate) async fn read_with_freshness(
     if !is_doubtful {
         return Ok(first);
     }
-    tokio::time::sleep(PAUSE).await;
+    tokio::time::sleep(POLL_INTERVAL).await;
     Ok(look().await?.0)
 }
 

@@ -11,7 +11,7 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use quorate_api::EtcdCluster;
 
-use super::freshness::{Freshness, PAUSE};
+use super::freshness::{Freshness, POLL_INTERVAL};
 use super::render::{self, Related};
 use super::show::{Arguments, Output, json_text, name_text, without_managed_fields, yaml_text};
 use super::summary::worst_exit_code;
@@ -69,10 +69,10 @@ async fn follow_changes(
         let event = tokio::select! {
             event = events.next() => event,
             _ = &mut interrupted => return Ok(scene),
-            () = &mut first_answer, if !scene.complete => return Err(host.late().into()),
+            () = &mut first_answer, if !scene.complete => return Err(host.timeout_error().into()),
             () = &mut next_look, if scene.complete => {
                 scene.check_freshness(host, arguments).await?;
-                next_look.set(tokio::time::sleep(if scene.objects.len() > FEW_CLUSTERS { LONG_PAUSE } else { PAUSE }));
+                next_look.set(tokio::time::sleep(if scene.objects.len() > FEW_CLUSTERS { LONG_PAUSE } else { POLL_INTERVAL }));
                 continue;
             }
         };

@@ -9,7 +9,7 @@ use super::facts::{Certificate, Facts};
 use super::report::{Check, Report};
 
 /// A certificate that expires within this time is reported.
-pub const WARNING: Duration = Duration::from_hours(14 * 24);
+pub const EXPIRY_WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 
 /// When each certificate in a PEM file expires.
 pub fn expiry_times(pem: &[u8]) -> impl Iterator<Item = Timestamp> {
@@ -24,7 +24,7 @@ pub(super) fn check_certificates(facts: &Facts, report: &mut Report) {
             Ok(Some(time)) if *time <= facts.now => {
                 report.add(Check::CertificateExpired, format!("{what} expired at {time}."));
             }
-            Ok(Some(time)) if *time < facts.now + WARNING => {
+            Ok(Some(time)) if *time < facts.now + EXPIRY_WARNING_PERIOD => {
                 report.add(Check::CertificateEnds, format!("{what} expires at {time}."));
             }
             Ok(_) => {}

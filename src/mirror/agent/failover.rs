@@ -9,7 +9,7 @@ use super::engine_settings::{access_to_both_sites, site_access, writers};
 use super::next_action::kept_out;
 use super::opening::{admit_writers, let_expire, raise_revision};
 use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
-use super::sites::{Reader, SILENCE, read_records};
+use super::sites::{LOST_AFTER_SILENCE, Reader, read_records};
 use super::status::Problem;
 use super::switchover::ASK_FOLLOWER;
 use crate::config::{LeasePolicy, MirrorId};
@@ -48,9 +48,9 @@ impl Agent {
         let (own, other) = (self.reading(site), self.reading(lost));
         let Some(seen) = own.sight.records() else { return Ok(()) };
         let mut reader = Reader::new(&pair.old, &pair.id);
-        while other.sight.is_lost() && asked.elapsed() < SILENCE {
+        while other.sight.is_lost() && asked.elapsed() < LOST_AFTER_SILENCE {
             tokio::time::sleep(ASK_AGAIN).await;
-            let read = tokio::time::timeout_at((asked + SILENCE).into(), reader.read(None)).await;
+            let read = tokio::time::timeout_at((asked + LOST_AFTER_SILENCE).into(), reader.read(None)).await;
             if read.is_ok_and(|reading| !reading.sight.is_lost()) {
                 return Ok(());
             }

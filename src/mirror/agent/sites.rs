@@ -22,7 +22,7 @@ const DEADLINE: Duration = Duration::from_secs(8);
 /// How long a connection that has worked may take, before all endpoints are tried.
 const KNOWN_DEADLINE: Duration = Duration::from_secs(3);
 /// How long a site must be silent, or answer as an empty etcd, to count as lost: longer than an election of its leader.
-pub(super) const SILENCE: Duration = Duration::from_secs(4);
+pub(super) const LOST_AFTER_SILENCE: Duration = Duration::from_secs(4);
 /// Of a fence only the existence matters here, and its record can be large.
 const FENCE: &str = "fence";
 const KEYS: [&str; 7] = ["site", FENCE, "switch", "unsent", "opening", "refused", "checkpoint"];
@@ -58,7 +58,7 @@ impl Reading {
             next.sight == Sight::Empty && self.cluster.is_some_and(|known| Some(known) != next.cluster);
         if is_another
             && let Some(at) = next.at
-            && at.duration_since(*self.replaced.get_or_insert(at)) < SILENCE
+            && at.duration_since(*self.replaced.get_or_insert(at)) < LOST_AFTER_SILENCE
         {
             return (self.at, self.sight) = (next.at, Sight::Silent);
         }
@@ -194,10 +194,10 @@ mod tests {
         let mut reading = empty(1, Duration::ZERO);
         reading.update(empty(2, Duration::ZERO));
         assert_eq!((&reading.sight, reading.cluster), (&Sight::Silent, Some(ClusterId(1))));
-        reading.update(empty(1, SILENCE / 2));
-        reading.update(empty(2, SILENCE));
+        reading.update(empty(1, LOST_AFTER_SILENCE / 2));
+        reading.update(empty(2, LOST_AFTER_SILENCE));
         assert_eq!(reading.sight, Sight::Silent, "its own answer in between starts the time again");
-        reading.update(empty(2, SILENCE * 2));
+        reading.update(empty(2, LOST_AFTER_SILENCE * 2));
         assert_eq!((reading.sight, reading.cluster), (Sight::Empty, Some(ClusterId(2))));
     }
 }

@@ -27,7 +27,7 @@ use crate::keyspace::OWN_KEYS;
 /// How long the TCP and TLS handshakes and the login may take together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// How long the other endpoints of a side are awaited after one has answered.
-pub(crate) const OTHERS: Duration = Duration::from_secs(2);
+pub(crate) const OTHER_ENDPOINTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Keep-alive interval. etcd closes connections with pings more often than every 5 s, or without a running request.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// How long the answer to a ping may take.
@@ -161,7 +161,11 @@ async fn first_reached(
             Ok(blank) => {
                 let mut others =
                     dials.filter_map(|dialled| ready(dialled.ok().filter(|other| !other.is_blank)));
-                return Ok(tokio::time::timeout(OTHERS, others.next()).await.ok().flatten().unwrap_or(blank));
+                return Ok(tokio::time::timeout(OTHER_ENDPOINTS_TIMEOUT, others.next())
+                    .await
+                    .ok()
+                    .flatten()
+                    .unwrap_or(blank));
             }
             Err(SideConnectError(problem)) => problems.push(problem),
         }

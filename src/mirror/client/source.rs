@@ -14,7 +14,7 @@ use super::connect::{Access, Connection, RequestContext, read_status};
 use super::error::{ErrorKind, RequestError};
 use super::keys::read_keys;
 use super::target::count_keys;
-use super::watch::{ANSWERS, Listener, Watch};
+use super::watch::{Listener, MAX_BUFFERED_ANSWERS, Watch};
 use super::wire::{PAGE_BYTES, Reply, page_of, range_options};
 use crate::config::{MirrorId, claims_key};
 use crate::engine::machine::{Event, SeenSite, SourceSample, Watchers};
@@ -58,7 +58,7 @@ impl Source {
         id: &MirrorId,
         replies: mpsc::Sender<Reply>,
     ) -> (Self, mpsc::Receiver<Reply>) {
-        let (watch_replies, watch_receiver) = mpsc::channel(ANSWERS);
+        let (watch_replies, watch_receiver) = mpsc::channel(MAX_BUFFERED_ANSWERS);
         let source = Self {
             access,
             keyspace,

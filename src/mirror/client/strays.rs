@@ -7,7 +7,7 @@ use futures::stream::FuturesUnordered;
 use quorate_etcd::ClusterId;
 use tokio::time::{Instant, timeout_at};
 
-use super::connect::{Access, OTHERS, reach};
+use super::connect::{Access, OTHER_ENDPOINTS_TIMEOUT, reach};
 use super::target::with_deadline;
 use crate::config::MirrorId;
 use crate::store::checkpoint::Checkpoint;
@@ -56,10 +56,10 @@ async fn ask_all_endpoints<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
         Some((endpoint, Answer { cluster: ClusterId(read.header()?.cluster_id()), copies }))
     });
     let mut asked: FuturesUnordered<_> = asked.collect();
-    let (mut answers, mut end) = (Answers::new(), Instant::now() + OTHERS);
+    let (mut answers, mut end) = (Answers::new(), Instant::now() + OTHER_ENDPOINTS_TIMEOUT);
     while let Ok(Some(answer)) = timeout_at(end, asked.next()).await {
         if answers.is_empty() && answer.is_some() {
-            end = Instant::now() + OTHERS;
+            end = Instant::now() + OTHER_ENDPOINTS_TIMEOUT;
         }
         answers.extend(answer);
     }

@@ -23,7 +23,7 @@ use crate::keyspace::Span;
 /// How long etcd may take for the first answer of a watch.
 const WATCH_DEADLINE: Duration = Duration::from_secs(10);
 /// Answers of a watch that are buffered here. Further ones wait in the connection's window and in the source.
-pub(crate) const ANSWERS: usize = 4;
+pub(crate) const MAX_BUFFERED_ANSWERS: usize = 4;
 
 /// What to watch.
 pub(crate) struct Watch {
@@ -83,7 +83,7 @@ impl RequestContext {
         watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
         let start = |span: &Span| {
-            let (sender, receiver) = mpsc::channel(ANSWERS);
+            let (sender, receiver) = mpsc::channel(MAX_BUFFERED_ANSWERS);
             let one = Watch { spans: vec![span.clone()], ..*watch };
             (Listener::start(self.clone(), one, sender), receiver)
         };
@@ -157,7 +157,7 @@ impl RequestContext {
         mut asked: mpsc::Receiver<()>,
         watch_replies: &mpsc::Sender<Reply>,
     ) -> Result<(), RequestError> {
-        let (sender, mut receiver) = mpsc::channel(ANSWERS);
+        let (sender, mut receiver) = mpsc::channel(MAX_BUFFERED_ANSWERS);
         let start = |(number, from)| {
             let window = Watch { number, from, spans: vec![span.clone()], windows: false };
             (number, Listener::start(self.clone(), window, sender.clone()))

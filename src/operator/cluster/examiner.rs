@@ -12,7 +12,7 @@ use quorate_client::vitals::sample;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::hash::Copies;
 use quorate_etcd::vitals::{
-    Examination, Limits, MemberLimits, NOTICEABLE, PodLimits, SAMPLES, find_slow_member,
+    Examination, Limits, MIN_SLOW_LATENCY, MemberLimits, PodLimits, REQUIRED_SAMPLES, find_slow_member,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -65,15 +65,15 @@ impl Examiner<'_> {
                 self.findings.awaits_recovery.load(Ordering::Relaxed) || before.slow.is_some();
             let usual =
                 in_vain.filter(|(at, _)| at.elapsed() < IN_VAIN).map_or(Duration::ZERO, |(_, read)| read * 2);
-            let is_suspect = read.is_some_and(|read| read >= NOTICEABLE.max(usual));
+            let is_suspect = read.is_some_and(|read| read >= MIN_SLOW_LATENCY.max(usual));
             if self.addresses.len() > 2 && (is_suspect || awaits_recovery) {
                 // Those of an earlier suspicion are too old.
                 if !awaits_recovery {
                     samples.clear();
                 }
-                for _ in 0..if before.slow.is_some() { 1 } else { SAMPLES } {
+                for _ in 0..if before.slow.is_some() { 1 } else { REQUIRED_SAMPLES } {
                     samples.push(Box::pin(sample(self.addresses, self.identity)).await);
-                    samples.drain(..samples.len().saturating_sub(SAMPLES));
+                    samples.drain(..samples.len().saturating_sub(REQUIRED_SAMPLES));
                     let limits = self.member_limits();
                     after.judge(&samples, &limits);
                     if after.slow.is_some() {
@@ -90,7 +90,7 @@ impl Examiner<'_> {
             if weighed.elapsed()
                 >= if read.is_some() { MEMORY_READ_INTERVALS.0 } else { MEMORY_READ_INTERVALS.1 }
             {
-                Box::pin(self.weigh(&mut after, &mut copies)).await;
+                Box::pin(self.read_memory(&mut after, &mut copies)).await;
                 weighed = Instant::now();
             }
             let verdict = |one: &Examination| {
@@ -126,7 +126,7 @@ impl Examiner<'_> {
         MemberLimits { spec: self.limits, pods: lock(&self.findings.pod_limits).clone() }
     }
 
-    async fn weigh(&self, examination: &mut Examination, copies: &mut BTreeMap<String, RecentCopies>) {
+    async fn read_memory(&self, examination: &mut Examination, copies: &mut BTreeMap<String, RecentCopies>) {
         let limits = self.member_limits();
         let mut limited = Vec::new();
         for (name, address) in self.addresses {
@@ -143,7 +143,7 @@ impl Examiner<'_> {
         let found = join_all(addresses.into_iter().map(read)).await;
         examination.keeps_copying.clear();
         for ((name, _, limit), (bytes, counter)) in limited.into_iter().zip(found) {
-            examination.weigh(name, bytes.unwrap_or_default(), limit);
+            examination.update_memory_warning(name, bytes.unwrap_or_default(), limit);
             if copies.entry(name.clone()).or_default().note(counter, Instant::now()) >= REPEATED_COPIES.0 {
                 examination.keeps_copying.insert(name.clone());
             }

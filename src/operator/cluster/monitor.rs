@@ -13,7 +13,7 @@ use quorate_client::survey::no_answer;
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::membership::Members as Etcd;
 use quorate_etcd::survey::Survey;
-use quorate_etcd::vitals::{GRAVE, Limits};
+use quorate_etcd::vitals::{Limits, SEVERE_LATENCY};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -60,14 +60,14 @@ impl Monitor {
             let reads = watch::Sender::new(None);
             let judged = || {
                 let is_grave =
-                    lock(&findings.examination).slow.as_ref().is_some_and(|slow| slow.own >= GRAVE);
+                    lock(&findings.examination).slow.as_ref().is_some_and(|slow| slow.own >= SEVERE_LATENCY);
                 if is_grave && !findings.awaits_recovery.load(Ordering::Relaxed) {
                     self.found.send_replace(Some(Instant::now()));
                 }
                 changed();
             };
             tokio::select! {
-                () = Box::pin(self.ask(&members, &reads, &changed)) => {}
+                () = Box::pin(self.ask_members(&members, &reads, &changed)) => {}
                 () = examiner.run(reads.subscribe(), judged) => {}
                 _ = receiver.changed() => {}
             }
@@ -75,7 +75,12 @@ impl Monitor {
         }
     }
 
-    async fn ask(&self, members: &Members, reads: &watch::Sender<Option<Duration>>, changed: impl Fn()) {
+    async fn ask_members(
+        &self,
+        members: &Members,
+        reads: &watch::Sender<Option<Duration>>,
+        changed: impl Fn(),
+    ) {
         let (Members { addresses, identity, .. }, mut before) = (members, members.first.clone());
         if addresses.is_empty() {
             return std::future::pending().await;
@@ -94,11 +99,13 @@ impl Monitor {
             let answers = {
                 let mut answers =
                     pin!(join_all(heartbeats.iter_mut().map(|heartbeat| send_heartbeat(heartbeat, is_busy))));
-                if let Ok(answers) = tokio::time::timeout(GRAVE, &mut answers).await {
+                if let Ok(answers) = tokio::time::timeout(SEVERE_LATENCY, &mut answers).await {
                     answers
                 } else {
                     // The examiner need not wait for the deadline.
-                    reads.send_modify(|read| *read = if is_busy { (*read).max(Some(GRAVE)) } else { None });
+                    reads.send_modify(|read| {
+                        *read = if is_busy { (*read).max(Some(SEVERE_LATENCY)) } else { None }
+                    });
                     answers.await
                 }
             };
@@ -135,7 +142,7 @@ impl Monitor {
         self.members.send_replace(Members::default());
     }
 
-    fn follow(
+    fn start_monitoring(
         &self,
         addresses: &BTreeMap<String, Address>,
         identity: Option<&ClientIdentity>,
@@ -214,6 +221,6 @@ pub(super) async fn survey_members(
         }
     };
     let survey: Survey = join_all(addresses.iter().map(one)).await.into_iter().flatten().collect();
-    monitor.follow(addresses, identity, &survey, examination);
+    monitor.start_monitoring(addresses, identity, &survey, examination);
     survey
 }

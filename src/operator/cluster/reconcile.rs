@@ -65,7 +65,7 @@ async fn reconcile_cluster(context: &Context, object: &EtcdCluster) -> Result<Ac
     };
 
     let (desired, mut observed) = Box::pin(observe_cluster(context, object, desired)).await?;
-    let mut plan = Box::pin(make_plan(context, object, &desired, &mut observed)).await?;
+    let mut plan = Box::pin(take_slot_and_plan(context, object, &desired, &mut observed)).await?;
     // A record is stored before the writes that depend on it, so that a crash between them loses nothing.
     if let Some(record) = plan.record.take() {
         Box::pin(store_record(context, object, &desired, observed, &plan, record)).await?;
@@ -133,12 +133,12 @@ async fn observe_cluster(
 
 /// The next observation asks again what is otherwise asked only every few minutes.
 fn discard_observation(context: &Context, desired: &Desired) -> EarlyExit {
-    context.memory.forget_questions(&desired.uid);
+    context.memory.reset_question_timers(&desired.uid);
     EarlyExit::Repeat
 }
 
 /// Returns a plan that may be carried out now.
-async fn make_plan(
+async fn take_slot_and_plan(
     context: &Context,
     object: &EtcdCluster,
     desired: &Desired,
@@ -265,7 +265,7 @@ async fn apply_and_report(
         return Ok(action);
     }
     if let Some(tracked) = &context.view.object {
-        tracked.has_changed();
+        tracked.mark_changed();
     }
     Err(EarlyExit::Repeat)
 }

@@ -126,7 +126,7 @@ impl Known {
         let names: Vec<String> = wanted.keys().cloned().chain(unwanted.map(str::to_owned)).collect();
         let each: Vec<_> = names
             .iter()
-            .map(|name| session.user(name, wanted.get(name), self.credentials.get(name)))
+            .map(|name| session.sync_user(name, wanted.get(name), self.credentials.get(name)))
             .collect();
         let mut applied = join_all(each).await;
 
@@ -187,7 +187,7 @@ async fn correct_fences(
 }
 
 impl Session<'_> {
-    async fn user(&self, name: &str, wanted: Option<&Wanted>, known: Option<&Credential>) -> Applied {
+    async fn sync_user(&self, name: &str, wanted: Option<&Wanted>, known: Option<&Credential>) -> Applied {
         let (mut done, mut credential) = (Vec::new(), None);
         let result = async {
             let Some(wanted) = wanted else {

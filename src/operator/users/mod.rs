@@ -45,7 +45,7 @@ struct Users {
 
 /// Runs the controller. There is one for all scopes, because a cluster's users may be in any.
 pub(crate) async fn run_controller(scopes: &[Scope], shared: &Arc<Shared>) {
-    shared.context.metrics.introduce::<UserSample>();
+    shared.context.metrics.register_kind::<UserSample>();
     for scope in scopes {
         wait_for_crd::<EtcdUser>(scope, &shared.context).await;
     }
@@ -140,7 +140,9 @@ impl Users {
         if let Some(left) = left
             && state.still_holds(context).await
         {
-            return Ok(Action::Quiet(state.sizes.pause(left.clamp(DEBOUNCE_RANGE.0, CHECK_INTERVAL))));
+            return Ok(Action::Quiet(
+                state.sizes.time_until_advance(left.clamp(DEBOUNCE_RANGE.0, CHECK_INTERVAL)),
+            ));
         }
         (state.collecting, state.due) = (None, None);
         let pause = match sync::sync_users(context, &self.scopes, key, state).await? {
@@ -159,6 +161,6 @@ impl Users {
             state.due = None;
             return Ok(Action::Quiet(DEBOUNCE_RANGE.0));
         }
-        Ok(Action::Quiet(state.sizes.pause(pause.min(CHECK_INTERVAL))))
+        Ok(Action::Quiet(state.sizes.time_until_advance(pause.min(CHECK_INTERVAL))))
     }
 }

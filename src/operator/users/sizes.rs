@@ -83,14 +83,14 @@ impl Sizes {
         let is_outdated = usage.ranges != self.wanted;
         let is_wanted = self.wanted.has_other_budgets(&usage.ranges) || self.cleans_up;
         // No growth could make it due yet.
-        if !has_ended(usage.pause(u64::MAX, is_wanted)) {
+        if !has_ended(usage.measurement_interval(u64::MAX, is_wanted)) {
             return;
         }
         let Ok((admin, _)) = members.connect().await else { return };
         let Ok(position) = admin.position().await else { return };
         let before = self.last.as_ref().map(|last| last.position).unwrap_or_default();
         if (is_outdated || self.failure.is_some() || position.0 != before.0)
-            && has_ended(usage.pause(position.1.saturating_sub(before.1), is_wanted))
+            && has_ended(usage.measurement_interval(position.1.saturating_sub(before.1), is_wanted))
         {
             let (prefixes, mut meter) = (self.wanted.prefixes(), Meter::new(self.wanted.clone()));
             let limits = members.read_limits;
@@ -117,7 +117,7 @@ impl Sizes {
     }
 
     /// The time until [`Self::advance`] should be called again, at most `longest`.
-    pub(super) fn pause(&self, longest: Duration) -> Duration {
+    pub(super) fn time_until_advance(&self, longest: Duration) -> Duration {
         if !self.running.is_empty() {
             RESULT_POLL_INTERVAL
         } else if self.wanted.has_budget() {

@@ -37,7 +37,7 @@ pub(super) fn watch_users(scopes: &[Scope], context: &Arc<Context>) -> Watches<E
                 if sight == Sight::Deleted {
                     metrics.forget("EtcdUser", &key_of(user).namespace, &user.name_any());
                 }
-                lock(&of_users).user(user, sight).into_iter().map(wake)
+                lock(&of_users).clusters_of_user(user, sight).into_iter().map(wake)
             })
             .and(("EtcdCluster", clusters), Config::default(), move |cluster, sight| {
                 lock(&of_clusters).cluster(cluster, sight).map(wake)
@@ -57,7 +57,7 @@ pub(super) fn cluster_of(user: &DynamicObject) -> Option<Key> {
 
 impl Index {
     /// The clusters that it has named before, and names now.
-    fn user(&mut self, user: &DynamicObject, sight: Sight) -> Vec<Key> {
+    fn clusters_of_user(&mut self, user: &DynamicObject, sight: Sight) -> Vec<Key> {
         let hash =
             fingerprint(&json!([user.uid(), user.metadata.generation, user.labels(), user.annotations()]));
         let after =
@@ -115,7 +115,7 @@ mod tests {
         let mut index = Index::default();
         let mut woken = |generation, cluster: &str, sight| {
             let user = object("shop", generation, &json!({"clusterRef": {"name": cluster}}), &json!({}));
-            index.user(&user, sight).iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+            index.clusters_of_user(&user, sight).iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(woken(1, "a", Sight::Listed), "db/a");
         assert_eq!(woken(1, "a", Sight::Changed), "");

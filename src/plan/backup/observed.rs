@@ -195,7 +195,7 @@ impl Observed {
     }
 
     /// Whether a Pod keeps the changes between backups: it is ready only while it does not lag.
-    pub fn follows(&self) -> bool {
+    pub fn has_follower(&self) -> bool {
         let count = |path: &str| self.changes.as_ref()?.pointer(path)?.as_i64();
         // A Pod that is about to be stopped may write to a former store.
         count("/status/availableReplicas") > Some(0) && count("/spec/replicas") != Some(0)
@@ -272,7 +272,7 @@ impl Run {
 
 impl Observed {
     /// Why no backup was made when one was due.
-    pub fn overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
+    pub fn why_overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
         let is_late = |since: Timestamp| since + STARTING < now;
         let newest = self.runs.last();
         if let Some(Run { created: Some(created), end: None, waits: Some(waits) }) = newest {
@@ -281,7 +281,7 @@ impl Observed {
         let without_pod = || "its Job has no Pod. kubectl describe job shows why".to_owned();
         if newest.is_none()
             && last.is_none()
-            && self.begun().is_some_and(|begun| begun + POD_CREATION_TIMEOUT < now)
+            && self.first_job_created_at().is_some_and(|begun| begun + POD_CREATION_TIMEOUT < now)
         {
             return Some(without_pod());
         }
@@ -294,7 +294,7 @@ impl Observed {
     }
 
     /// When the Job was created that makes the first backup, if it has not ended.
-    fn begun(&self) -> Option<Timestamp> {
+    fn first_job_created_at(&self) -> Option<Timestamp> {
         let is_job = |job: &&Value| job.pointer("/spec/schedule").is_none();
         let job = self.first.as_ref().or(self.job.as_ref()).filter(is_job)?;
         let runs = job.pointer("/status/conditions").is_none();
@@ -329,7 +329,7 @@ mod tests {
         let at = |second: i64| Timestamp::from_second(1_790_000_000 + second).unwrap();
         let told = |job: Value, second| {
             let observed = Observed { job: Some(job), ..Observed::default() };
-            observed.overdue(None, at(second)).is_some()
+            observed.why_overdue(None, at(second)).is_some()
         };
         let job = json!({"metadata": {"creationTimestamp": at(0)}, "spec": {}, "status": {}});
         assert_eq!([told(job.clone(), 60), told(job.clone(), 61)], [false, true]);

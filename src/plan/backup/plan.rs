@@ -43,17 +43,21 @@ impl<'a> Inputs<'a> {
         let Self { installation, task, observed, cluster, .. } = self;
         let Some(schedule) = &task.rhythm else {
             let job = with_lazy_fs_group(job(task, cluster, installation, &task.name));
-            return self.once(job, observed.job.as_ref()).into_iter().collect();
+            return self.one_time_job(job, observed.job.as_ref()).into_iter().collect();
         };
         let regular =
             cron_job(task, &paused_schedule(schedule, observed.is_stopped()), cluster, installation);
-        let mut wanted = vec![(ObjectKind::CronJob, self.completed(regular), observed.job.as_ref())];
+        let mut wanted = vec![(ObjectKind::CronJob, self.complete_manifest(regular), observed.job.as_ref())];
         if self.may_begin_job() {
-            let job = self.completed(job(task, cluster, installation, &first(task)));
-            wanted.extend(self.once(job, observed.first.as_ref()));
+            let job = self.complete_manifest(job(task, cluster, installation, &first(task)));
+            wanted.extend(self.one_time_job(job, observed.first.as_ref()));
         }
         if schedule.continuous || observed.changes.is_some() {
-            wanted.push((ObjectKind::Deployment, self.follower(schedule), observed.changes.as_ref()));
+            wanted.push((
+                ObjectKind::Deployment,
+                self.follower_deployment(schedule),
+                observed.changes.as_ref(),
+            ));
         }
         wanted
     }
@@ -69,12 +73,12 @@ impl<'a> Inputs<'a> {
             && !self.jobs.iter().any(|job| job.hibernation.as_ref() == Some(&request) && !job.is_unfinished())
         {
             let name = hibernation::job_name(&task.name);
-            let mut job = self.completed(job(task, cluster, installation, &name));
+            let mut job = self.complete_manifest(job(task, cluster, installation, &name));
             set_annotation(&mut job, "", names::BEFORE_HIBERNATION, &request);
             return Some(job);
         }
-        let name = format!("{}-{}", task.name, digest(&self.occasion()?).get(..8)?);
-        Some(self.completed(extra_job(task, cluster, installation, &name)))
+        let name = format!("{}-{}", task.name, digest(&self.backup_occasion()?).get(..8)?);
+        Some(self.complete_manifest(extra_job(task, cluster, installation, &name)))
     }
 
     /// The Jobs that are deleted. If their backups are still needed, they are then created again.
@@ -91,7 +95,7 @@ impl<'a> Inputs<'a> {
 
     /// A text that is the same for as long as one backup is needed: the first one of a new cluster ID, the one before a minor upgrade,
     /// or one that was missed or has failed before a hibernation.
-    fn occasion(self) -> Option<String> {
+    fn backup_occasion(self) -> Option<String> {
         let Self { task, observed, cluster, status, .. } = self;
         let id = cluster.cluster_id()?;
         if let Some(last) = &status.last {
@@ -125,14 +129,18 @@ impl<'a> Inputs<'a> {
     }
 
     /// A Job cannot be changed, and one that has ended is not made again.
-    fn once(self, job: Value, found: Option<&'a Value>) -> Option<(ObjectKind, Value, Option<&'a Value>)> {
+    fn one_time_job(
+        self,
+        job: Value,
+        found: Option<&'a Value>,
+    ) -> Option<(ObjectKind, Value, Option<&'a Value>)> {
         let has_ended = self.status.last.is_some() || self.observed.last_end().is_some();
         let is_missing = found.is_none_or(|found| !is_controlled_by(&self.task.uid, found));
         (is_missing && !has_ended && !self.observed.is_stopped()).then_some((ObjectKind::Job, job, found))
     }
 
     /// The Deployment that keeps the changes.
-    fn follower(self, schedule: &Schedule) -> Value {
+    fn follower_deployment(self, schedule: &Schedule) -> Value {
         let Self { installation, task, observed, cluster, store, status, .. } = self;
         let manifest = |waits: bool| {
             let mut manifest = with_lazy_fs_group(deployment(
@@ -170,7 +178,7 @@ impl<'a> Inputs<'a> {
     }
 
     /// A Job or a CronJob of the schedule, with what the exported manifests lack.
-    fn completed(self, manifest: Value) -> Value {
+    fn complete_manifest(self, manifest: Value) -> Value {
         let hash = template_hash(self.task, self.cluster, self.installation);
         with_store_id(with_lazy_fs_group(manifest), &self.store.id, &hash)
     }

@@ -31,7 +31,7 @@ use crate::observed::member_pod::STARTING;
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_hours(1);
 /// After this time a change is in the store.
-pub(crate) const KEPT: SignedDuration = SignedDuration::from_secs(10);
+pub(crate) const CHANGE_STORAGE_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
 /// What to do next.
 #[derive(Debug, PartialEq)]
@@ -109,7 +109,8 @@ pub fn next(
         at.checked_add(pause(test)).ok()
     });
     // The last changes before a backup reach the store some seconds after it.
-    let kept = last.time.parse::<Timestamp>().ok().and_then(|made| made.checked_add(KEPT).ok());
+    let kept =
+        last.time.parse::<Timestamp>().ok().and_then(|made| made.checked_add(CHANGE_STORAGE_DELAY).ok());
     let until = if rhythm.continuous { until.max(kept) } else { until };
     if until.is_some_and(|until| now < until) {
         return None;

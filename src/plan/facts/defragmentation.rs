@@ -7,7 +7,7 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::{Inputs, Observed};
 
 /// A member is defragmented at most so often: if space becomes free again and again, etcd needs it.
-pub(crate) const RARELY: SignedDuration = SignedDuration::from_hours(24);
+pub(crate) const MIN_ROUTINE_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 
 pub(crate) fn recorded_defragmentation<'a>(
     observed: &'a Observed,
@@ -42,7 +42,7 @@ pub(crate) fn may_be_working(observed: &Observed, name: &str, pod: &MemberPod) -
 pub(crate) fn is_requested(Inputs { desired, observed }: Inputs, name: &str) -> bool {
     desired.defragmentation_request.is_some_and(|at| {
         at <= observed.now
-            && observed.now.duration_since(at) < RARELY
+            && observed.now.duration_since(at) < MIN_ROUTINE_INTERVAL
             && observed.record.defragmented.get(name).is_none_or(|last| *last < at)
     })
 }

@@ -137,7 +137,8 @@ fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> O
 fn slow_for_too_long(inputs: Inputs, name: &str) -> Option<Symptom<'static>> {
     let Inputs { desired, observed } = inputs;
     let repair = &desired.spec.repair;
-    let slow = SlowMember::current(observed).filter(|slow| slow.name == name && slow.yields(inputs))?;
+    let slow =
+        SlowMember::current(observed).filter(|slow| slow.name == name && slow.gives_up_leadership(inputs))?;
     let is_long = |since: &Timestamp| {
         observed.now.duration_since(*since) >= duration_or(&repair.unhealthy_after, UNHEALTHY_AFTER)
     };

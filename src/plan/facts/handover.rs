@@ -38,9 +38,9 @@ pub(crate) fn next_leaving_voter<'a>(roster: &'a Roster<'a>) -> Option<&'a Membe
         // The guard's report of a defect goes with the Pod, which is deleted before the removal.
         let is_stopped =
             observed.record.leaving == Some(member.id) && member.pod.is_none_or(|pod| pod.deleting);
-        let is_lost = member.is_down() && (is_stopped || member.defect().is_some());
+        let is_lost = member.is_down() && (is_stopped || member.why_it_never_votes().is_some());
         // A healthy member that is needed for quorum runs until it is removed, as beside a single guest.
-        let list = roster.size().saturating_sub(usize::from(member.healthy));
+        let list = roster.voter_count().saturating_sub(usize::from(member.healthy));
         (gives || is_lost) && safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok()
     };
     let order = |member: &&Member| {

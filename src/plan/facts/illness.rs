@@ -10,7 +10,7 @@ use crate::observed::silence::SilenceNote;
 use crate::observed::{Inputs, Observed};
 
 /// A fault that has ended may return. For this time the member stays out of the Service, and is not stopped again.
-pub(crate) const PROBATION: SignedDuration = SignedDuration::from_mins(10);
+pub(crate) const PROBATION_PERIOD: SignedDuration = SignedDuration::from_mins(10);
 /// For this time an order is renewed, after the time of its check.
 const ORDER_RENEWAL_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 /// A start reads the whole database. From a disk that takes about two minutes for each GiB (docs/contributing/benchmarks.md).
@@ -56,14 +56,14 @@ impl<'a> SlowMember<'a> {
     }
 
     /// Whether the leadership leaves it. All members have the same limit, so the next leader would reach it, too.
-    pub(crate) fn yields(self, inputs: Inputs) -> bool {
+    pub(crate) fn gives_up_leadership(self, inputs: Inputs) -> bool {
         self.cause != Illness::CpuLimit
             && inputs.desired.spec.repair.slow_members != Some(SlowMembers::Report)
     }
 
     /// Whether its clients are better off with another member. Those of a distant one may be near it.
     pub(crate) fn loses_clients(self, inputs: Inputs) -> bool {
-        self.yields(inputs) && self.cause != Illness::Network
+        self.gives_up_leadership(inputs) && self.cause != Illness::Network
     }
 
     /// Whether the last samples found it slow. The record may be from before the operator's start.
@@ -131,7 +131,7 @@ pub fn awaits_recovery(record: Option<&SlowMemberStatus>) -> bool {
 
 /// When its guard stopped a member, if that was lately.
 pub(crate) fn disconnected_lately(observed: &Observed, pod: &MemberPod) -> Option<Timestamp> {
-    pod.disconnected_at.filter(|at| observed.now.duration_since(*at) < PROBATION)
+    pod.disconnected_at.filter(|at| observed.now.duration_since(*at) < PROBATION_PERIOD)
 }
 
 /// Whether a member is ill or was so lately, so that another one should lead.
@@ -167,7 +167,8 @@ pub(crate) fn own_note(pod: &MemberPod) -> Option<SilenceNote> {
 pub fn is_examined(observed: &Observed, name: &str) -> bool {
     let is_due = |note: SilenceNote| {
         let age = observed.now.duration_since(note.since);
-        age < ORDER_RENEWAL_PERIOD + SignedDuration::from_secs(note.check_seconds.into()) || age >= PROBATION
+        age < ORDER_RENEWAL_PERIOD + SignedDuration::from_secs(note.check_seconds.into())
+            || age >= PROBATION_PERIOD
     };
     let runs = |pod: &MemberPod| pod.running && !pod.deleting && pod.has_served() && !pod.has_fallen_silent();
     !observed.serves(name)

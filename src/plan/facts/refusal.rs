@@ -119,7 +119,7 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
 }
 
 /// What stands against every change once the cluster is recorded.
-pub(crate) fn of_recorded(Inputs { desired, observed }: Inputs) -> Option<Refusal> {
+pub(crate) fn find_for_recorded_cluster(Inputs { desired, observed }: Inputs) -> Option<Refusal> {
     let secret = if observed.record.guests.is_empty() { None } else { observed.guests.bad_secret.clone() };
     let Some(id) = observed.record.cluster_id else { return Some(Refusal::Bootstraps) };
     wrong_id(desired, id).or(secret.map(Refusal::Secret))

@@ -98,11 +98,11 @@ impl<'a> Running<'a> {
 
     /// Whether the new member has a volume.
     pub(crate) fn has_volume(&self, observed: &Observed) -> bool {
-        observed.volumes.values().any(|volume| self.uses(observed, volume) && !volume.deleting)
+        observed.volumes.values().any(|volume| self.is_for_new_member(observed, volume) && !volume.deleting)
     }
 
     /// Whether a volume was created for the new member. One whose learner was removed cannot be used again.
-    fn uses(&self, observed: &Observed, volume: &Volume) -> bool {
+    fn is_for_new_member(&self, observed: &Observed, volume: &Volume) -> bool {
         let was_removed =
             |(cluster, id)| Some(cluster) == observed.record.cluster_id && !observed.record.has(id);
         volume.replaces == Some(self.id) && !volume.identity.is_some_and(was_removed)
@@ -230,7 +230,7 @@ pub(crate) fn is_left_over(observed: &Observed, volume: &Volume) -> bool {
 /// Whether a volume was created for the running replacement.
 pub(crate) fn is_asked_for(observed: &Observed, volume: &Volume) -> bool {
     let replacement = Running::of(observed);
-    replacement.is_some_and(|replacement| replacement.uses(observed, volume))
+    replacement.is_some_and(|replacement| replacement.is_for_new_member(observed, volume))
 }
 
 /// Whether the volume of the replaced member already shows that it leaves when the new member votes.

@@ -115,7 +115,7 @@ impl<'a> Roster<'a> {
     }
 
     /// Number of voters, guests included.
-    pub(crate) fn size(&self) -> usize {
+    pub(crate) fn voter_count(&self) -> usize {
         self.voters.len() + self.guests.iter().filter(|guest| !guest.listed.learner).count()
     }
 
@@ -124,7 +124,7 @@ impl<'a> Roster<'a> {
     }
 
     /// Number of healthy voters, guests included.
-    pub(crate) fn healthy(&self) -> usize {
+    pub(crate) fn healthy_voter_count(&self) -> usize {
         self.voters.iter().filter(|member| member.healthy).count() + self.healthy_guests()
     }
 
@@ -135,12 +135,12 @@ impl<'a> Roster<'a> {
     }
 
     pub(crate) fn all_healthy(&self) -> bool {
-        self.healthy() == self.size()
+        self.healthy_voter_count() == self.voter_count()
     }
 
     /// Whether the healthy voters have quorum.
     pub(crate) fn has_quorum(&self) -> bool {
-        self.healthy() >= quorum(self.size())
+        self.healthy_voter_count() >= quorum(self.voter_count())
     }
 
     /// Whether the voters had the same data at their last comparison.
@@ -163,13 +163,13 @@ impl<'a> Roster<'a> {
     }
 
     /// The member that is asked for changes: the leader if it is healthy, otherwise any healthy voter.
-    pub(crate) fn endpoint(&self) -> Option<&Member<'a>> {
+    pub(crate) fn member_to_ask(&self) -> Option<&Member<'a>> {
         let healthy = || self.voters.iter().filter(|member| member.healthy);
         healthy().find(|member| Some(member.id) == self.leader).or_else(|| healthy().next())
     }
 
     /// The voter that gets the leadership: the first healthy candidate whose data count, but an ill one only if there is no other.
-    pub(crate) fn successor(&self, is_candidate: impl Fn(&Member) -> bool) -> Option<&Member<'a>> {
+    pub(crate) fn next_leader(&self, is_candidate: impl Fn(&Member) -> bool) -> Option<&Member<'a>> {
         let fit =
             self.voters.iter().filter(|member| member.healthy && !member.discarded && is_candidate(member));
         fit.min_by_key(|member| is_suspect(self.inputs.observed, &member.name))
@@ -279,7 +279,7 @@ impl<'a> Member<'a> {
 
     /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
     /// etcd on them.
-    pub(crate) fn defect(&self) -> Option<Unwanted> {
+    pub(crate) fn why_it_never_votes(&self) -> Option<Unwanted> {
         if self.discarded {
             return Some(Unwanted::Discarded);
         }

@@ -47,11 +47,11 @@ pub(crate) enum Disruption<'a> {
 
 /// Checks whether the cluster can bear a disruption now.
 pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Result<(), DisruptionBlocker> {
-    let voters = roster.size();
+    let voters = roster.voter_count();
     match disruption {
         Disruption::Leave { member, list } => {
             require(member.healthy || member.is_down(), DisruptionBlocker::MayVote)?;
-            can_do_without(member.healthy, roster.healthy(), voters, list)
+            can_do_without(member.healthy, roster.healthy_voter_count(), voters, list)
                 .map_err(DisruptionBlocker::Needed)?;
             spares_data(roster, member)
         }

@@ -51,7 +51,7 @@ impl<'a> Joiners<'a> {
         let is_given_up = |name: &str| given_up == Some(name);
         let (mut names, mut unwanted) = (Vec::new(), Vec::new());
         for learner in &roster.learners {
-            match learner.defect() {
+            match learner.why_it_never_votes() {
                 Some(why) => unwanted.push((learner, why)),
                 None if is_given_up(&learner.name) => {
                     unwanted.push((learner, Unwanted::TooSlow));

@@ -343,7 +343,7 @@ impl StatusInputs<'_> {
             ""
         };
         let message = if problem.reason != ProblemReason::FailoverRefused
-            && let Some(failover) = self.failover()
+            && let Some(failover) = self.failover_advice()
         {
             format!("{}. {first}{failover}", problem.message.trim_end_matches('.'))
         } else {
@@ -353,7 +353,7 @@ impl StatusInputs<'_> {
     }
 
     /// How to go on without a site, unless the spec says so already.
-    fn failover(&self) -> Option<String> {
+    fn failover_advice(&self) -> Option<String> {
         let failover = self.agent?.failover.as_ref()?;
         let is_written = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
         let (lost, remaining) = (&failover.site, &self.desired.other(&failover.site).name);
@@ -366,20 +366,20 @@ impl StatusInputs<'_> {
     }
 
     /// The reason why the agent does not copy.
-    fn standing(&self) -> Option<(Reason, String)> {
+    fn why_not_copying(&self) -> Option<(Reason, String)> {
         let finding = self.plan.findings.first().map(reason_and_message);
         let problem =
-            || if self.copies() { None } else { self.problem().map(|(_, reason, text)| (reason, text)) };
-        finding.or_else(problem).or_else(|| self.silent())
+            || if self.is_copying() { None } else { self.problem().map(|(_, reason, text)| (reason, text)) };
+        finding.or_else(problem).or_else(|| self.why_agent_is_silent())
     }
 
     /// Whether the agent copies. It may do so although the user has to act, for example because a switch was refused.
-    fn copies(&self) -> bool {
+    fn is_copying(&self) -> bool {
         self.agent.is_some_and(|agent| agent.phase.copies())
     }
 
     /// The reason why no agent answers for the current configuration file.
-    fn silent(&self) -> Option<(Reason, String)> {
+    fn why_agent_is_silent(&self) -> Option<(Reason, String)> {
         if self.agent.is_some() {
             return None;
         }
@@ -403,7 +403,7 @@ impl StatusInputs<'_> {
             MirrorState::Paused if self.stalled().is_none() => return "Paused",
             MirrorState::Running | MirrorState::Paused => {}
         }
-        if self.stalled().is_some() && !self.copies() {
+        if self.stalled().is_some() && !self.is_copying() {
             return "Stalled";
         }
         phase_name(self.agent.map_or(AgentPhase::Starting, |agent| agent.phase))
@@ -470,7 +470,7 @@ fn all_conditions(before: &EtcdMirrorStatus, inputs: &StatusInputs) -> Vec<State
 }
 
 fn ready_condition(inputs: &StatusInputs) -> Statement {
-    if let Some((reason, message)) = inputs.standing() {
+    if let Some((reason, message)) = inputs.why_not_copying() {
         return new_statement(READY, false, reason, message);
     }
     let Some(agent) = inputs.agent else {

@@ -305,7 +305,9 @@ pub fn store_of(restore: &EtcdRestore, observed: &Observed) -> Option<BackupStor
 fn may_lack_last_writes(restore: &EtcdRestore, observed: &Observed, now: Timestamp) -> bool {
     let is_followed =
         observed.schedule.as_ref().is_some_and(|schedule| schedule.spec.continuous && !schedule.spec.paused);
-    let is_new = restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) < restore_test::KEPT);
+    let is_new = restore
+        .creation_timestamp()
+        .is_some_and(|at| now.duration_since(at.0) < restore_test::CHANGE_STORAGE_DELAY);
     restore.spec.from.time.as_deref() == Some("latest")
         && is_followed
         && is_new

@@ -25,7 +25,7 @@ pub struct Model<'a> {
 impl Model<'_> {
     /// The Pod that reads a member's volume, on the `node` of the member's own Pod, since most volumes are attached to one node at a
     /// time. It comes in two sizes: few requests fit on a full node, and where a LimitRange refuses them it permits a member's.
-    pub fn inspection(&self, member: &str, node: Option<&str>, seconds: i64) -> [Pod; 2] {
+    pub fn inspection_pod(&self, member: &str, node: Option<&str>, seconds: i64) -> [Pod; 2] {
         let own = self.resources();
         let limits = own.as_ref().and_then(|own| own.limits.clone());
         [Some(ResourceRequirements { limits, ..resource_requirements(&SMALL, &[]) }), own].map(|resources| {
@@ -47,7 +47,7 @@ impl Model<'_> {
     }
 
     /// The Pod that receives a file of so many bytes, and stores it on the volume `claim`.
-    pub fn upload(&self, claim: &str, bytes: u64) -> Pod {
+    pub fn receiver_pod(&self, claim: &str, bytes: u64) -> Pod {
         let store = BackupStore { claim_name: Some(claim.to_owned()), ..BackupStore::default() };
         let StoreAccess { arguments, volumes, mounts, .. } = access(&store, None, true);
         let command = ["backup".to_owned(), "receive".to_owned(), format!("--bytes={bytes}")];

@@ -87,7 +87,7 @@ pub fn plan_beside(desired: &Desired, observed: &Observed, problems: Vec<Finding
             break;
         }
     }
-    if let Some(until) = cluster.defers(Work::Objects)
+    if let Some(until) = cluster.deferred_until(Work::Objects)
         && cluster.mode == Mode::Paused
         && changes_objects(&cluster)
     {

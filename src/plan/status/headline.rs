@@ -155,7 +155,7 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
 /// `kubectl get` has a column with the number of healthy members, so the summary says which one is not, and why.
 fn member_trouble(summary: &Summary, worst: &Statement, statements: &[Statement]) -> Headline {
     let members = statements.iter().find(|statement| statement.type_ == ALL_MEMBERS_HEALTHY)?;
-    let trouble = summary.trouble();
+    let trouble = summary.describe_unhealthy_members();
     let is_count =
         members.message == worst.message && !trouble.is_empty() && worst.message.ends_with(&trouble);
     is_count.then_some((worst.reason, trouble))

@@ -56,7 +56,7 @@ impl<'a> Summary<'a> {
         let of_voters = names.iter().filter(may_vote).filter_map(|name| observed.pods.get(name));
         let cluster = Cluster::of(inputs);
         Self {
-            stopped: cluster.stopped().map(Finding::from),
+            stopped: cluster.why_stopped().map(Finding::from),
             cluster,
             inputs,
             healthy: answered
@@ -129,8 +129,11 @@ impl<'a> Summary<'a> {
             return None;
         }
         let stage = self.handover_stage()?;
-        let (healthy, voters) =
-            self.cluster.roster.as_ref().map_or((0, 0), |roster| (roster.healthy(), roster.size()));
+        let (healthy, voters) = self
+            .cluster
+            .roster
+            .as_ref()
+            .map_or((0, 0), |roster| (roster.healthy_voter_count(), roster.voter_count()));
         let count = match voters {
             0 => stage.message.clone(),
             _ => format!(
@@ -186,7 +189,7 @@ impl<'a> Summary<'a> {
     }
 
     /// Progress towards `spec.replicas` voters, and what it waits for. A replacement changes their number, too.
-    pub(super) fn scaling(&self) -> String {
+    pub(super) fn describe_scaling(&self) -> String {
         let state = self.first_of(&[Reason::Scaling]).map_or_else(
             || format!("{} of {} voters.", self.voters, self.inputs.desired.replicas),
             |finding| finding.message.clone(),
@@ -199,7 +202,7 @@ impl<'a> Summary<'a> {
     }
 
     /// A message for each member that is not healthy.
-    pub(super) fn trouble(&self) -> String {
+    pub(super) fn describe_unhealthy_members(&self) -> String {
         self.trouble_beside(None)
     }
 

@@ -15,7 +15,7 @@ pub(crate) fn plan_membership_change(roster: &Roster, plan: &mut Plan, calls: Ve
     let leader = roster.voters.iter().find(leads);
     let hands_over = calls.iter().any(|call| matches!(call, Call::MoveLeader(_)));
     let guests = || roster.guests.iter().filter(|guest| guest.healthy).map(|guest| guest.listed.id);
-    let own = if hands_over && leader.is_some() { leader } else { roster.endpoint() };
+    let own = if hands_over && leader.is_some() { leader } else { roster.member_to_ask() };
     let own = own.map(|member| member.name.clone());
     // A follower would pass a promotion on without the caller's credentials.
     let leading_guest = guests().find(|id| Some(*id) == roster.leader).map(|id| id.to_string());

@@ -39,7 +39,7 @@ pub(crate) fn remove_voters(roster: &Roster, leaving: &[&Member], why: Departure
     if leaving.iter().any(|member| Some(member.id) == roster.leader) {
         let guests =
             roster.guests.iter().filter(|guest| guest.healthy).map(|guest| (guest.listed.id, &guest.name));
-        let stay = roster.successor(|member| !leaving.iter().any(|left| left.id == member.id));
+        let stay = roster.next_leader(|member| !leaving.iter().any(|left| left.id == member.id));
         if let Some((id, successor)) =
             stay.map(|member| (member.id, &member.name)).into_iter().chain(guests).next()
         {

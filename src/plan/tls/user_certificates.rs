@@ -309,10 +309,10 @@ fn check_key(use_: Use, pem: &str, certificate: &X509Certificate) -> Result<(), 
     })?;
     let ring = Ring::of(certificate);
     if !ring.signs && use_ == Use::Operator {
-        return Err(format!("tls.key cannot be used by the operator: {}", ring.wants()));
+        return Err(format!("tls.key cannot be used by the operator: {}", ring.describe_supported_keys()));
     }
     if !ring.verifies && use_ == Use::Server {
-        return Err(format!("tls.crt cannot be checked by the operator: {}", ring.wants()));
+        return Err(format!("tls.crt cannot be checked by the operator: {}", ring.describe_supported_keys()));
     }
     match any_supported_type(&key) {
         Ok(signer) => {
@@ -352,7 +352,7 @@ impl Ring {
         }
     }
 
-    fn wants(&self) -> String {
+    fn describe_supported_keys(&self) -> String {
         // x509-parser reports 528 bits for P-521, because the coordinates fill 66 bytes.
         let size =
             if self.size == 528 { "of the curve P-521".to_owned() } else { format!("of {} bits", self.size) };

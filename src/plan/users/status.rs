@@ -123,7 +123,7 @@ pub struct Circumstances<'a> {
 
 impl Circumstances<'_> {
     /// Why the user's certificate may not work. A user that was Ready with that certificate stays so without an answer, as in an outage of the cluster.
-    fn unaccepted(self, user: &EtcdUser, was_ready: bool) -> Option<(Reason, String)> {
+    fn why_certificate_may_fail(self, user: &EtcdUser, was_ready: bool) -> Option<(Reason, String)> {
         let ((namespace, cluster), secret) = (user.cluster(), user.secret_name());
         match self.acceptance? {
             Acceptance::Refused => Some((
@@ -181,7 +181,7 @@ pub fn status(
     }
     let is_renewed = status.certificate_expires != had_expiry;
     let doubt = if matches!(secret, InSecret::Written(Some(_))) {
-        circumstances.unaccepted(user, is_true(&status.conditions, READY) && !is_renewed)
+        circumstances.why_certificate_may_fail(user, is_true(&status.conditions, READY) && !is_renewed)
     } else {
         None
     };

@@ -163,7 +163,7 @@ impl Usage {
     }
 
     /// By how many bytes each namespace is below its budget; `None` if it is above.
-    fn room(&self) -> impl Iterator<Item = (&String, Option<u64>)> {
+    fn free_bytes_by_namespace(&self) -> impl Iterator<Item = (&String, Option<u64>)> {
         self.ranges
             .namespaces
             .iter()
@@ -190,8 +190,9 @@ impl Usage {
     }
 
     /// The pause after this measurement, while clients write. `growth` is that of etcd's database since.
-    pub fn pause(&self, growth: u64, is_wanted: bool) -> Duration {
-        let may_be_reached = self.room().any(|(_, room)| room.is_some_and(|room| growth > room));
+    pub fn measurement_interval(&self, growth: u64, is_wanted: bool) -> Duration {
+        let may_be_reached =
+            self.free_bytes_by_namespace().any(|(_, room)| room.is_some_and(|room| growth > room));
         let (least, rate) = if is_wanted || may_be_reached { URGENT_PACE } else { USUAL_PACE };
         least.max(Duration::from_secs(self.parts.values().map(|part| part.bytes).sum::<u64>() / rate))
     }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::leases::{AT_ONCE, LeaseAnswer, LeaseRequest, MOST, keep_alive_interval, leases_of};
+use super::leases::{
+    LEASES_PER_REQUEST, LeaseAnswer, LeaseRequest, MAX_LEASES, keep_alive_interval, leases_of,
+};
 use super::{Command, Flight, Link, Machine, Stage, Stop};
 use crate::config::LeasePolicy;
 use crate::engine::transaction::{Lease, Op};
@@ -55,7 +57,7 @@ impl Machine {
         }
         self.leases.wanted = wanted;
         let count = self.leases.known.len() + self.leases.wanted.len();
-        if count > MOST {
+        if count > MAX_LEASES {
             self.leases.wanted.clear();
             self.stop(Stop::TooManyLeases(count));
             return false;
@@ -70,7 +72,7 @@ impl Machine {
                 self.leases.learn(id, 0, self.leases.ticks);
             }
         }
-        if self.leases.known.len() > MOST {
+        if self.leases.known.len() > MAX_LEASES {
             self.stop(Stop::TooManyLeases(self.leases.known.len()));
         }
     }
@@ -80,7 +82,7 @@ impl Machine {
         let now = self.leases.ticks;
         if !self.leases.wanted.is_empty() && self.leases.asking.is_free(now) {
             self.leases.asking.begin(now);
-            let ids = self.leases.wanted.iter().copied().take(AT_ONCE).collect();
+            let ids = self.leases.wanted.iter().copied().take(LEASES_PER_REQUEST).collect();
             self.commands.push(Command::Lease(LeaseRequest::Grant(ids)));
         }
     }

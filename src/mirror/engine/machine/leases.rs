@@ -27,9 +27,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::engine::transaction::{Lease, Node};
 
 /// Leases per request. With 0.1 s between two requests this is more than etcd can renew.
-pub(super) const AT_ONCE: usize = 256;
+pub(super) const LEASES_PER_REQUEST: usize = 256;
 /// Limit of leases per mirror: with a TTL of one minute they need 500 requests a second to the target.
-pub(super) const MOST: usize = 10_000;
+pub(super) const MAX_LEASES: usize = 10_000;
 /// Ticks per second.
 const TICKS_PER_SECOND: u64 = 10;
 /// Ticks between two checks whether the source still has a lease. This is not urgent: an expired lease without keys is
@@ -151,7 +151,8 @@ impl Ledger {
             return Vec::new();
         }
         let due = self.known.iter().filter(|(_, known)| known.due <= self.ticks);
-        let due: Vec<(i64, i64)> = due.map(|(id, known)| (*id, known.seconds)).take(AT_ONCE).collect();
+        let due: Vec<(i64, i64)> =
+            due.map(|(id, known)| (*id, known.seconds)).take(LEASES_PER_REQUEST).collect();
         if !due.is_empty() {
             self.keeping.begin(self.ticks);
         }
@@ -164,7 +165,9 @@ impl Ledger {
             return Vec::new();
         }
         let (now, mut ids) = (self.ticks, Vec::new());
-        for (id, known) in self.known.iter_mut().filter(|(_, known)| known.check_at <= now).take(AT_ONCE) {
+        for (id, known) in
+            self.known.iter_mut().filter(|(_, known)| known.check_at <= now).take(LEASES_PER_REQUEST)
+        {
             (known.check_at, known.used) = (now + CHECK_TICKS, false);
             ids.push(*id);
         }

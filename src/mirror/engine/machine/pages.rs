@@ -35,7 +35,7 @@ pub(super) const MANY_EQUAL: u64 = 16_384;
 /// Limit of changes before the cursor that are collected at a time.
 pub(super) const BEHIND_CHANGES: usize = 8192;
 /// Limit of remembered target revisions of the scan's own transactions: one for each interruption.
-pub(super) const WRITTEN: usize = 64;
+pub(super) const MAX_REMEMBERED_WRITES: usize = 64;
 
 /// Data that a scan has in memory.
 #[derive(Clone, Debug, Default)]

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::pages::{BEHIND_CHANGES, Bound, FIRST_PAGE_KEYS, Held, MANY_EQUAL, There, WRITTEN};
+use super::pages::{BEHIND_CHANGES, Bound, FIRST_PAGE_KEYS, Held, MANY_EQUAL, MAX_REMEMBERED_WRITES, There};
 use super::{Asked, Command, Effect, Link, Machine, Stage, Stop, Why};
 use crate::config::allowed_deletes;
 use crate::engine::batch::{Revision, fitting, gather};
@@ -324,7 +324,7 @@ impl Machine {
     pub(super) fn done_adding(&mut self, done: usize, revision: i64, all: bool) {
         let (Position::First(scan) | Position::Resync(scan)) = &mut self.position else { return };
         scan.written.push(revision);
-        let surplus = scan.written.len().saturating_sub(WRITTEN);
+        let surplus = scan.written.len().saturating_sub(MAX_REMEMBERED_WRITES);
         scan.written.drain(..surplus);
         if !all {
             return self.scan.forget();

@@ -62,7 +62,7 @@ impl Applied {
 
     /// Does one write. Returns whether it has succeeded and changed something. A refusal is reported, and the write is
     /// retried later.
-    pub(super) async fn attempt(
+    pub(super) async fn attempt_write(
         &mut self,
         context: &Context,
         desired: &Desired,
@@ -120,7 +120,7 @@ impl Applied {
             deleted = Some(work.await?);
             Ok(Done::Changed)
         };
-        self.attempt(context, desired, subject, work).await?;
+        self.attempt_write(context, desired, subject, work).await?;
         let reason = if kind == ObjectKind::Pod { Reason::PodDeleted } else { Reason::VolumeDeleted };
         self.notes.extend(
             deleted

@@ -39,7 +39,7 @@ pub(super) async fn apply_ensure(
             let SecretState::Usable(authority) = authority else { return Ok(applied) };
             let subject = Subject::of(ObjectKind::Secret, &leaf.secret);
             let work = put_leaf(context, inputs, leaf, authority);
-            let done = applied.attempt(context, desired, subject, work).await?;
+            let done = applied.attempt_write(context, desired, subject, work).await?;
             if let (true, Some(LeafState::Renew(why))) = (done, observed.credentials.leafs.get(&leaf.secret))
             {
                 applied.notes.push((
@@ -57,7 +57,7 @@ pub(super) async fn apply_ensure(
                 merge_patch(context, desired, ObjectKind::Secret, &name, &patch).await
             };
             let subject = Subject::of(ObjectKind::Secret, &name);
-            if applied.attempt(context, desired, subject, work).await? {
+            if applied.attempt_write(context, desired, subject, work).await? {
                 applied.notes.push(change.note());
             }
         }
@@ -80,7 +80,7 @@ pub(super) async fn apply_ensure(
         Ensure::Resize { pod, after, resources, annotations } => {
             let subject = Subject::of(ObjectKind::Pod, &pod.name).part("/resize");
             let work = resize_pod(context, desired, pod, *after, resources, annotations);
-            applied.attempt(context, desired, subject, work).await?;
+            applied.attempt_write(context, desired, subject, work).await?;
         }
         Ensure::Try { manifest } => {
             let subject = Subject::of(ObjectKind::Pod, name_of(manifest));
@@ -93,7 +93,7 @@ pub(super) async fn apply_ensure(
                     done => done,
                 }
             };
-            applied.attempt(context, desired, subject, work).await?;
+            applied.attempt_write(context, desired, subject, work).await?;
         }
         Ensure::EndTrial { uid } => {
             let name = names::canary_pod(&desired.name);
@@ -102,7 +102,7 @@ pub(super) async fn apply_ensure(
                 delete_canary_pod(context, &desired.namespace, &name, uid).await?;
                 Ok(Done::Changed)
             };
-            applied.attempt(context, desired, subject, work).await?;
+            applied.attempt_write(context, desired, subject, work).await?;
         }
         Ensure::EndAlias { name, uid } | Ensure::EndAddress { name, uid } => {
             let is_slice = matches!(item, Ensure::EndAlias { .. });
@@ -116,11 +116,11 @@ pub(super) async fn apply_ensure(
                 write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
                 Ok(Done::Changed)
             };
-            applied.attempt(context, desired, Subject::of(kind, name).part("/deletion"), work).await?;
+            applied.attempt_write(context, desired, Subject::of(kind, name).part("/deletion"), work).await?;
         }
         Ensure::Revocations(ledger) => {
             let subject = Subject::of(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name));
-            applied.attempt(context, desired, subject, put_list(context, inputs, ledger)).await?;
+            applied.attempt_write(context, desired, subject, put_list(context, inputs, ledger)).await?;
         }
         Ensure::Auth(on) => match set_auth(context, inputs, *on).await? {
             Ok(note) => {
@@ -133,19 +133,19 @@ pub(super) async fn apply_ensure(
             let part = if is_metadata_patch(*kind, manifest) { "/metadata" } else { "" };
             let subject = Subject::of(*kind, name_of(manifest)).part(part);
             let work = apply_object(context, inputs, *kind, manifest);
-            applied.attempt(context, desired, subject, work).await?;
+            applied.attempt_write(context, desired, subject, work).await?;
         }
         Ensure::Grow { manifest } => {
             let kind = ObjectKind::PersistentVolumeClaim;
             let subject = Subject::of(kind, name_of(manifest)).part("/size");
             let work = apply_object(context, inputs, kind, manifest);
-            applied.attempt(context, desired, subject, work).await?;
+            applied.attempt_write(context, desired, subject, work).await?;
         }
         Ensure::Move { manifest } => {
             let kind = ObjectKind::EtcdMemberReplacement;
             let subject = Subject::of(kind, name_of(manifest));
             applied
-                .attempt(context, desired, subject, create_object(context, desired, kind, manifest))
+                .attempt_write(context, desired, subject, create_object(context, desired, kind, manifest))
                 .await?;
         }
         Ensure::Create { kind, manifest } => {
@@ -156,7 +156,7 @@ pub(super) async fn apply_ensure(
                 }
                 create_object(context, desired, *kind, manifest).await
             };
-            applied.attempt(context, desired, subject, work).await?;
+            applied.attempt_write(context, desired, subject, work).await?;
         }
     }
     Ok(applied)
@@ -172,5 +172,5 @@ async fn annotate_pod(
     let patch = json!({"metadata": {"uid": uid, "annotations": {annotation: value}}});
     let subject = Subject::of(ObjectKind::Pod, pod).part("/annotations");
     let work = merge_patch(context, inputs.desired, ObjectKind::Pod, pod, &patch);
-    applied.attempt(context, inputs.desired, subject, work).await.map(drop)
+    applied.attempt_write(context, inputs.desired, subject, work).await.map(drop)
 }

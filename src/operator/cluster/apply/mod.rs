@@ -47,7 +47,7 @@ pub async fn apply(
     if plan.ensure.contains(&Ensure::Authority) {
         let subject = Subject::of(ObjectKind::Secret, names::authority(&desired.name));
         if applied
-            .attempt(context, desired, subject, create_authority(context, Inputs { desired, observed }))
+            .attempt_write(context, desired, subject, create_authority(context, Inputs { desired, observed }))
             .await?
         {
             // The certificates that follow are signed by what is stored, whichever operator has created it.
@@ -68,7 +68,7 @@ pub async fn apply(
             write_replacement_status(context, &desired.namespace, update).await?;
             Ok(Done::Changed)
         };
-        if applied.attempt(context, desired, subject, work).await? {
+        if applied.attempt_write(context, desired, subject, work).await? {
             applied.notes.extend(update.note.clone());
         }
     }
@@ -81,7 +81,7 @@ pub async fn apply(
                 .await?;
             Ok(Done::Unchanged)
         };
-        applied.attempt(context, desired, subject, work).await?;
+        applied.attempt_write(context, desired, subject, work).await?;
     }
     let ready = |step: &&Step| !applied.overtaken && !concerns_blocked_member(step, inputs, &applied.lacking);
     if let Some(step) = plan.step.as_ref().filter(ready) {

@@ -75,7 +75,7 @@ impl Compactions {
         });
         let answer = if is_due && self.check.is_empty() {
             self.checked = Some((now, index));
-            self.begin(context, observed, interval, verified.clone());
+            self.start_check(context, observed, interval, verified.clone());
             tokio::time::timeout(OBSERVATION_WAIT, self.check.join_next()).await.ok()?
         } else {
             self.check.try_join_next()
@@ -100,7 +100,7 @@ impl Compactions {
         }
     }
 
-    fn begin(
+    fn start_check(
         &mut self,
         context: &Context,
         observed: &Observed,

@@ -86,7 +86,7 @@ pub(super) async fn compare_guest_keys(context: &Context, desired: &Desired, obs
     let now = context.now();
     let may_retry = state.failures.as_ref().is_none_or(|failures| failures.is_pause_over(now));
     if state.reading.is_empty() && may_retry && state.result.as_ref().is_none_or(|(_, until)| *until <= now) {
-        state.begin(context, members, now);
+        state.start_comparison(context, members, now);
     }
     if let Ok(Some(Ok(read))) = tokio::time::timeout(OBSERVATION_WAIT, state.reading.join_next()).await {
         match read {
@@ -114,7 +114,7 @@ pub(super) async fn compare_guest_keys(context: &Context, desired: &Desired, obs
 }
 
 impl GuestKeys {
-    fn begin(
+    fn start_comparison(
         &mut self,
         context: &Context,
         members: BTreeMap<MemberId, (WithCredentials, &Answer)>,

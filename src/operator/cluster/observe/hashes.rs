@@ -129,7 +129,7 @@ pub(crate) async fn observe_comparison(
     if context.now() >= *at {
         rounds.advance(context, desired, observed, &voters).await;
     }
-    if let Some(diverged) = rounds.revisions.divergence(context, observed).await {
+    if let Some(diverged) = rounds.revisions.check_for_divergence(context, observed).await {
         rounds.begin_again();
         rounds.result = Some(diverged);
     }
@@ -224,9 +224,9 @@ impl HashRounds {
             }
             match self.comparisons.next(voters, context.now()) {
                 Some(next) if self.comparisons.so_far().is_some_and(|found| !found.is_empty()) => {
-                    self.ask(context, observed, next);
+                    self.request_hash(context, observed, next);
                 }
-                Some((first, _)) => self.begin(context, observed, voters, first),
+                Some((first, _)) => self.start_round(context, observed, voters, first),
                 None => {}
             }
             let end = if self.reads_keys && is_slow {
@@ -254,7 +254,7 @@ impl HashRounds {
         }
     }
 
-    fn begin(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: MemberId) {
+    fn start_round(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: MemberId) {
         let is_harmless = is_doubted(observed) || !is_large(observed) && !self.comparisons.is_late();
         let hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
         let depth =
@@ -281,7 +281,7 @@ impl HashRounds {
                 // The round may have begun in an earlier observation, whose revision is compacted by now.
                 let revision = voters.at.ok_or("a member has stopped serving")?.revision;
                 self.comparisons.renew_revision(revision);
-                self.ask(context, observed, (first, revision));
+                self.request_hash(context, observed, (first, revision));
             }
             // Lists that cannot be read must not hide keys that differ.
             Reply::Together(Err(_), Some(_)) if voters.at.is_some() => {
@@ -301,7 +301,7 @@ impl HashRounds {
                     .collect::<Option<_>>()
                     .ok_or("a member has stopped serving")?;
                 self.comparisons.answered_together(voters, Some(hashes), ended);
-                self.end(compared);
+                self.finish_round(compared);
             }
             Reply::Hash(Ok(hash), _)
                 if found.values().all(|other| other.compact_revision == hash.compact_revision) =>
@@ -318,7 +318,7 @@ impl HashRounds {
                     if compare(&hashes) == Comparison::Equal {
                         hashes.extend(participating_learners(observed).into_iter().map(|id| (id, hash)));
                     }
-                    self.end(Compared { subject: Subject::History, hashes });
+                    self.finish_round(Compared { subject: Subject::History, hashes });
                 }
             }
             Reply::Hash(hash, took) if took >= MAX_TIME_OF_REFUSAL || is_doubted(observed) => {
@@ -351,7 +351,7 @@ impl HashRounds {
         }
     }
 
-    fn end(&mut self, result: Compared) {
+    fn finish_round(&mut self, result: Compared) {
         if !self.comparisons.is_requested() {
             self.early = None;
         }
@@ -386,7 +386,7 @@ impl HashRounds {
         });
     }
 
-    fn ask(&mut self, context: &Context, observed: &Observed, (id, revision): (MemberId, i64)) {
+    fn request_hash(&mut self, context: &Context, observed: &Observed, (id, revision): (MemberId, i64)) {
         let member = observed.participants(|answer| answer.member_id == id).remove(&id);
         let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
         self.reads_keys = false;

@@ -50,7 +50,7 @@ pub(super) async fn read_nodes_of_pods(
         match read_node(context, &api, name).await {
             Ok(node) => found.extend(node.map(|node| {
                 let mut state = NodeState::of(&node);
-                state.taints = context.memory.lasting(name, state.taints, MIN_TAINT_AGE);
+                state.taints = context.memory.lasting_taints(name, state.taints, MIN_TAINT_AGE);
                 (name.clone(), state)
             })),
             Err(ObserveError::Read { source: kube::Error::Api(status), .. }) if status.code == 403 => {
@@ -202,19 +202,19 @@ pub(super) async fn list_candidate_nodes(
 
 /// Properties of all nodes, as of the last read. If the operator may not read nodes, they count as unknown.
 pub(super) async fn read_fleet(context: &Context) -> Fleet {
-    if let Some(known) = context.memory.fleet(FLEET_REFRESH_INTERVAL) {
+    if let Some(known) = context.memory.cached_fleet(FLEET_REFRESH_INTERVAL) {
         return known;
     }
     let _alone = context.memory.reading_nodes.lock().await;
     // Another reconcile may have read them meanwhile.
-    if let Some(known) = context.memory.fleet(FLEET_REFRESH_INTERVAL) {
+    if let Some(known) = context.memory.cached_fleet(FLEET_REFRESH_INTERVAL) {
         return known;
     }
     match list_all_nodes(context).await {
         Ok(fleet) => context.memory.keep_fleet(fleet),
         Err(error) if error.is_forbidden() => context.memory.keep_fleet(Fleet::default()),
         // If reading fails, the previous result still counts.
-        Err(_) => context.memory.fleet(jiff::SignedDuration::MAX).unwrap_or_default(),
+        Err(_) => context.memory.cached_fleet(jiff::SignedDuration::MAX).unwrap_or_default(),
     }
 }
 

@@ -255,7 +255,7 @@ fn find_reverted_manifests(
 ) -> BTreeMap<(ObjectKind, String), u64> {
     let known = |(key, object): (&(ObjectKind, String), &Value)| {
         let version = object.pointer("/metadata/resourceVersion")?.as_str()?;
-        Some((key.clone(), context.memory.futile(&desired.uid, key, version)?))
+        Some((key.clone(), context.memory.reverted_manifest_hash(&desired.uid, key, version)?))
     };
     children.iter().filter_map(known).collect()
 }

@@ -46,7 +46,9 @@ pub(super) async fn ask_for_peers(context: &Context, Inputs { desired, observed 
     if let Some(why) =
         results.into_iter().find(|(name, _)| Some(name) == leader).and_then(|(_, result)| result.err())
     {
-        peers.values_mut().for_each(|connected| *connected = Err(why.clone()));
+        for connected in peers.values_mut() {
+            *connected = Err(why.clone());
+        }
     }
     peers
 }
@@ -67,7 +69,7 @@ pub(super) async fn find_translated_peer(context: &Context, inputs: Inputs<'_>) 
         is_unready && has_run_long && !observed.serves(name)
     };
     let (name, _) = observed.pods.iter().find(may_be_refused)?;
-    if let Some(known) = context.memory.translated(&desired.uid, LOG_READ_INTERVAL) {
+    if let Some(known) = context.memory.cached_translated_peer(&desired.uid, LOG_READ_INTERVAL) {
         return known;
     }
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);

@@ -22,7 +22,11 @@ pub(super) struct Revisions {
 
 impl Revisions {
     /// Starts a comparison in the background if the survey has different revisions. Returns a difference that one has proven.
-    pub(super) async fn divergence(&mut self, context: &Context, observed: &Observed) -> Option<Compared> {
+    pub(super) async fn check_for_divergence(
+        &mut self,
+        context: &Context,
+        observed: &Observed,
+    ) -> Option<Compared> {
         let revisions: BTreeSet<i64> = observed.serving().map(|answer| answer.revision).collect();
         let indexes: BTreeSet<u64> = observed.serving().map(|answer| answer.applied_index).collect();
         let is_due =

@@ -28,7 +28,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if cluster.mode.permits(Work::Alarms) == Permit::Unneeded {
         return;
     }
-    let alarms_wait = cluster.defers(Work::Alarms);
+    let alarms_wait = cluster.deferred_until(Work::Alarms);
     let mut found: Vec<_> = observed.alarms();
     found.dedup();
     for (member, _) in &mut found {
@@ -38,7 +38,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
     }
     let may_grow = desired.spec.maintenance.grow_quota_to.is_some();
-    let (restarts_wait, repairs_wait) = (cluster.defers(Work::Defragmentation), cluster.defers(Work::Repair));
+    let (restarts_wait, repairs_wait) =
+        (cluster.deferred_until(Work::Defragmentation), cluster.deferred_until(Work::Repair));
     let (grows, cluster) = (may_grow && quota_will_grow(cluster.inputs), desired.name.as_str());
     for (member, alarm) in &found {
         plan.report(match alarm {

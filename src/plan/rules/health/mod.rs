@@ -29,7 +29,7 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
     let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
     let Inputs { desired, observed } = inputs;
     // Guests may have the data that members have lost.
-    let repairs_wait = cluster.defers(Work::Repair);
+    let repairs_wait = cluster.deferred_until(Work::Repair);
     if roster.is_none()
         && repairs_wait.is_none()
         && let Some(loss) = lasting_loss(inputs)
@@ -58,7 +58,7 @@ pub(crate) fn report_cluster(cluster: &Cluster, plan: &mut Draft) {
     plan.report_all(quota_that_waits(inputs).or_else(|| growing_volumes(inputs)));
     // The remedies of other findings, such as stopping a Pod, may cost the quorum while foreign members vote.
     plan.findings.splice(0..0, foreign_members(cluster).map(Finding::from));
-    if cluster.defers(Work::RollOut).is_none() {
+    if cluster.deferred_until(Work::RollOut).is_none() {
         let wait = plan.restart_wait.take();
         plan.report_all(roll_out(inputs, wait));
     }
@@ -172,7 +172,7 @@ fn foreign_members<'a>(cluster: &Cluster<'a>) -> Option<ClusterProblem<'a>> {
         return (!members.is_empty()).then_some(ClusterProblem::UnknownMembers { desired, members });
     }
     let members = foreign::describe_foreign_members(foreign::foreign_voters(record));
-    (!members.is_empty() && cluster.stopped().is_none() && lasting_loss(cluster.inputs).is_none())
+    (!members.is_empty() && cluster.why_stopped().is_none() && lasting_loss(cluster.inputs).is_none())
         .then_some(ClusterProblem::LostWithForeignVoters { desired, members, voters })
 }
 

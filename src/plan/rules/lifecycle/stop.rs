@@ -19,12 +19,12 @@ use crate::observed::Inputs;
 
 /// Reports that the members are stopped, or what they wait for.
 pub(crate) fn report_stop(cluster: &Cluster, plan: &mut Draft) {
-    plan.report_all(cluster.stopped());
+    plan.report_all(cluster.why_stopped());
     let Inputs { desired, observed } = cluster.inputs;
     if desired.stops_members()
         && desired.restore.is_none()
         && !observed.pods.is_empty()
-        && let Some(until) = cluster.defers(Work::Stop)
+        && let Some(until) = cluster.deferred_until(Work::Stop)
     {
         let message = format!("spec.state is Hibernated: the members stop as soon as {until}.");
         plan.report(Finding::waiting(Reason::Hibernating, message));

@@ -8,7 +8,7 @@ use crate::facts::alarms::outlived_alarm;
 use crate::steps::change::{ChangeCause, plan_membership_change};
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let Some((id, alarm)) = outlived_alarm(roster) else { return };
     let member = roster.members().find(|member| member.id == id).map(|member| &member.name);
     let guest = roster.guests.iter().find(|guest| guest.listed.id == id).map(|guest| &guest.name);

@@ -28,7 +28,9 @@ use crate::actions::wait::Wait;
 use crate::actions::{Draft, Plan, Step};
 use crate::cluster::Cluster;
 use crate::desired::mebibytes;
-use crate::facts::defragmentation::{RARELY, is_requested, must_restart, recorded_defragmentation};
+use crate::facts::defragmentation::{
+    MIN_ROUTINE_INTERVAL, is_requested, must_restart, recorded_defragmentation,
+};
 use crate::facts::maintenance::{is_closed, is_full, nears_quota};
 use crate::facts::restart_cause::is_replaced_instead;
 use crate::facts::roster::{Member, Roster};
@@ -75,7 +77,7 @@ fn is_due(roster: &Roster, member: &Member) -> bool {
         () if roster.voters.len() == 1 => return false,
         () if nears_quota(roster.inputs) => (size / 5, INTERVAL_NEAR_QUOTA),
         () if is_closed(roster.inputs) => return false,
-        () => (size / 20 * 9, RARELY),
+        () => (size / 20 * 9, MIN_ROUTINE_INTERVAL),
     };
     let last = observed.record.defragmented.get(&member.name).copied().max(pod.running_since);
     free >= part && last.is_some_and(|last| observed.now.duration_since(last) >= pause)
@@ -94,7 +96,7 @@ fn lacking_space(member: &Member) -> Option<u64> {
 
 /// Records the next member, if the plan has nothing else to do.
 pub(crate) fn record_next_member(cluster: &Cluster, plan: &mut Draft) {
-    let begun = cluster.settled().and_then(|roster| plan_to_begin(roster, plan));
+    let begun = cluster.roster_if_changeable().and_then(|roster| plan_to_begin(roster, plan));
     plan.replace(begun);
 }
 
@@ -163,7 +165,7 @@ fn check_restart(roster: &Roster, member: &Member) -> Result<(), Wait> {
 
 /// Moves the leadership away from a member, if it leads and is not alone.
 fn hands_over(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
-    let successor = roster.successor(|other| other.id != member.id && Some(member.id) == roster.leader);
+    let successor = roster.next_leader(|other| other.id != member.id && Some(member.id) == roster.leader);
     let Some(successor) = successor else { return false };
     let why = ChangeCause::LeaderDefragments { successor: &successor.name, leader: &member.name };
     plan_membership_change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
@@ -174,7 +176,7 @@ fn hands_over(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let observed = cluster.inputs.observed;
     plan.report_all(observed.record.defragmentation.as_ref().map(|record| State::Begun(&record.member)));
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let Some(member) =
         roster.voters.iter().find(|member| recorded_defragmentation(observed, &member.name).is_some())
     else {

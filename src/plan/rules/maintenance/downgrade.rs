@@ -13,7 +13,7 @@ use crate::versions::{can_go_down, going_down};
 use crate::waits;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let Inputs { desired, observed } = roster.inputs;
     let release = &desired.release;
     let wanted = release.next.as_ref().map(|next| next.version.minor);

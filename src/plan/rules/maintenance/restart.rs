@@ -108,7 +108,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
     if leaves {
         return Err(Wait::Replacement);
     }
-    match roster.successor(|member| member.name != next.name) {
+    match roster.next_leader(|member| member.name != next.name) {
         Some(successor) if is_leader(cluster, next.name) => {
             let why = ChangeCause::LeaderRestarts { successor: &successor.name, leader: next.name };
             plan_membership_change(roster, plan, vec![Call::MoveLeader(successor.id)], why);
@@ -140,7 +140,7 @@ fn is_leader(cluster: &Cluster, name: &str) -> bool {
 
 fn check_members<'a>(cluster: &'a Cluster, plan: &Plan) -> Result<&'a Roster<'a>, Wait> {
     waits::check_problems(plan, Interruption::Restart)?;
-    let roster = cluster.settled().ok_or(Wait::MemberList)?;
+    let roster = cluster.roster_if_changeable().ok_or(Wait::MemberList)?;
     safety::check_disruption(roster, Disruption::Restart)?;
     waits::check_other_work(cluster.inputs, plan, Interruption::Restart)?;
     Ok(roster)

@@ -31,7 +31,7 @@ fn mark_what_ends(roster: &Roster, plan: &mut Plan) {
 /// Starts the next incarnation of volumes whose member was removed so that they can be wiped. After that they are
 /// treated like new ones.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let Inputs { desired, observed } = roster.inputs;
     mark_what_ends(roster, plan);
     for (name, volume) in &observed.volumes {

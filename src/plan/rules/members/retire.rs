@@ -32,7 +32,7 @@ const ROLLBACK_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let Inputs { desired, observed } = roster.inputs;
     let joiners = Joiners::of(roster);
     let stays = |name: &String| {
@@ -115,7 +115,7 @@ fn retire_volume(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) 
             None if !voted => Retired::MayHoldOtherData(name),
             None => Retired::Kept(name),
         });
-    } else if let (true, None, Some(endpoint)) = (goes, observed.pods.get(name), roster.endpoint()) {
+    } else if let (true, None, Some(endpoint)) = (goes, observed.pods.get(name), roster.member_to_ask()) {
         let why = if kept { VolumeDeletion::Expired } else { VolumeDeletion::NeverVoted };
         plan.step.get_or_insert(Step::DeleteVolume(
             volume.precondition(name, why),

@@ -14,7 +14,7 @@ use quorate_api::illness::Illness;
 
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::facts::illness::{PROBATION, SlowMember, disconnected_lately, is_examined, own_note};
+use crate::facts::illness::{PROBATION_PERIOD, SlowMember, disconnected_lately, is_examined, own_note};
 use crate::facts::owned::owns_pod;
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::Disruption;
@@ -33,7 +33,7 @@ const ORDER_RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    let Some(roster) = cluster.settled() else {
+    let Some(roster) = cluster.roster_if_changeable() else {
         return plan.ensure.extend(
             observed.pods.iter().filter_map(|(name, pod)| withdraw_order(cluster.inputs, name, pod)),
         );
@@ -65,7 +65,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             plan.ensure.extend(withdraw_order(roster.inputs, &name, pod));
             continue;
         };
-        let before = own_note(pod).filter(|note| observed.now.duration_since(note.since) < PROBATION);
+        let before = own_note(pod).filter(|note| observed.now.duration_since(note.since) < PROBATION_PERIOD);
         let since = before.map_or(observed.now, |note| note.since);
         let note = SilenceNote { cause, since, until: since, check_seconds: 0 };
         let seconds_to_order = if let Some(seconds) = check_seconds(roster, member, pod)

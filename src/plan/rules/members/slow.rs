@@ -20,7 +20,7 @@ use quorate_etcd::vitals::Slow;
 use crate::actions::wait::Wait;
 use crate::actions::{Draft, Plan, Step, plan_to_store};
 use crate::cluster::Cluster;
-use crate::facts::illness::{PROBATION, SlowMember, SlowRestart, avoided_member, measured_slow_voter};
+use crate::facts::illness::{PROBATION_PERIOD, SlowMember, SlowRestart, avoided_member, measured_slow_voter};
 use crate::facts::owned::owns_pod;
 use crate::facts::restart_cause::is_leaving;
 use crate::facts::roster::{Member, Roster};
@@ -49,7 +49,7 @@ fn next_record(observed: &Observed) -> Option<SlowMemberStatus> {
         .and_then(|(slow, cause)| Some((&slow.member, new_record(observed, slow, cause)?)));
     let Some(SlowMember { name, record, .. }) = SlowMember::recorded(observed) else { return Some(found?.1) };
     let is_past = |time: &str| {
-        time.parse().ok().is_none_or(|time: Timestamp| observed.now.duration_since(time) >= PROBATION)
+        time.parse().ok().is_none_or(|time: Timestamp| observed.now.duration_since(time) >= PROBATION_PERIOD)
     };
     let with = |recovered| Some(SlowMemberStatus { recovered, ..record.clone() });
     match (found, &record.recovered) {
@@ -83,13 +83,16 @@ fn new_record(observed: &Observed, slow: &Slow, cause: Illness) -> Option<SlowMe
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    let Some(slow) = SlowMember::current(observed).filter(|slow| slow.yields(cluster.inputs)) else { return };
+    let Some(slow) = SlowMember::current(observed).filter(|slow| slow.gives_up_leadership(cluster.inputs))
+    else {
+        return;
+    };
     if let Some((name, id)) = next_leader(cluster, slow.name) {
         let why = ChangeCause::LeaderIsSlow { successor: name, leader: slow.name }.to_string();
         plan.step.get_or_insert(Step::Resign { member: slow.name.to_owned(), successor: id, why });
         return;
     }
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let Some(member) = roster.member(slow.name).filter(|member| Some(member.id) != roster.leader) else {
         return;
     };
@@ -133,7 +136,7 @@ fn next_leader<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberI
         if roster.leader != Some(id) {
             return None;
         }
-        let other = roster.successor(|other| other.id != id)?;
+        let other = roster.next_leader(|other| other.id != id)?;
         return roster.unknown_ids.is_empty().then_some((&other.name, other.id));
     }
     if !examination.is_slow(slow) {

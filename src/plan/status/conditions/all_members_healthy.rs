@@ -39,7 +39,7 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         return statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" "));
     }
     if healthy == summary.voters && summary.voters != desired.replicas && healthy > 0 {
-        return statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.scaling());
+        return statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.describe_scaling());
     }
     let of = |reason: Reason| summary.first_of(&[reason]);
     if let Some(replacing) = of(Reason::Replacing)
@@ -63,7 +63,7 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         ALL_MEMBERS_HEALTHY,
         false,
         reason,
-        format!("{healthy} of {wanted} members are healthy. {}", summary.trouble()),
+        format!("{healthy} of {wanted} members are healthy. {}", summary.describe_unhealthy_members()),
     )
 }
 

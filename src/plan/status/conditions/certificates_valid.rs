@@ -43,7 +43,7 @@ pub(crate) fn certificates_condition(summary: &Summary) -> Option<Statement> {
     if good < wanted {
         let created = summary
             .cluster
-            .defers(Work::Objects)
+            .deferred_until(Work::Objects)
             .map_or("being created".to_owned(), |until| format!("created when {until}"));
         let message = format!(
             "{good} of {wanted} certificates are valid for more than {before}; the others are {created}."

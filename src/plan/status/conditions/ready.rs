@@ -72,7 +72,8 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
         );
         return statement_of(READY, false, Reason::Recovering, message);
     }
-    let rest = if healthy == voters { String::new() } else { format!(" {}", summary.trouble()) };
+    let rest =
+        if healthy == voters { String::new() } else { format!(" {}", summary.describe_unhealthy_members()) };
     let with_others = summary.beside_foreign_voters().map(|(_, count)| format!("{count}{rest}"));
     let message = match with_others.or_else(|| Some(summary.beside_guests()?.count)) {
         Some(count) => count,
@@ -184,6 +185,6 @@ fn lost_quorum(summary: &Summary) -> String {
     };
     format!(
         "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
-        summary.trouble()
+        summary.describe_unhealthy_members()
     )
 }

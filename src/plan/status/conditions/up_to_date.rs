@@ -17,7 +17,7 @@ fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
     let mut waiting =
         Vec::from_iter(summary.refused().map(|refused| (refused.reason, summary.all_refusals())));
     let scales = observed.record.cluster_id.is_some() && summary.voters != desired.replicas;
-    waiting.extend(scales.then(|| (Reason::Scaling, summary.scaling())));
+    waiting.extend(scales.then(|| (Reason::Scaling, summary.describe_scaling())));
     waiting.extend(summary.findings.iter().filter(|finding| finding.reason == Reason::BackupRunning).map(of));
     let pending = summary.findings.iter().filter(|finding| {
         let rolls_out = matches!(
@@ -42,7 +42,7 @@ fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
 /// The message ends with the requests that the mode defers.
 pub(super) fn up_to_date(summary: &Summary) -> Statement {
     let mut statement = of_spec(summary);
-    for (reason, sentence) in summary.cluster.deferred() {
+    for (reason, sentence) in summary.cluster.deferral_messages() {
         if statement.status
             && let Some(reason) = reason
         {

@@ -56,7 +56,7 @@ const MAX_ENTRIES: u32 = 2_000;
 pub(crate) fn report_without_guests(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let Some((handover, goal)) = desired.spec.handover.as_ref().zip(desired.goal()) else { return };
-    let refusal = refusal::of_recorded(cluster.inputs);
+    let refusal = refusal::find_for_recorded_cluster(cluster.inputs);
     let is_waiting =
         cluster.roster.as_ref().is_none_or(|roster| roster.healthy_guests() < usize::from(handover.voters));
     if desired.is_held && (is_waiting || refusal.is_some()) {
@@ -78,13 +78,13 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if cluster.mode == Mode::HandoverCheck {
         return begin_handover(inputs, plan);
     }
-    if let Some(roster) = cluster.settled() {
+    if let Some(roster) = cluster.roster_if_changeable() {
         return match decision_to_record(roster) {
             Some(record) => plan.replace(Some(plan_to_store(record))),
             None => advance_handover(roster, goal, plan),
         };
     }
-    match (refusal::of_recorded(inputs), cluster.roster.as_ref().and_then(removed_by_others)) {
+    match (refusal::find_for_recorded_cluster(inputs), cluster.roster.as_ref().and_then(removed_by_others)) {
         (Some(refusal), _) => plan.report(refusal),
         (None, Some(name)) => {
             let namespace = &inputs.desired.namespace;

@@ -63,7 +63,7 @@ use crate::steps::join::{is_counted, is_silent, new_volumes};
 use crate::steps::leave::remove_voters;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let joiners = Joiners::of(roster);
     if let Some((learner, why)) = joiners.unwanted.first() {
         let why = ChangeCause::LearnerRemoved { name: &learner.name, why };
@@ -108,7 +108,7 @@ fn move_leadership_from_discarded(roster: &Roster, plan: &mut Plan) {
         .voters
         .iter()
         .find(|voter| voter.healthy && voter.discarded && Some(voter.id) == roster.leader);
-    if let Some((leader, next)) = leader.zip(roster.successor(|_| true)) {
+    if let Some((leader, next)) = leader.zip(roster.next_leader(|_| true)) {
         let why =
             ChangeCause::LeaderLeaves { successor: &next.name, why: Departure::Discarded(&leader.name) };
         plan_membership_change(roster, plan, vec![Call::MoveLeader(next.id)], why);
@@ -167,9 +167,14 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     let voters = roster.voters.len();
     let under_way = voters.is_multiple_of(2);
     // With an even number of voters one more is a repair. Otherwise growth waits until all voters are healthy.
-    let safe = if under_way { roster.healthy() + 1 > quorum(voters + 1) } else { roster.all_healthy() };
+    let safe =
+        if under_way { roster.healthy_voter_count() + 1 > quorum(voters + 1) } else { roster.all_healthy() };
     if !safe {
-        plan.report(Scaling::CannotGrow { voters, wanted: desired.replicas, healthy: roster.healthy() });
+        plan.report(Scaling::CannotGrow {
+            voters,
+            wanted: desired.replicas,
+            healthy: roster.healthy_voter_count(),
+        });
         nudge_returned_voter(roster, plan);
         return;
     }
@@ -244,7 +249,7 @@ fn scale_down(roster: &Roster, plan: &mut Plan) {
         let why = roster.voters.iter().find_map(|voter| safety::spares_data(roster, voter).err());
         plan.report(match why {
             Some(why) if is_held => Scaling::Held { voters, wanted, why },
-            Some(_) | None => Scaling::CannotShrink { voters, wanted, healthy: roster.healthy() },
+            Some(_) | None => Scaling::CannotShrink { voters, wanted, healthy: roster.healthy_voter_count() },
         });
         return;
     }

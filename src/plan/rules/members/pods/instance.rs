@@ -62,7 +62,7 @@ impl<'a> Instance<'a> {
     /// The members for etcd's `--initial-cluster`. It only matters to a member without data. Then it must be exactly
     /// the current member list (`ValidateClusterAndAssignIDs`). A member with data starts also if the list is unknown:
     /// it may have been promoted without the operator's knowledge, and be the voter that quorum lacks.
-    pub(super) fn initial(&self, volume: &Volume) -> Option<Vec<(String, String)>> {
+    pub(super) fn initial_cluster(&self, volume: &Volume) -> Option<Vec<(String, String)>> {
         let Inputs { desired, observed } = self.inputs;
         let with_url = |name: &str| (name.to_owned(), desired.peer_url(name));
         if !self.joins || volume.started {
@@ -101,7 +101,7 @@ impl<'a> Instance<'a> {
         let is_another =
             answer.is_some_and(|answer| Some((answer.cluster_id, answer.member_id)) != volume.identity);
         let differs = self.listed.is_some_and(|listed| listed.discarded);
-        let is_withdrawn = differs || self.leaves || self.rests();
+        let is_withdrawn = differs || self.leaves || self.stays_out_of_service();
         // A label that the operator has removed returns when the member serves. It is removed only on the leader's evidence.
         let is_up = match self.pod {
             Some(pod) if pod.voter_label => !observed.unheard.contains(self.name),
@@ -127,11 +127,11 @@ impl<'a> Instance<'a> {
             && !self.joins
             && volume.intent.is_none()
             && !recorded.is_some_and(|(_, id)| record.is_discarded(id))
-            && !self.rests()
+            && !self.stays_out_of_service()
     }
 
     /// Whether it stays out of the Service until auth is on, for a defragmentation, or because it is ill.
-    fn rests(&self) -> bool {
+    fn stays_out_of_service(&self) -> bool {
         access::is_closed(self.inputs.observed)
             || defragmentation::is_withdrawn(self.inputs, self.name)
             || illness::avoided_member(self.inputs) == Some(self.name)

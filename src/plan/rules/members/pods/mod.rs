@@ -166,7 +166,7 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
     if !member.joins && desired.release.is_too_old(observed) {
         return None;
     }
-    let (bootstrap, initial) = (observed.record.bootstrap.as_ref()?, member.initial(volume)?);
+    let (bootstrap, initial) = (observed.record.bootstrap.as_ref()?, member.initial_cluster(volume)?);
     let anyone_on_record = observed.record.cluster_id.is_some()
         || initial
             .iter()
@@ -312,7 +312,7 @@ fn delete_if_replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) ->
     // A learner without data can only join if its `--initial-cluster` is the current member list.
     let behind = member.joins
         && !volume.started
-        && member.initial(volume).is_some_and(|initial| {
+        && member.initial_cluster(volume).is_some_and(|initial| {
             initial.into_iter().map(|(_, url)| url).collect::<BTreeSet<_>>() != pod.initial
         });
     // A delayed reconcile may create the Pod of the former member on a volume that is to be wiped.

@@ -9,7 +9,7 @@ use crate::facts::diagnosis::Diagnosis;
 use crate::observed::replacement::Replacement;
 
 /// Pause before a failed repair is repeated.
-pub(crate) const AGAIN: SignedDuration = SignedDuration::from_mins(10);
+pub(crate) const REPAIR_RETRY_INTERVAL: SignedDuration = SignedDuration::from_mins(10);
 
 pub(super) fn common_cause(found: &[Diagnosis]) -> Finding {
     let each: Vec<String> = found.iter().map(|one| format!("{}: {}", one.member.name, one.why)).collect();

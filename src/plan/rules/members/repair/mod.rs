@@ -25,7 +25,7 @@ use quorate_api::replacement::{ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::MemberId;
 use serde_json::json;
 
-use self::messages::{AGAIN, Doubt, Obstacle, common_cause};
+use self::messages::{Doubt, Obstacle, REPAIR_RETRY_INTERVAL, common_cause};
 use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
 use crate::facts::canary::has_less;
@@ -41,7 +41,7 @@ use crate::observed::{Inputs, Inquiry, Observed};
 use crate::{names, waits};
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let Some(roster) = cluster.settled() else { return };
+    let Some(roster) = cluster.roster_if_changeable() else { return };
     let Inputs { desired, observed } = roster.inputs;
     if observed.record.is_tie() || witnesses::discarded_voter_to_remove(roster).is_some() {
         return;
@@ -176,7 +176,7 @@ fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Repl
         let of_it = replacement.cause.is_repair() && replacement.spec.member_id.as_ref() == Some(&id);
         let ended = replacement.status.finished_at.as_ref().and_then(|at| at.parse().ok());
         let since = observed.now.duration_since(ended.unwrap_or(replacement.created));
-        replacement.has_failed_by_itself() && of_it && since < AGAIN
+        replacement.has_failed_by_itself() && of_it && since < REPAIR_RETRY_INTERVAL
     })
 }
 

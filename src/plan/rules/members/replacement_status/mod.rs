@@ -38,7 +38,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     // Beside guests a replacement neither starts nor advances.
     let roster = if cluster.permits(Work::Handover) { None } else { cluster.roster.as_ref() };
-    let deferred = cluster.defers(Work::Replacement);
+    let deferred = cluster.deferred_until(Work::Replacement);
     let Inputs { desired, observed } = inputs;
     let mut busy = observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
     let mut replacements: Vec<&Replacement> =

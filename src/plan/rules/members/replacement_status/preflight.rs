@@ -129,7 +129,7 @@ fn run_preflight_checks(
     }
     let voters = roster.voters.len();
     let joins_first = strategy == ReplacementStrategy::AddFirst;
-    let beside = may_be_replaced(name, member.healthy, roster.healthy(), voters, joins_first)
+    let beside = may_be_replaced(name, member.healthy, roster.healthy_voter_count(), voters, joins_first)
         .map_err(Rejection::Quorum)?;
     if volume == ReplacementVolume::Keep && !has_usable_volume(roster.inputs, name) {
         return Err(Rejection::VolumeUnusable(name.clone()));
