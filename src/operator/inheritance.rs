@@ -83,6 +83,11 @@ impl Inheritance {
         self.owner.is_some() && self.owner.as_ref() == controller.map(|owner| &owner.uid).or(by_label)
     }
 
+    /// Whether objects inherit something, or one was read that still has what they inherited before.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.metadata != Inherited::default() || !lock(&self.patches).is_empty()
+    }
+
     pub(crate) fn take_patch(&self, object: &(ObjectKind, String)) -> Option<Value> {
         lock(&self.patches).remove(object)
     }

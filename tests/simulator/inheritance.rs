@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::apiserver::name_of;
 use super::every_field::{at_rest, created};
-use super::story::key;
+use super::story::{key, spec};
 use super::{CLUSTER, World};
 
 const KINDS: [&str; 6] =
@@ -46,7 +46,11 @@ fn rules() -> InheritanceRules {
 #[test]
 fn all_objects_follow_the_metadata_of_their_cluster_without_a_restart() {
     let (labels, annotations) = (json!({"team": "shop", "other": "x"}), json!({"example.com/owner": "Zoë"}));
-    let mut world = with_metadata(created(&json!({"replicas": 1})), &labels, &annotations);
+    // Two former members have left their volumes and Secrets.
+    let mut world = created(&json!({"replicas": 3}));
+    spec(&mut world, "replicas", json!(1));
+    let mut world = with_metadata(world, &labels, &annotations);
+    assert_eq!((world.api.all("Pod").count(), world.api.all("PersistentVolumeClaim").count()), (1, 3));
     assert_all(&world, "/labels/team", &Value::Null);
     let identities = values(&world, "/uid");
 

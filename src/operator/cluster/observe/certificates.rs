@@ -61,6 +61,12 @@ pub(crate) async fn read_certificates(
     } else {
         (own_certificates(context, desired, record, &members).await?, ObservedFiles::default())
     };
+    // The Secret of a former member stays as long as its volume. It is read only for the metadata that it inherits.
+    if desired.secrets().is_none() && context.inheritance.is_in_use() {
+        let former_members = volumes.keys().filter(|name| !members.contains(name));
+        let secrets: Vec<String> = former_members.map(|name| names::member_certificate(name)).collect();
+        read_secrets(context, desired, &secrets).await?;
+    }
     if let Some(jwt) = &desired.spec.auth.jwt {
         let api = Api::<Secret>::namespaced(context.client.clone(), &desired.namespace);
         let secret = match get(context, &api, &jwt.secret_ref.name).await {
