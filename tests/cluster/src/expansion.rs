@@ -84,7 +84,9 @@ pub(crate) fn expand(cluster: &Cluster, claim: &Value) -> Result<()> {
         return set_status(Some("ControllerResizeInfeasible"), Value::Null, capacity);
     }
     if class == OFFLINE {
-        let Some(since) = status["conditions"][0]["lastTransitionTime"].as_str() else {
+        let mut conditions = status["conditions"].as_array().into_iter().flatten();
+        let pending = conditions.find(|condition| condition["type"] == "FileSystemResizePending");
+        let Some(since) = pending.and_then(|condition| condition["lastTransitionTime"].as_str()) else {
             let now = run(&["date", "--utc", "+%FT%TZ"])?;
             let pending = json!([{"type": "FileSystemResizePending", "status": "True", "lastTransitionTime": now.trim()}]);
             return set_status(Some("NodeResizePending"), pending, capacity);
