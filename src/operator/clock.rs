@@ -72,7 +72,7 @@ mod tests {
         let (heard, now) = (clock.clone(), clock.clock());
         assert_eq!(now(), own);
         let hear = |date: &str| {
-            drop(heard.note_date_of_answer(Response::builder().header(DATE, date).body(()).unwrap()))
+            drop(heard.note_date_of_answer(Response::builder().header(DATE, date).body(()).unwrap()));
         };
         hear("Fri, 02 Jan 2026 02:04:05 GMT");
         assert_eq!(now(), at("2026-01-02T02:04:05Z"));

@@ -29,7 +29,7 @@ pub(super) enum Obstacle<'a> {
     NotAllHealthy { voters: usize, is_edit: bool },
     #[error(", but without it only {beside} of {voters} voters would be healthy, and quorum is {}. Bring the others back first.", quorum(*.voters))]
     NoQuorum { beside: usize, voters: usize },
-    #[error(", but the last replacement {} has failed: {} The operator retries after {} minutes.", .0.name, .0.status.message.as_deref().unwrap_or_default(), AGAIN.as_mins())]
+    #[error(", but the last replacement {} has failed: {} The operator retries after {} minutes.", .0.name, .0.status.message.as_deref().unwrap_or_default(), REPAIR_RETRY_INTERVAL.as_mins())]
     FailedLately(&'a Replacement),
     #[error(
         " and finds no node. A new member would find none either, because no node matches nodeSelector and affinity of spec.placement. Correct them, or label a node."
