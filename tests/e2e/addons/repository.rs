@@ -46,6 +46,8 @@ impl Repository {
     fn git(&self, arguments: &[&str]) -> String {
         let mut git = Command::new("git");
         git.current_dir(self.path()).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        // A Git hook sets these, and the commits would go to the developer's repository.
+        git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
         let output = git
             .args(["-c", "user.name=test", "-c", "user.email=test@example.com"])
             .args(arguments)
