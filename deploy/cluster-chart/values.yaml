@@ -1,4 +1,4 @@
-# Name of the EtcdCluster and of its Service. Empty: RELEASE-etcd.
+# Name of the EtcdCluster and of its Service. Empty: RELEASE-etcd. It cannot be changed later.
 name: ""
 # Labels of all objects of this chart. The operator's inheritedLabels pass them on to Pods, volumes and the rest.
 commonLabels: {}

@@ -1,4 +1,4 @@
-//! The chart for one cluster passes its specs through. `tests/e2e/company.rs` installs it as the dependency of an application.
+//! The chart for one cluster passes its specs through. `tests/e2e/company` installs it as the dependency of an application.
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,9 @@ metadata:
   labels:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with merge (dict) (.annotations | default dict) (.root.Values.commonAnnotations | default dict) }}
+  {{- /* Helm cannot delete a protected cluster, and must not delete its users and backups either. */}}
+  {{- $kept := ternary (dict "helm.sh/resource-policy" "keep") (dict) (not (not (.root.Values.cluster).deletionProtection)) }}
+  {{- with merge $kept (.annotations | default dict) (.root.Values.commonAnnotations | default dict) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
