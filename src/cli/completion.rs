@@ -3,7 +3,7 @@
 use clap::{Command, Parser};
 use kube::ResourceExt as _;
 
-use crate::connect::{Options, PLACE};
+use crate::connect::{KUBE_SCOPE_FLAGS, Options};
 use crate::exit::Exit;
 use crate::{clusters, explain, terminal};
 
@@ -52,7 +52,8 @@ fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Ca
             && let Some(inner) = command.find_subcommand(word)
         {
             command = inner;
-        } else if PLACE.contains(&word.as_str()) || flag.is_some_and(|flag| flag.get_action().takes_values())
+        } else if KUBE_SCOPE_FLAGS.contains(&word.as_str())
+            || flag.is_some_and(|flag| flag.get_action().takes_values())
         {
             if words.next().is_none() {
                 return Candidates::Words(flag.map(possible_values).unwrap_or_default());
@@ -101,10 +102,12 @@ async fn list_cluster_names(words: &[String]) -> anyhow::Result<Vec<String>> {
         #[command(flatten)]
         connection: Options,
     }
-    let is_flag = |word: &str| PLACE.contains(&word.split('=').next().unwrap_or(word));
+    let is_flag = |word: &str| KUBE_SCOPE_FLAGS.contains(&word.split('=').next().unwrap_or(word));
     let previous = std::iter::once("").chain(words.iter().map(String::as_str));
-    let flags =
-        words.iter().zip(previous).filter(|(word, previous)| is_flag(word) || PLACE.contains(previous));
+    let flags = words
+        .iter()
+        .zip(previous)
+        .filter(|(word, previous)| is_flag(word) || KUBE_SCOPE_FLAGS.contains(previous));
     let arguments = ["quorate", "--timeout=2s"].into_iter().chain(flags.map(|(word, _)| word.as_str()));
     let host = Place::try_parse_from(arguments)?.connection.open().await?;
     Ok(clusters::list_clusters(&host, Some(&host.namespace))

@@ -46,7 +46,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use connect::PLACE;
+use connect::KUBE_SCOPE_FLAGS;
 use exit::{EXIT_CODES, Exit};
 pub use explain::is_explained;
 use problem::Problem;
@@ -158,7 +158,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
                 // If this message cannot be printed either, there is no other way to report the error.
                 let printed = error.print();
                 drop(printed);
-                Ok(print_usage(&error))
+                Ok(exit_for_clap_error(&error))
             }
         }
     };
@@ -182,8 +182,8 @@ fn verb_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
     let mut verb = 1;
     while let Some(flag) = arguments.get(verb).and_then(|argument| argument.to_str()) {
         verb += match flag.split_once('=') {
-            Some((name, _)) if PLACE.contains(&name) => 1,
-            None if PLACE.contains(&flag) => 2,
+            Some((name, _)) if KUBE_SCOPE_FLAGS.contains(&name) => 1,
+            None if KUBE_SCOPE_FLAGS.contains(&flag) => 2,
             _ => break,
         };
     }
@@ -244,7 +244,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
 }
 
 /// Help and version texts are what the user requested; all other messages of clap mean wrong usage.
-fn print_usage(error: &clap::Error) -> Exit {
+fn exit_for_clap_error(error: &clap::Error) -> Exit {
     if error.use_stderr() { Exit::Usage } else { Exit::Done }
 }
 
@@ -381,8 +381,8 @@ mod tests {
 
     #[test]
     fn wrong_usage_is_not_mistaken_for_unavailable() {
-        assert_eq!(print_usage(&parsed("quorate statsu").unwrap_err()), Exit::Usage);
-        assert_eq!(print_usage(&parsed("quorate --help").unwrap_err()), Exit::Done);
-        assert_eq!(print_usage(&parsed("quorate status --timeout soon").unwrap_err()), Exit::Usage);
+        assert_eq!(exit_for_clap_error(&parsed("quorate statsu").unwrap_err()), Exit::Usage);
+        assert_eq!(exit_for_clap_error(&parsed("quorate --help").unwrap_err()), Exit::Done);
+        assert_eq!(exit_for_clap_error(&parsed("quorate status --timeout soon").unwrap_err()), Exit::Usage);
     }
 }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::connect::PLACE;
+use crate::connect::KUBE_SCOPE_FLAGS;
 
 /// Adds a tip to the error about an unknown subcommand. `program` is the name by which the user has called this one.
 pub(crate) fn with_tip(mut error: clap::Error, arguments: &[OsString], program: &str) -> clap::Error {
@@ -24,7 +24,7 @@ pub(crate) fn with_tip(mut error: clap::Error, arguments: &[OsString], program: 
         "backup" if is_name => {
             format!("`{program} backup now {word}` makes a backup, and `{program} backups {word}` lists them")
         }
-        "backup" if argument(2) == "list" && PLACE.iter().any(|flag| word.starts_with(flag)) => {
+        "backup" if argument(2) == "list" && KUBE_SCOPE_FLAGS.iter().any(|flag| word.starts_with(flag)) => {
             format!("`{program} backups NAME` lists the backups of an EtcdCluster")
         }
         verb if ["ec", "etcdcluster", "etcdclusters"].contains(&argument(2)) && !word.starts_with('-') => {

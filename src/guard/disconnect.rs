@@ -129,7 +129,7 @@ impl Orders {
         log::warn(
             "etcd does not serve, and the other members have quorum: it is stopped, so that its clients move to them",
         );
-        self.stopper.disconnect();
+        self.stopper.stop_without_drain();
         thread::sleep(SIGTERM_TIMEOUT);
         let connected = TcpStream::connect_timeout(&self.clients, POLL_INTERVAL);
         let is_closed = connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);

@@ -109,7 +109,7 @@ impl Stopper {
     }
 
     /// Stops etcd at once, so that its clients connect to other members.
-    pub fn disconnect(&self) {
+    pub fn stop_without_drain(&self) {
         let mut state = self.state();
         state.send(Signal::TERM);
         state.is_disconnected = true;

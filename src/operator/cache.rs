@@ -101,7 +101,7 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Option<K> {
 
     fn compare_inherited(&self, kind: &str, inheritance: &Inheritance) {
         if let Some(object) = self {
-            inheritance.compare_object(kind, object);
+            inheritance.check_inherited_metadata(kind, object);
         }
     }
 }
@@ -115,7 +115,7 @@ impl<K: Resource + Serialize + DeserializeOwned> Found for Vec<K> {
 
     fn compare_inherited(&self, kind: &str, inheritance: &Inheritance) {
         for object in self {
-            inheritance.compare_object(kind, object);
+            inheritance.check_inherited_metadata(kind, object);
         }
     }
 }

@@ -50,7 +50,7 @@ impl Inheritance {
     }
 
     /// Compares an object that was read.
-    pub(crate) fn compare_object<K: Resource + Serialize>(&self, kind: &str, object: &K) {
+    pub(crate) fn check_inherited_metadata<K: Resource + Serialize>(&self, kind: &str, object: &K) {
         let metadata = object.meta();
         let Some(kind) = CHILDREN.into_iter().find(|child| child.name() == kind) else { return };
         if metadata.deletion_timestamp.is_some() || !self.owns(metadata) {

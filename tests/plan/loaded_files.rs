@@ -20,7 +20,7 @@ use quorate_plan::status::status;
 use quorate_plan::tls::chains::read_chains;
 use quorate_plan::tls::credentials::brought_version;
 use quorate_plan::tls::loaded_files::Files;
-use quorate_plan::tls::revocation::{ISSUED, LIST, Ledger};
+use quorate_plan::tls::revocation::{CRL_FILE, ISSUED, Ledger};
 use quorate_plan::tls::user_certificates::{Use, problems, required};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod,
@@ -469,7 +469,7 @@ fn the_revocation_list_is_rewritten_unless_its_content_is_that_of_the_ledger() {
         let entry = json!({"name": "a/b", "user": "u", "expires": day(900), "revoked": day(0)});
         let issued: BTreeMap<_, _> = serials.iter().map(|serial| (*serial, &entry)).collect();
         let mut stored = json!({
-            "data": {ISSUED: json!(issued).to_string()}, "binaryData": {LIST: ByteString(list.to_vec())},
+            "data": {ISSUED: json!(issued).to_string()}, "binaryData": {CRL_FILE: ByteString(list.to_vec())},
         });
         let version = Ledger::of(&stored).unwrap().version();
         stored["metadata"] = json!({"resourceVersion": "7", "annotations": {names::REVOKED: version}});

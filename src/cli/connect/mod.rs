@@ -19,7 +19,7 @@ use crate::terminal::shell_quote;
 pub(crate) const AS_USER: &str = "as-user";
 
 /// Flags for the Kubernetes cluster and the namespace, which users of kubectl also write before the subcommand.
-pub(crate) const PLACE: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
+pub(crate) const KUBE_SCOPE_FLAGS: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
 
 /// Options for the Kubernetes cluster and the namespace.
 #[derive(clap::Args, Debug)]

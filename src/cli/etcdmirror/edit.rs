@@ -74,7 +74,11 @@ pub(super) fn warn_of_git(before: &EtcdMirror, what: &Value) {
 }
 
 /// Writes a request for the agent that copies.
-pub(super) async fn write_request(change: &EditArguments, name: &str, value: &str) -> anyhow::Result<Host> {
+pub(super) async fn annotate_for_agent(
+    change: &EditArguments,
+    name: &str,
+    value: &str,
+) -> anyhow::Result<Host> {
     let host = change.named.connection.open().await?;
     let object = get_if_allowed(&host, &change.named.name).await?;
     let observer = object.filter(|object| object.status.as_ref().is_some_and(|status| status.observes));
@@ -90,7 +94,7 @@ pub(super) async fn write_request(change: &EditArguments, name: &str, value: &st
 }
 
 pub(super) async fn request_verification(change: &EditArguments) -> anyhow::Result<Exit> {
-    let host = write_request(change, VERIFY, &Timestamp::now().to_string()).await?;
+    let host = annotate_for_agent(change, VERIFY, &Timestamp::now().to_string()).await?;
     if !change.dry_run {
         terminal::print(&format!(
             "The result will be in the line Verified of: kubectl quorate mirror status {} -n {}\n",

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use quorate_plan::names::RESYNC;
 use serde_json::json;
 
-use self::edit::{EditArguments, patch_mirror, request_verification, write_request};
+use self::edit::{EditArguments, annotate_for_agent, patch_mirror, request_verification};
 use self::raise::RaiseArguments;
 use self::status::{StatusArguments, show_mirror};
 use self::switch::{SwitchArguments, switch_over};
@@ -59,7 +59,7 @@ pub(crate) async fn execute(verb: Verb) -> anyhow::Result<Exit> {
         Verb::Verify(change) => request_verification(&change).await,
         Verb::Resync(ResyncArguments { change, approve }) => {
             let annotation_value = approve.unwrap_or_else(|| Timestamp::now().to_string());
-            write_request(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
+            annotate_for_agent(&change, RESYNC, &annotation_value).await.map(|_| Exit::Done)
         }
         Verb::Switch(switch) => switch_over(&switch).await,
         Verb::RaiseRevision(raise) => Box::pin(raise::execute(&raise)).await,

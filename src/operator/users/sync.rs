@@ -538,7 +538,7 @@ async fn write_secret_and_status(
             set_finalizer(context, &mut user.object, names::USER, false).await?;
         }
         if let Ok(Some(found)) = &user.secret {
-            context.inheritance.compare_object("Secret", found);
+            context.inheritance.check_inherited_metadata("Secret", found);
         }
         update_inherited(context, &user.object).await
     };

@@ -319,7 +319,7 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
         ..restricted_container(name, &installation.image)
     };
     let own = task.store.pod_template.clone().unwrap_or_default();
-    let members = base::of_cluster(installation, &cluster.spec);
+    let members = base::cluster_pod_spec(installation, &cluster.spec);
     // With the store's own tolerations, the members' nodes may not take the Pod.
     let inherited = if own.tolerations.is_empty() { members.node_selector } else { None };
     let spec = PodSpec {

@@ -31,7 +31,7 @@ pub(crate) fn is_withdrawn(Inputs { desired, observed }: Inputs, name: &str) -> 
 }
 
 /// Whether a member may be silent only because it is being defragmented, also at another operator's request.
-pub(crate) fn may_be_working(observed: &Observed, name: &str, pod: &MemberPod) -> bool {
+pub(crate) fn may_be_defragmenting(observed: &Observed, name: &str, pod: &MemberPod) -> bool {
     recorded_defragmentation(observed, name).is_some()
         && pod.running
         && !pod.deleting

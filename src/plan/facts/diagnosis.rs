@@ -6,7 +6,7 @@ use quorate_api::repair::{Repair, RepairCause};
 use quorate_api::replacement::{Phase, ReplacementVolume};
 use quorate_etcd::MemberId;
 
-use super::defragmentation::may_be_working;
+use super::defragmentation::may_be_defragmenting;
 use super::illness::SlowMember;
 use super::owned::{is_ours, is_usable};
 use super::rebalance::Crowded;
@@ -137,8 +137,8 @@ fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> O
 fn slow_for_too_long(inputs: Inputs, name: &str) -> Option<Symptom<'static>> {
     let Inputs { desired, observed } = inputs;
     let repair = &desired.spec.repair;
-    let slow =
-        SlowMember::current(observed).filter(|slow| slow.name == name && slow.gives_up_leadership(inputs))?;
+    let slow = SlowMember::current(observed)
+        .filter(|slow| slow.name == name && slow.should_yield_leadership(inputs))?;
     let is_long = |since: &Timestamp| {
         observed.now.duration_since(*since) >= duration_or(&repair.unhealthy_after, UNHEALTHY_AFTER)
     };
@@ -182,7 +182,7 @@ fn is_merely_down(observed: &Observed, member: &Member) -> bool {
     }
     let has_reported_error = pod.failure().is_some() && pod.ended_recently;
     !has_reported_error
-        && !may_be_working(observed, &member.name, pod)
+        && !may_be_defragmenting(observed, &member.name, pod)
         && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
 }
 

@@ -56,14 +56,14 @@ impl<'a> SlowMember<'a> {
     }
 
     /// Whether the leadership leaves it. All members have the same limit, so the next leader would reach it, too.
-    pub(crate) fn gives_up_leadership(self, inputs: Inputs) -> bool {
+    pub(crate) fn should_yield_leadership(self, inputs: Inputs) -> bool {
         self.cause != Illness::CpuLimit
             && inputs.desired.spec.repair.slow_members != Some(SlowMembers::Report)
     }
 
     /// Whether its clients are better off with another member. Those of a distant one may be near it.
     pub(crate) fn loses_clients(self, inputs: Inputs) -> bool {
-        self.gives_up_leadership(inputs) && self.cause != Illness::Network
+        self.should_yield_leadership(inputs) && self.cause != Illness::Network
     }
 
     /// Whether the last samples found it slow. The record may be from before the operator's start.

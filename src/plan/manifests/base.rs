@@ -1,6 +1,6 @@
 //! The base of every Pod that Quorate makes, and the parts from which containers are built.
 //!
-//! A Pod begins as [`restricted`], [`of_installation`] or [`of_cluster`], each of which includes the one before. Empty lists and
+//! A Pod begins as [`restricted`], [`of_installation`] or [`cluster_pod_spec`], each of which includes the one before. Empty lists and
 //! maps are left out: the apiserver does not store them, so they would be a difference at every comparison.
 
 use std::collections::BTreeMap;
@@ -119,7 +119,7 @@ pub(crate) fn of_installation(installation: &Installation) -> PodSpec {
 
 /// A Pod that runs for a cluster: with its members' pull secrets, node selector, tolerations, user and SELinux level. On a volume that ignores
 /// `fsGroup`, members can read only the files of their own user.
-pub(crate) fn of_cluster(installation: &Installation, cluster: &EtcdClusterSpec) -> PodSpec {
+pub(crate) fn cluster_pod_spec(installation: &Installation, cluster: &EtcdClusterSpec) -> PodSpec {
     let user = cluster.pod_template.as_ref().and_then(|template| template.run_as_user);
     let own = cluster.image.as_ref().and_then(|image| if_any(&image.pull_secrets));
     let mut spec = restricted(user.or(installation.user));

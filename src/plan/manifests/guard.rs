@@ -25,7 +25,7 @@ pub(crate) const IMAGE_VOLUME: &str = "guard-image";
 pub const PROGRAM: &str = "/usr/local/bin/quorate-guard";
 
 /// Path of the copied guard, which is the etcd container's program.
-pub(super) const COPY: &str = "/quorate/quorate-guard";
+pub(super) const BINARY_PATH: &str = "/quorate/quorate-guard";
 
 /// The volume with the guard's notes.
 pub(super) fn state_volume() -> Volume {
@@ -96,7 +96,7 @@ mod tests {
     fn a_mounted_guard_needs_no_container_of_its_own() {
         let pod = json!({"spec": {
             "initContainers": [{"name": CONTAINER, "image": "quorate:1", "imagePullPolicy": "IfNotPresent", "resources": {"requests": {"cpu": "10m"}}}],
-            "containers": [{"name": "etcd", "command": [COPY, "--", "etcd"], "resources": {}, "volumeMounts": [state_mount()]}],
+            "containers": [{"name": "etcd", "command": [BINARY_PATH, "--", "etcd"], "resources": {}, "volumeMounts": [state_mount()]}],
             "volumes": [state_volume()],
         }});
         let image = json!({"reference": "quorate:1", "pullPolicy": "IfNotPresent"});

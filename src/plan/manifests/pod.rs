@@ -29,7 +29,7 @@ use crate::desired::{Desired, settings};
 use crate::names;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::topology::Places;
-use crate::tls::revocation::LIST;
+use crate::tls::revocation::CRL_FILE;
 
 /// etcd moves leadership and ends within seconds; the guard needs five more to write its report.
 const DEFAULT_GRACE_SECONDS: i64 = 60;
@@ -219,7 +219,7 @@ fn user_pod_template(desired: &Desired) -> PodTemplateSpec {
 
 fn pod_spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
     let (template, mut spec) =
-        (user_pod_template(desired), base::of_cluster(&desired.installation, &desired.spec));
+        (user_pod_template(desired), base::cluster_pod_spec(&desired.installation, &desired.spec));
     if let Some(security) = spec.security_context.as_mut().filter(|security| security.fs_group.is_some()) {
         security.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     }
@@ -256,10 +256,10 @@ fn grace_seconds(desired: &Desired) -> i64 {
 }
 
 fn etcd_command(desired: &Desired, member: &PodIdentity, memory_bytes: Option<u64>) -> Vec<String> {
-    let mut command = vec![guard::COPY.to_owned(), "--".to_owned(), "/usr/local/bin/etcd".to_owned()];
+    let mut command = vec![guard::BINARY_PATH.to_owned(), "--".to_owned(), "/usr/local/bin/etcd".to_owned()];
     command.extend(etcd_arguments(desired, member, memory_bytes));
     if member.checks_revocations {
-        command.push(format!("{REVOCATION_LIST}{REVOCATIONS_DIR}/{LIST}"));
+        command.push(format!("{REVOCATION_LIST}{REVOCATIONS_DIR}/{CRL_FILE}"));
     }
     command
 }
@@ -285,7 +285,7 @@ fn etcd_container(desired: &Desired, member: &PodIdentity) -> Container {
     let mut variables = guard_environment(desired, member);
     if !member.is_template {
         let is_set = |name: &str| template.env.iter().any(|variable| variable.name == name);
-        variables.extend(later_environment(desired, is_set));
+        variables.extend(unhashed_environment(desired, is_set));
     }
     variables.extend(template.env);
     let mut ports = vec![
@@ -362,7 +362,7 @@ pub(super) fn with_gateway(desired: &Desired, mut arguments: Vec<String>) -> Vec
 }
 
 /// The variables that earlier releases did not set, unless the user sets them.
-fn later_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<EnvVar> {
+fn unhashed_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<EnvVar> {
     let mut all = vec![
         (DRAIN, DRAIN_SECONDS.to_string()),
         ("QUORATE_CHECKED_BYTES", SMALL_DATABASE.to_string()),
@@ -437,7 +437,7 @@ fn pod_volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
     }
     if member.checks_revocations {
         // The kubelet keeps the last file if a named key is removed, and has a projected volume in memory, so a full disk cannot lose it (U-7).
-        let items = Some(vec![KeyToPath { key: LIST.to_owned(), path: LIST.to_owned(), mode: None }]);
+        let items = Some(vec![KeyToPath { key: CRL_FILE.to_owned(), path: CRL_FILE.to_owned(), mode: None }]);
         let list =
             ConfigMapProjection { name: names::revocations_config_map(&desired.name), items, optional: None };
         let sources = Some(vec![VolumeProjection { config_map: Some(list), ..VolumeProjection::default() }]);

@@ -25,7 +25,7 @@ use crate::manifests::common::digest;
 use crate::names;
 
 /// The ConfigMap's key for the revocation list, in DER.
-pub const LIST: &str = "client.crl";
+pub const CRL_FILE: &str = "client.crl";
 /// Its key for the ledger.
 pub const ISSUED: &str = "issued.json";
 /// A ConfigMap has at most 1 MiB.
@@ -203,12 +203,12 @@ pub(crate) fn listed_version(config_map: &Value) -> Option<&str> {
 }
 
 pub(crate) fn has_list(config_map: &Value) -> bool {
-    config_map.get("binaryData").is_some_and(|data| data.get(LIST).is_some())
+    config_map.get("binaryData").is_some_and(|data| data.get(CRL_FILE).is_some())
 }
 
 /// The serial numbers in the list; `None` unless it is DER of version 2, which is all that Go reads.
 fn listed_serials(config_map: &Value) -> Option<BTreeSet<Vec<u8>>> {
-    let ByteString(der) = ByteString::deserialize(config_map.get("binaryData")?.get(LIST)?).ok()?;
+    let ByteString(der) = ByteString::deserialize(config_map.get("binaryData")?.get(CRL_FILE)?).ok()?;
     let (rest, list) = CertificateRevocationList::from_der(&der).ok()?;
     if !rest.is_empty() || list.version() != Some(X509Version::V2) {
         return None;

@@ -7,7 +7,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::Observed;
 use quorate_plan::rules::{Planner, plan};
-use quorate_plan::tls::revocation::LIST;
+use quorate_plan::tls::revocation::CRL_FILE;
 use serde_json::json;
 
 use super::events::Event::{self, Apply, Delete, Fence, ForeignUser, Handover, Settle, Sync};
@@ -92,7 +92,7 @@ pub(crate) const USER_BUGS: &[UserBug] = &[
 fn assumes_revocation_list(desired: &Desired, observed: &Observed) -> Plan {
     let mut observed = observed.clone();
     let config_map = (ObjectKind::ConfigMap, names::revocations_config_map(&desired.name));
-    observed.children.insert(config_map, json!({"binaryData": {LIST: ""}}));
+    observed.children.insert(config_map, json!({"binaryData": {CRL_FILE: ""}}));
     let mut plan = plan(desired, &observed);
     plan.ensure.retain(|ensure| !matches!(ensure, Ensure::Revocations(_)));
     plan

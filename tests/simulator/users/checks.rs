@@ -6,7 +6,7 @@ use k8s_openapi::ByteString;
 use quorate_etcd::flags::REVOCATION_LIST;
 use quorate_etcd::users::{AuthChange, Credential, Grant, MARKER, PermissionKind, Range};
 use quorate_plan::names;
-use quorate_plan::tls::revocation::{ISSUED, LIST};
+use quorate_plan::tls::revocation::{CRL_FILE, ISSUED};
 use serde_json::Value;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
@@ -37,7 +37,7 @@ fn ledger_entry(world: &World, pem: &str) -> Value {
 }
 
 fn is_in_revocation_list(world: &World, pem: &str) -> bool {
-    let ByteString(der) = serde_json::from_value(revocations(world)["binaryData"][LIST].clone()).unwrap();
+    let ByteString(der) = serde_json::from_value(revocations(world)["binaryData"][CRL_FILE].clone()).unwrap();
     let (_, list) = CertificateRevocationList::from_der(&der).unwrap();
     with_certificate(pem, |certificate| {
         list.iter_revoked_certificates().any(|entry| *entry.serial() == certificate.serial)
@@ -134,7 +134,7 @@ fn check_ledger(world: &mut World) {
 
 fn check_pod(world: &mut World, pod: &Value) {
     let names_list = pod["spec"]["containers"][0]["command"].to_string().contains(REVOCATION_LIST);
-    if names_list && revocations(world)["binaryData"][LIST].is_null() {
+    if names_list && revocations(world)["binaryData"][CRL_FILE].is_null() {
         world.violate("U-7 revocation list", &format!("{} names a list that does not exist", name_of(pod)));
     }
     if has_voter_label(pod) && !std::mem::replace(&mut world.users.has_had_clients, true) {

@@ -7,7 +7,7 @@ use quorate_plan::manifests::metadata;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
 use quorate_plan::tls::credentials::SecretState;
-use quorate_plan::tls::revocation::{ISSUED, LIST, Ledger};
+use quorate_plan::tls::revocation::{CRL_FILE, ISSUED, Ledger};
 use serde_json::json;
 
 use super::issue::revocation_list;
@@ -27,12 +27,12 @@ pub(super) async fn put_list(
         (_, Some(Ok(own))) => Some(&own.pair),
         _ => None,
     };
-    let list = json!({LIST: ByteString(revocation_list(ledger, signer, context.now())?)});
+    let list = json!({CRL_FILE: ByteString(revocation_list(ledger, signer, context.now())?)});
     if let Some(stored) = revocations_config_map(inputs) {
         let patch = json!({
             "metadata": {"resourceVersion": stored.pointer("/metadata/resourceVersion"), "annotations": {names::REVOKED: ledger.version()}},
             // kubectl stores a list in PEM as text, and the apiserver refuses a key that is in both maps.
-            "data": {ISSUED: json!(ledger).to_string(), LIST: null},
+            "data": {ISSUED: json!(ledger).to_string(), CRL_FILE: null},
             "binaryData": list,
         });
         return merge_patch(context, desired, kind, &name, &patch).await;

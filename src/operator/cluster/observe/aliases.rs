@@ -49,11 +49,11 @@ pub(super) async fn observe_aliases(
                 let (service, mut others, addresses) = found?;
                 let own = names::slice(&desired.name, &name);
                 for slice in others.extract_if(.., |slice| slice.name_any() == own) {
-                    context.inheritance.compare_object(ObjectKind::EndpointSlice.name(), &slice);
+                    context.inheritance.check_inherited_metadata(ObjectKind::EndpointSlice.name(), &slice);
                     add_child(desired, observed, ObjectKind::EndpointSlice, &slice);
                 }
                 for address in &addresses {
-                    context.inheritance.compare_object(ObjectKind::Service.name(), address);
+                    context.inheritance.check_inherited_metadata(ObjectKind::Service.name(), address);
                     add_child(desired, observed, ObjectKind::Service, address);
                 }
                 let mut state = AliasState::of(service.as_ref(), &others);

@@ -215,7 +215,7 @@ impl HashRounds {
         if self.comparisons.is_in_vain(voters, self.reads_keys) {
             self.question = JoinSet::new();
         }
-        let is_slow = is_large(observed) && !is_doubted(observed) || voters.at.is_none();
+        let is_slow = is_large(observed) && !has_corrupt_alarm(observed) || voters.at.is_none();
         let end = Instant::now() + OBSERVATION_WAIT;
         loop {
             // A requested round also reads the keys that a failed one has read before the request.
@@ -240,7 +240,7 @@ impl HashRounds {
             });
             self.begun = counters.unwrap_or_else(|| self.begun.clone());
             let ended = context.now() - at.elapsed();
-            if let Err(error) = self.take(context, observed, voters, reply, ended) {
+            if let Err(error) = self.handle_reply(context, observed, voters, reply, ended) {
                 tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
                 if self.reads_keys && observed.has_lost_a_pod() {
                     self.comparisons.interrupted(voters, ended);
@@ -255,7 +255,7 @@ impl HashRounds {
     }
 
     fn start_round(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: MemberId) {
-        let is_harmless = is_doubted(observed) || !is_large(observed) && !self.comparisons.is_late();
+        let is_harmless = has_corrupt_alarm(observed) || !is_large(observed) && !self.comparisons.is_late();
         let hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
         let depth =
             if hashes && participating_learners(observed).is_empty() { Depth::Lists } else { Depth::Keys };
@@ -263,7 +263,7 @@ impl HashRounds {
     }
 
     /// Continues the round with a reply.
-    fn take(
+    fn handle_reply(
         &mut self,
         context: &Context,
         observed: &Observed,
@@ -321,7 +321,7 @@ impl HashRounds {
                     self.finish_round(Compared { subject: Subject::History, hashes });
                 }
             }
-            Reply::Hash(hash, took) if took >= MAX_TIME_OF_REFUSAL || is_doubted(observed) => {
+            Reply::Hash(hash, took) if took >= MAX_TIME_OF_REFUSAL || has_corrupt_alarm(observed) => {
                 return Err(hash
                     .err()
                     .unwrap_or_else(|| "they have compacted different revisions".to_owned()));
@@ -417,7 +417,7 @@ impl HashRounds {
         observed.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
         let reader = if self.reads_keys { None } else { self.comparisons.reader() };
         if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
-            exempt_busy_member(
+            mark_ready_but_not_serving(
                 observed,
                 name.clone(),
                 "it is reading its database for a comparison with the other members",
@@ -471,13 +471,13 @@ fn initial_delay(clusters: u32) -> Duration {
 }
 
 /// Whether etcd has found that data differ. That may be in old values, which only its own hash covers.
-fn is_doubted(observed: &Observed) -> bool {
+fn has_corrupt_alarm(observed: &Observed) -> bool {
     observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt)
 }
 
 /// A member that computes its hash or is defragmented answers no client meanwhile. So it counts as not serving, which prevents every
 /// action that needs it, and as ready, because it is not down.
-pub(super) fn exempt_busy_member(observed: &mut Observed, name: String, why: &str) {
+pub(super) fn mark_ready_but_not_serving(observed: &mut Observed, name: String, why: &str) {
     if let Some(pod) = observed.pods.get_mut(&name) {
         pod.ready = true;
     }
@@ -517,7 +517,7 @@ fn recorded_voters(desired: &Desired, observed: &Observed) -> Voters {
     Voters {
         starts,
         at: revision.map(|revision| HashParameters { revision, leader }),
-        urgent: waits || is_doubted(observed),
+        urgent: waits || has_corrupt_alarm(observed),
         bytes,
         changes_minor,
     }

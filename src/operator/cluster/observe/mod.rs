@@ -31,7 +31,7 @@ use quorate_plan::observed::{Inputs, Inquiry, Observed, Request, high_water};
 use quorate_plan::tls::loaded_files::ObservedFiles;
 
 use self::certificates::{ask_about_tls_and_auth, refused_by, tls_failures};
-use self::hashes::{exempt_busy_member, observe_comparison};
+use self::hashes::{mark_ready_but_not_serving, observe_comparison};
 use self::objects::{Objects, read_objects};
 use super::{defragmentation, monitor};
 use crate::backup::for_cluster::{awaits_backup, last_revisions};
@@ -211,7 +211,7 @@ async fn ask_follow_up_questions(
     (observed.unheard, observed.silences) =
         silence::find_unheard_members(context, Inputs { desired, observed }).await;
     if let Some(name) = defragmentation::member_being_defragmented(observed) {
-        exempt_busy_member(observed, name, "it is being defragmented");
+        mark_ready_but_not_serving(observed, name, "it is being defragmented");
     }
 
     Box::pin(guests::observe_guests(context, desired, observed)).await?;

@@ -53,7 +53,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 
 /// What the operator does about the slow member.
 fn describe_action(inputs: Inputs, slow: SlowMember, pod: &MemberPod, wait: Option<&Wait>) -> String {
-    if !slow.gives_up_leadership(inputs) {
+    if !slow.should_yield_leadership(inputs) {
         return String::new();
     }
     if !slow.loses_clients(inputs) {

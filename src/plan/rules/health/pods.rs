@@ -69,7 +69,7 @@ pub(crate) fn pod_problem<'a>(
         return Some(MemberProblem::Stuck { name, why });
     }
     // A member that is defragmented is restarted and silent on purpose.
-    if defragmentation::may_be_working(observed, name, pod) && pod.last_exit.is_none() {
+    if defragmentation::may_be_defragmenting(observed, name, pod) && pod.last_exit.is_none() {
         return None;
     }
     let first_start = observed.record.cluster_id.is_none() || observed.record.joining.contains(name);

@@ -132,7 +132,7 @@ fn check_seconds(roster: &Roster, member: &Member, pod: &MemberPod) -> Option<u1
     let may_stop = pod.takes_orders
         && roster.guests.is_empty()
         && disconnected_lately(observed, pod).is_none()
-        && !defragmentation::may_be_working(observed, &member.name, pod)
+        && !defragmentation::may_be_defragmenting(observed, &member.name, pod)
         && safety::check_disruption(roster, Disruption::Absence(member)).is_ok();
     if may_stop { u16::try_from(check.as_secs()).ok() } else { None }
 }

@@ -83,7 +83,8 @@ fn new_record(observed: &Observed, slow: &Slow, cause: Illness) -> Option<SlowMe
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    let Some(slow) = SlowMember::current(observed).filter(|slow| slow.gives_up_leadership(cluster.inputs))
+    let Some(slow) =
+        SlowMember::current(observed).filter(|slow| slow.should_yield_leadership(cluster.inputs))
     else {
         return;
     };

@@ -49,7 +49,7 @@ use self::messages::{JoinerState, Scaling};
 use crate::actions::{Draft, Plan};
 use crate::cluster::Cluster;
 use crate::facts::alarms::outlived_alarm;
-use crate::facts::defragmentation::may_be_working;
+use crate::facts::defragmentation::may_be_defragmenting;
 use crate::facts::replacement::{is_marked, replaced_now, wanted_voters, wipe_of_discarded};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::{Disruption, DisruptionBlocker};
@@ -152,9 +152,9 @@ fn nudge_returned_voter(roster: &Roster, plan: &mut Plan) {
         let is_slow = roster.inputs.observed.internal().vitals.is_slow(&member.name);
         !member.healthy
             && !is_slow
-            && !member
-                .pod
-                .is_some_and(|pod| pod.ready && may_be_working(roster.inputs.observed, &member.name, pod))
+            && !member.pod.is_some_and(|pod| {
+                pod.ready && may_be_defragmenting(roster.inputs.observed, &member.name, pod)
+            })
             && runs.is_some_and(|runs| runs >= MIN_RUNTIME_FOR_NUDGE && is_time(runs))
     };
     if let Some(member) = roster.voters.iter().find(returns) {
