@@ -168,6 +168,8 @@ fn an_invalid_value_is_refused() {
         let refused = template(&["--set", wrong]);
         assert!(refused.as_ref().is_err_and(|said| said.contains("schema")), "{wrong}: {refused:?}");
     }
+    let refused = template(&["--set", "inheritedLabels={team,app.kubernetes.io/instance}"]);
+    assert!(refused.is_err_and(|said| said.contains("app.kubernetes.io/instance cannot be inherited")));
 }
 
 #[test]

@@ -162,6 +162,12 @@ spec:
             - name: QUORATE_LEASE_LABELS
               value: {{ toJson . | quote }}
             {{- end }}
+            {{- /* The operator knows all such keys, but it can only refuse to start. These are the ones that people list. */}}
+            {{- range .Values.inheritedLabels }}
+            {{- if regexMatch "^app[.]kubernetes[.]io/(name|component|managed-by|instance)$" . }}
+            {{- fail (printf "inheritedLabels: %s cannot be inherited, because Quorate or a GitOps tool finds its objects by it. Remove it from the list." .) }}
+            {{- end }}
+            {{- end }}
             {{- with .Values.inheritedLabels }}
             - name: QUORATE_INHERITED_LABELS
               value: {{ join "," . | quote }}
