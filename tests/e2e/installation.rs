@@ -293,7 +293,7 @@ fn a_release_under_another_owner_gives_a_cluster_and_a_backup_in_three_ways() {
         tar -xzf kubectl-quorate-linux-*.tar.gz -C ~/bin
         kubectl quorate --version
         tar -xzf quorate-{VERSION}.tgz
-        if grep -r -e ghcr.io -e github.com/quorate/ install.yaml quorate/values.yaml quorate/*.json quorate/alerts.yaml; then exit 1; fi"#
+        if grep -r -e ghcr.io -e github.com/quorate/ install.yaml quorate/values.yaml quorate/*.json quorate/alerts.yaml quorate/templates/crds; then exit 1; fi"#
     ));
     assert_eq!(files.lines().filter(|line| line.ends_with(": OK")).count(), 8, "{files}");
 
