@@ -569,7 +569,15 @@ fn keep_strings(object: &mut Value) {
     };
     for (field, value) in strings {
         let bytes = k8s_openapi::ByteString(value.as_str().unwrap_or_default().as_bytes().to_vec());
-        object["data"][field] = serde_json::to_value(bytes).unwrap();
+        object["data"][&field] = serde_json::to_value(bytes).unwrap();
+        // The operator removes a field from the Secret of an EtcdUser only if Kubernetes has recorded it as the writer.
+        if !object["metadata"]["labels"][names::USER].is_null() {
+            let entries = &mut object["metadata"]["managedFields"];
+            if entries.is_null() {
+                *entries = json!([{"manager": names::MANAGER, "operation": "Update"}]);
+            }
+            entries[0]["fieldsV1"]["f:data"][format!("f:{field}")] = json!({});
+        }
     }
 }
 

@@ -107,6 +107,15 @@ fn a_password_is_replaced_if_it_is_revoked_directly_after_a_sync_that_has_failed
     }
 }
 
+/// Seed 397518851.
+#[test]
+fn a_revoked_password_does_not_return_with_a_new_user_of_the_same_name() {
+    let user = |password| Apply { name: "bank", prefix: "/b/", password };
+    let events =
+        [user(true), Sync(None), Delete("bank"), Sync(None), user(false), Sync(None), user(true), Settle];
+    assert_eq!(run_without_violation(serving_cluster(), &events).world.users.passwords_to_replace.len(), 1);
+}
+
 fn random_events(seed: u64) -> Vec<Event> {
     let random = &mut StdRng::seed_from_u64(seed);
     let mut events = Vec::new();
