@@ -34,7 +34,7 @@ impl ApiserverClock {
     }
 
     /// Reads the date of an answer, and returns the answer.
-    pub fn note_date_of_answer<B>(&self, answer: Response<B>) -> Response<B> {
+    pub fn hear<B>(&self, answer: Response<B>) -> Response<B> {
         let date = answer.headers().get(DATE).and_then(|date| date.to_str().ok());
         if let Some(date) = date.and_then(|date| DateTimeParser::new().parse_timestamp(date).ok()) {
             let ahead = date.duration_since((self.own)());
@@ -72,7 +72,7 @@ mod tests {
         let (heard, now) = (clock.clone(), clock.clock());
         assert_eq!(now(), own);
         let hear = |date: &str| {
-            drop(heard.note_date_of_answer(Response::builder().header(DATE, date).body(()).unwrap()));
+            drop(heard.hear(Response::builder().header(DATE, date).body(()).unwrap()));
         };
         hear("Fri, 02 Jan 2026 02:04:05 GMT");
         assert_eq!(now(), at("2026-01-02T02:04:05Z"));

@@ -99,7 +99,7 @@ impl<K: Kind> Controller for OfKind<K> {
 
 /// Runs the controller of one kind. Its reconciles end when it is dropped.
 pub(crate) async fn run_controller<K: Kind>(scope: &Scope, shared: &Arc<Shared>) {
-    shared.context.metrics.register_kind::<K::Sample>();
+    shared.context.metrics.introduce::<K::Sample>();
     wait_for_crd::<K>(scope, &shared.context).await;
     reconcile_changes(
         OfKind::<K>(scope.clone(), PhantomData),
@@ -259,7 +259,7 @@ impl<C: Controller> Task<C> {
             publish_mistake(&context, &*object, what).await;
         }
         let (word, took) =
-            (result.as_ref().map_or_else(ReconcileError::metric_label, |_| "success"), begun.elapsed());
+            (result.as_ref().map_or_else(ReconcileError::word, |_| "success"), begun.elapsed());
         tracing::debug!(result = word, ?took, "reconciled");
         context.metrics.duration.observe(took.as_secs_f64());
         let labels = ReconcileLabels { kind: C::kind(), result: word };
@@ -334,7 +334,7 @@ mod tests {
         let empty: Vec<u8> = Vec::new();
         let panics = async { Ok(Action::Wait(Duration::from_secs(u64::from(empty[1])))) };
         let error = catch_panic(panics).await.unwrap_err();
-        assert_eq!(error.metric_label(), "panic");
+        assert_eq!(error.word(), "panic");
         assert!(error.to_string().contains("index out of bounds"), "{error}");
         assert!(catch_panic(async { Ok(Action::AwaitChange) }).await.is_ok());
     }

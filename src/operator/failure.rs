@@ -31,7 +31,7 @@ pub enum ReconcileError {
 
 impl ReconcileError {
     /// The label in the metric.
-    pub fn metric_label(&self) -> &'static str {
+    pub fn word(&self) -> &'static str {
         match self {
             Self::Get(_) => "get",
             Self::Deadline => "deadline",

@@ -292,7 +292,7 @@ impl Memory {
     /// The refusal of an earlier write, while it is too early to repeat the write.
     pub(crate) fn standing_refusal(&self, desired: &Desired, what: &str) -> Option<Finding> {
         let now = (self.clock)();
-        self.read(&desired.uid, |state| state.refusals.standing_error(what, desired.generation, now))
+        self.read(&desired.uid, |state| state.refusals.standing(what, desired.generation, now))
     }
 
     /// Records that a write was refused. Returns whether the finding is new.
@@ -302,7 +302,7 @@ impl Memory {
     }
 
     pub(crate) fn was_accepted(&self, desired: &Desired, what: &str) {
-        self.clear(&desired.uid, |state| state.refusals.mark_accepted(what));
+        self.clear(&desired.uid, |state| state.refusals.accepted(what));
     }
 
     /// Records that an apply has not changed the object's resourceVersion, because an admission policy reverts it.

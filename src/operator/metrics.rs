@@ -195,7 +195,7 @@ impl Metrics {
     }
 
     /// Adds the metrics of a kind.
-    pub fn register_kind<S: Sample>(&self) {
+    pub fn introduce<S: Sample>(&self) {
         self.objects.lock().entry(sample_key::<S>()).or_insert_with(OfKind::new::<S>);
     }
 

@@ -28,7 +28,7 @@ impl<T> Default for Refusals<T> {
 impl<T: Clone + PartialEq> Refusals<T> {
     /// The error, while it is too early to repeat the write. An edit of the spec ends the pause, because it may solve
     /// the problem.
-    pub fn standing_error(&self, what: &str, generation: i64, now: Timestamp) -> Option<T> {
+    pub fn standing(&self, what: &str, generation: i64, now: Timestamp) -> Option<T> {
         let refusal = self.0.get(what)?;
         let (first, longest) = BACKOFF_RANGE;
         let pause = first.checked_mul(1 << refusal.count.min(10)).unwrap_or(longest).min(longest);
@@ -50,7 +50,7 @@ impl<T: Clone + PartialEq> Refusals<T> {
     }
 
     /// Records that the write was accepted.
-    pub fn mark_accepted(&mut self, what: &str) {
+    pub fn accepted(&mut self, what: &str) {
         self.0.remove(what);
     }
 }
@@ -64,16 +64,16 @@ mod tests {
         let at = |seconds| Timestamp::from_second(seconds).unwrap();
         let mut refusals = Refusals::default();
         assert!(refusals.refused("Pod main-0", 1, at(100), "quota"));
-        assert_eq!(refusals.standing_error("Pod main-0", 1, at(100)), Some("quota"));
-        assert_eq!(refusals.standing_error("Pod main-0", 1, at(101)), None);
-        assert_eq!(refusals.standing_error("Pod main-0", 2, at(100)), None);
-        assert_eq!(refusals.standing_error("Pod main-1", 1, at(100)), None);
+        assert_eq!(refusals.standing("Pod main-0", 1, at(100)), Some("quota"));
+        assert_eq!(refusals.standing("Pod main-0", 1, at(101)), None);
+        assert_eq!(refusals.standing("Pod main-0", 2, at(100)), None);
+        assert_eq!(refusals.standing("Pod main-1", 1, at(100)), None);
         for second in 101..120 {
             assert!(!refusals.refused("Pod main-0", 1, at(second), "quota"));
         }
-        assert_eq!(refusals.standing_error("Pod main-0", 1, at(119 + 29)), Some("quota"));
-        assert_eq!(refusals.standing_error("Pod main-0", 1, at(119 + 30)), None);
-        refusals.mark_accepted("Pod main-0");
-        assert_eq!(refusals.standing_error("Pod main-0", 1, at(119)), None);
+        assert_eq!(refusals.standing("Pod main-0", 1, at(119 + 29)), Some("quota"));
+        assert_eq!(refusals.standing("Pod main-0", 1, at(119 + 30)), None);
+        refusals.accepted("Pod main-0");
+        assert_eq!(refusals.standing("Pod main-0", 1, at(119)), None);
     }
 }

@@ -126,7 +126,7 @@ async fn run_operator(config: OperatorConfig, further: FurtherConfig) -> Result<
 /// Connects to the cluster of the kubeconfig or of the Pod. The answers to the first client set the clock; the second is for watches.
 async fn connect_clients(clock: ApiserverClock) -> kube::Result<(Client, Client)> {
     let config = ClientConfig::infer().await.map_err(kube::Error::InferConfig)?;
-    let hear = MapResponseLayer::new(move |answer| clock.note_date_of_answer(answer));
+    let hear = MapResponseLayer::new(move |answer| clock.hear(answer));
     Ok((
         ClientBuilder::try_from(config.clone())?.with_layer(&hear).build(),
         config_for_watches(config).try_into()?,
@@ -159,7 +159,7 @@ async fn wait_for_stop(mut stop: watch::Receiver<bool>) {
 
 /// Runs the controllers of all kinds, for each watched namespace or for all.
 async fn run_controllers(context: &Arc<Context>, watches: Client) {
-    context.metrics.register_kind::<InternalClusterSample>();
+    context.metrics.introduce::<InternalClusterSample>();
     let scopes = &context.scopes;
     let shared = Shared::new(context.clone(), watches);
     let kinds = async |scope: Scope| {

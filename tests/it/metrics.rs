@@ -127,7 +127,7 @@ fn a_mirror_has_these_series_and_unknown_values_are_absent() {
 #[test]
 fn a_kind_without_objects_has_its_metrics() {
     let metrics = Metrics::new();
-    metrics.register_kind::<MirrorSample>();
+    metrics.introduce::<MirrorSample>();
     assert!(metrics.text().unwrap().contains("# TYPE quorate_mirror_up gauge"));
     assert_eq!(of_mirrors(&metrics), "");
 }

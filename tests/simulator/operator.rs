@@ -403,7 +403,7 @@ fn context(name: &'static str, world: &Shared, gate: &Arc<Gate>, planner: Planne
     };
     let hear = {
         let clock = clock.clone();
-        MapResponseLayer::new(move |answer: Response<Body>| clock.note_date_of_answer(answer))
+        MapResponseLayer::new(move |answer: Response<Body>| clock.hear(answer))
     };
     let service = {
         let gate = gate.clone();

@@ -45,7 +45,7 @@ struct Users {
 
 /// Runs the controller. There is one for all scopes, because a cluster's users may be in any.
 pub(crate) async fn run_controller(scopes: &[Scope], shared: &Arc<Shared>) {
-    shared.context.metrics.register_kind::<UserSample>();
+    shared.context.metrics.introduce::<UserSample>();
     for scope in scopes {
         wait_for_crd::<EtcdUser>(scope, &shared.context).await;
     }

@@ -195,7 +195,7 @@ impl Observed {
     }
 
     /// Whether a Pod keeps the changes between backups: it is ready only while it does not lag.
-    pub fn has_follower(&self) -> bool {
+    pub fn follows(&self) -> bool {
         let count = |path: &str| self.changes.as_ref()?.pointer(path)?.as_i64();
         // A Pod that is about to be stopped may write to a former store.
         count("/status/availableReplicas") > Some(0) && count("/spec/replicas") != Some(0)
@@ -272,7 +272,7 @@ impl Run {
 
 impl Observed {
     /// Why no backup was made when one was due.
-    pub fn why_overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
+    pub fn overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
         let is_late = |since: Timestamp| since + STARTING < now;
         let newest = self.runs.last();
         if let Some(Run { created: Some(created), end: None, waits: Some(waits) }) = newest {
@@ -329,7 +329,7 @@ mod tests {
         let at = |second: i64| Timestamp::from_second(1_790_000_000 + second).unwrap();
         let told = |job: Value, second| {
             let observed = Observed { job: Some(job), ..Observed::default() };
-            observed.why_overdue(None, at(second)).is_some()
+            observed.overdue(None, at(second)).is_some()
         };
         let job = json!({"metadata": {"creationTimestamp": at(0)}, "spec": {}, "status": {}});
         assert_eq!([told(job.clone(), 60), told(job.clone(), 61)], [false, true]);

@@ -95,7 +95,7 @@ fn next_due_time(
 
 fn changes_kept(status: &BackupStatus, observed: &Observed) -> Statement {
     let message = match &observed.stuck {
-        _ if observed.has_follower() => "Every change is kept.".to_owned(),
+        _ if observed.follows() => "Every change is kept.".to_owned(),
         Some(why) => format!("The last changes are not in the store: {}.", why.trim_end_matches('.')),
         None if status.last.is_none() => "Changes are stored after the first backup.".to_owned(),
         None if observed.awaits_follower() => {
@@ -103,8 +103,8 @@ fn changes_kept(status: &BackupStatus, observed: &Observed) -> Statement {
         }
         None => "The last changes are not in the store.".to_owned(),
     };
-    let reason = if observed.has_follower() { Reason::BackupDone } else { Reason::BackupRunning };
-    Statement { type_: CHANGES_KEPT, status: observed.has_follower(), reason, message }
+    let reason = if observed.follows() { Reason::BackupDone } else { Reason::BackupRunning };
+    Statement { type_: CHANGES_KEPT, status: observed.follows(), reason, message }
 }
 
 /// The finding about a store that refers to missing objects, unless no backup is wanted any more.
@@ -140,7 +140,7 @@ fn follower_problem(
     observed: &Observed,
     now: Timestamp,
 ) -> Option<String> {
-    if !is_continuous(task) || observed.has_follower() {
+    if !is_continuous(task) || observed.follows() {
         return None;
     }
     let lagging = status.conditions.iter().find(|one| one.type_ == CHANGES_KEPT && one.status == "False");
@@ -198,7 +198,7 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
         let message = format!("Backups wait while the members of {} are stopped.", task.cluster);
         return (Reason::Hibernated, message);
     }
-    if let Some(why) = observed.why_overdue(status.last.as_ref(), now) {
+    if let Some(why) = observed.overdue(status.last.as_ref(), now) {
         return (
             Reason::BackupFailed,
             format!("The newest backup is not made: {}.", why.trim_end_matches('.')),
@@ -271,7 +271,7 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             let unreadable = unreadable
                 .map(|why| format!(" Older backups cannot be read ({}).", why.trim_end_matches('.')))
                 .unwrap_or_default();
-            let more = match (is_continuous(task), observed.has_follower()) {
+            let more = match (is_continuous(task), observed.follows()) {
                 (false, _) => "",
                 (true, false) => " The changes since then are not kept yet.",
                 (true, true) => " Every change since then is kept, too.",

@@ -57,7 +57,7 @@ pub(super) async fn add_to_observation(context: &Context, desired: &Desired, obs
     let (mut standing, mut outdated) = (BTreeMap::new(), Vec::new());
     for uid in std::mem::take(&mut known.pods) {
         let member = observed.pods.iter().find(|(_, pod)| pod.uid == uid).map(|(name, _)| name.clone());
-        match (member, known.obstacles.standing_error(&uid, desired.generation, context.now())) {
+        match (member, known.obstacles.standing(&uid, desired.generation, context.now())) {
             (Some(member), Some(obstacle)) => drop(standing.insert(member, obstacle)),
             (Some(member), None) if awaits_restart(Inputs { desired, observed }, &member) => {
                 outdated.push(member);
@@ -65,7 +65,7 @@ pub(super) async fn add_to_observation(context: &Context, desired: &Desired, obs
             // The plan asks again if it still wants to restart this member. The count of the refusals stays, so the pauses grow.
             (Some(_), None) => {}
             (None, _) => {
-                known.obstacles.mark_accepted(&uid);
+                known.obstacles.accepted(&uid);
                 continue;
             }
         }
@@ -97,7 +97,7 @@ pub(super) async fn check_next_pod(
         known.pods.insert(uid);
         observed.examination.next_pods.obstacles.insert(member.to_owned(), obstacle);
     } else {
-        known.obstacles.mark_accepted(&uid);
+        known.obstacles.accepted(&uid);
         known.pods.remove(&uid);
     }
     context.memory.keep(&desired.uid, known);
