@@ -81,7 +81,7 @@ spec:
       openAPIV3Schema:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:

@@ -81,7 +81,7 @@ spec:
       openAPIV3Schema:
         description: "An etcd cluster: its members, their volumes, certificates and Services. An empty spec gives three members with TLS, volumes of 8Gi and a PodDisruptionBudget."
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -4408,7 +4408,7 @@ spec:
           Replaces one member of an etcd cluster by a new one, once. The operator creates
           such objects for its own repairs, too.
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -4769,7 +4769,7 @@ spec:
       openAPIV3Schema:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -5834,7 +5834,7 @@ spec:
       openAPIV3Schema:
         description: A backup of an etcd cluster, made once. Deleting the object keeps the file.
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -6274,7 +6274,7 @@ spec:
           Regular backups of an etcd cluster. The first one is made at once. Deleting the
           object keeps the files.
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -6786,7 +6786,7 @@ spec:
           Replaces the data of an etcd cluster with a backup or with the data of a
           surviving member, once. All members stop for it; a backup is checked first.
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -7364,7 +7364,7 @@ spec:
           A user and a role NAMESPACE/NAME in an etcd cluster, and the Secret NAME-etcd
           with which an application connects as that user.
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
@@ -7562,7 +7562,7 @@ kind: ClusterRole
 metadata:
   name: quorate-operator
   labels:
-    quorate.dev/release: "v0.3.0"
+    quorate.dev/release: "v0.4.0"
 rules:
   - apiGroups: [quorate.dev]
     resources: [etcdclusters, etcdmirrors, etcdbackups, etcdbackupschedules, etcdrestores]
@@ -7750,7 +7750,7 @@ metadata:
   name: quorate-operator
   namespace: quorate-system
   labels:
-    quorate.dev/release: "v0.3.0"
+    quorate.dev/release: "v0.4.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -7780,8 +7780,8 @@ metadata:
   labels:
     app.kubernetes.io/name: quorate
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "v0.3.0"
-    quorate.dev/release: "v0.3.0"
+    app.kubernetes.io/version: "v0.4.0"
+    quorate.dev/release: "v0.4.0"
 spec:
   replicas: 2
   selector:
@@ -7833,7 +7833,7 @@ spec:
       containers:
         - name: operator
           # The operator reads this from its Pod, for the guard, agents and backups.
-          image: ghcr.io/quorate/quorate:v0.3.0
+          image: ghcr.io/quorate/quorate:v0.4.0
           imagePullPolicy: IfNotPresent
           args: [operator]
           env:

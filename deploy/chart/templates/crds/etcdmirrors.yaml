@@ -92,7 +92,7 @@ spec:
       openAPIV3Schema:
         description: "An exact copy of an etcd's keyspace in another etcd. Of the two sites one is active: clients write there, and the other site follows. An edit of spec.active switches the sites."
         externalDocs:
-          description: Quorate 0.3
+          description: Quorate 0.4
           url: https://github.com/quorate/quorate/blob/main/docs/reference/api.md
         properties:
           spec:
