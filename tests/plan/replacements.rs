@@ -15,7 +15,7 @@ use quorate_plan::rules::plan;
 use quorate_plan::status::status;
 use serde_json::{Value, json};
 
-fn requested(mut spec: Value) -> Replacement {
+pub(crate) fn requested(mut spec: Value) -> Replacement {
     spec["clusterRef"] = json!({"name": "main"});
     Replacement::of(&serde_json::from_value(json!({"metadata": {"name": "asked"}, "spec": spec})).unwrap())
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::reason::Reason;
+use quorate_api::replacement::Phase;
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::Alarm;
 use quorate_etcd::vitals::{Bottleneck, Slow};
@@ -20,6 +21,7 @@ use quorate_plan::tls::credentials::SecretProblem;
 use serde_json::json;
 
 use crate::loaded_files::with_expiring_ca;
+use crate::replacements::requested;
 use crate::rollout::{fragmented, running};
 
 type Setup = fn() -> (Desired, Observed);
@@ -128,4 +130,15 @@ fn a_broken_secret_for_applications_blocks_no_restart() {
         assert!(plan.findings.iter().any(|finding| finding.reason == Reason::SecretDamaged), "{plan:#?}");
         assert_eq!(matches!(plan.step, Some(Step::Restart(_))), restarts, "{plan:#?}");
     }
+}
+
+#[test]
+fn a_slow_member_is_not_restarted_by_the_plan_that_begins_its_replacement() {
+    let (desired, mut observed) = prepared(with_slow_member());
+    assert!(matches!(plan(&desired, &observed).step, Some(Step::Restart(_))));
+
+    observed.replacements = vec![requested(json!({"member": "main-1"}))];
+    let plan = plan(&desired, &observed);
+    assert_eq!(plan.replacements[0].status.phase, Some(Phase::Running));
+    assert!(!matches!(plan.step, Some(Step::Restart(_))), "{plan:#?}");
 }

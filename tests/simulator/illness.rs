@@ -43,6 +43,8 @@ pub(crate) struct Illnesses {
     unused: BTreeSet<String>,
     /// Whether the operator has no samples, as after its start.
     is_unmeasured: bool,
+    /// Processes whose raft messages the operator cannot count, although it gets their connections.
+    uncounted: BTreeSet<String>,
     /// Since when processes with an order have failed the guard's check.
     failing: BTreeMap<String, Millis>,
     /// Processes that have closed their ports, and end when their disk answers.
@@ -67,6 +69,7 @@ pub(crate) fn perform(world: &mut World, verb: &str, member: &str) {
         "slow" | "crawl" => {
             (world.illnesses.slow, world.illnesses.crawls) = (Some(member.to_owned()), verb == "crawl");
         }
+        "uncounted" => drop(world.illnesses.uncounted.insert(process)),
         "unused" => drop(world.illnesses.unused.insert(member.to_owned())),
         "used" => drop(world.illnesses.unused.remove(member)),
         "unmeasured" | "measured" => world.illnesses.is_unmeasured = verb == "unmeasured",
@@ -116,6 +119,9 @@ pub(crate) fn examination(world: &World) -> Examination {
 pub(crate) fn received(world: &World, process: &str) -> Option<Result<BTreeSet<MemberId>, String>> {
     if world.illnesses.stopping.contains(process) {
         return Some(Err("connection refused".to_owned()));
+    }
+    if world.illnesses.uncounted.contains(process) {
+        return None;
     }
     if !world.etcd.is_paused(process) {
         return Some(Ok(world.etcd.heard(process)));
