@@ -55,13 +55,7 @@ async fn stays_unharmed(story: &Story, mut step: impl AsyncFnMut(u64)) {
         }
         // These depend on the machine, or on what the story has left out.
         let others = ["Slow", "NoBackup", "OneFailureFromOutage"];
-        // On a busy machine, forwarding the ports through the apiserver can take longer than the command waits for a member.
-        let found = eventually("doctor reaches all members", async || {
-            let found = crate::diagnosis::report(story, "doctor main --interval=10s").await;
-            let is_silent = found["findings"].as_array()?.iter().any(|one| one["finding"] == "SilentMember");
-            (!is_silent).then_some(found)
-        })
-        .await;
+        let found = crate::diagnosis::report(story, "doctor main --interval=10s").await;
         let findings = found["findings"].as_array().unwrap();
         let is_other = |finding: &Value| {
             others.iter().any(|other| finding["finding"].as_str().unwrap().starts_with(other))

@@ -51,7 +51,7 @@ const WHOLE_MACHINE: [&str; 6] = [
     "comparisons::compactions_replace",
     "diagnosis::a_healthy_cluster",
     "faults::ill::the_clients_of_a_member",
-    "harmless::values_near",
+    "harmless::",
     "slow_apiserver::",
     "users::clients::ill::",
 ];
