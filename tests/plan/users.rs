@@ -230,7 +230,7 @@ fn a_fence_is_not_repaired_and_a_new_user_does_not_open_it() {
 }
 
 #[test]
-fn the_secret_loses_only_fields_that_the_operator_wrote() {
+fn the_secret_loses_only_fields_that_the_operator_wrote_and_a_revoked_password() {
     let all = ["gatewayPort", "password", "tls.crt", "tls.key"];
     let written = |manager: &str, keys: &[&str]| {
         let keys: serde_json::Map<String, Value> =
@@ -244,8 +244,14 @@ fn the_secret_loses_only_fields_that_the_operator_wrote() {
             metadata: serde_json::from_value(json!({"managedFields": managed})).unwrap(),
             ..Secret::default()
         };
-        let patch = secret::manifest(&user("shop", "app", &json!([])), Some(&observed), &[].into()).unwrap();
-        assert_eq!(patch["data"].as_object().unwrap().keys().collect::<Vec<_>>(), all[..own], "{patch}");
+        let removed = |is_revoked| {
+            let user = user("shop", "app", &json!([]));
+            let patch = secret::manifest(&user, Some(&observed), &[].into(), is_revoked).unwrap();
+            patch["data"].as_object().unwrap().keys().cloned().collect::<Vec<_>>()
+        };
+        assert_eq!(removed(false), all[..own]);
+        let expected = all.into_iter().filter(|key| all[..own].contains(key) || *key == "password");
+        assert_eq!(removed(true), expected.collect::<Vec<_>>());
     }
 }
 

@@ -591,7 +591,8 @@ fn draft_secret(
     };
     let with = |certificate: Fields, issued, written| {
         let fields = secret::all_fields(object, desired, certificate.clone(), password);
-        Ok(Draft { manifest: secret::manifest(object, found, &fields), certificate, issued, written })
+        let manifest = secret::manifest(object, found, &fields, user.is_revoked);
+        Ok(Draft { manifest, certificate, issued, written })
     };
     let ca = match (&cluster.ca, &cluster.root) {
         (Some(Ok(ca)), _) => ca,

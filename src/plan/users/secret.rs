@@ -108,7 +108,14 @@ pub fn all_fields(user: &EtcdUser, desired: &Desired, certificate: Fields, passw
 }
 
 /// Returns the manifest to create the Secret, a merge patch to update it, or `None` if it is up to date.
-pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> Option<Value> {
+///
+/// Keys that others have written stay, except for the password of a revoked Secret: a later `password: true` would use it again.
+pub fn manifest(
+    user: &EtcdUser,
+    observed: Option<&Secret>,
+    fields: &Fields,
+    is_revoked: bool,
+) -> Option<Value> {
     let (name, uid) = (user.name_any(), user.uid().unwrap_or_default());
     let mut metadata = json!({
         "name": user.secret_name(),
@@ -124,7 +131,8 @@ pub fn manifest(user: &EtcdUser, observed: Option<&Secret>, fields: &Fields) -> 
         );
     };
     let is_outdated = |name: &&str| {
-        !fields.contains_key(*name) && text_field(secret, name).is_ok() && has_written(secret, name)
+        let may_remove = has_written(secret, name) || (is_revoked && *name == PASSWORD);
+        may_remove && !fields.contains_key(*name) && text_field(secret, name).is_ok()
     };
     let removed: serde_json::Map<String, Value> = CERTIFICATE
         .into_iter()

@@ -279,6 +279,29 @@ async fn settings_that_defeat_auth_are_reported_until_they_are_removed() {
     .await;
 }
 
+/// Kubernetes then records the tool as the writer of all keys, so `password: false` leaves the password in the Secret.
+#[tokio::test]
+async fn a_revoked_password_does_not_return_from_a_secret_that_another_tool_has_restored() {
+    story("restored", async |story| {
+        story.create(shared(&[story])).await;
+        let stolen = user(story, story, "app", true).await;
+        let restore = r#"kubectl get secret app-etcd -o json --show-managed-fields | sed 's/"manager": "quorate"/"manager": "restore"/' | kubectl replace -f -"#;
+        shell(story, restore).await;
+        let before = user(story, story, "app", false).await;
+        assert_eq!(before["password"], stolen["password"]);
+
+        shell(story, "kubectl annotate eu app quorate.dev/revoke=1").await;
+        eventually("the certificate is new", async || {
+            (secret(story, "app-etcd").await?["tls.crt"] != before["tls.crt"]).then_some(())
+        })
+        .await;
+        let after = user(story, story, "app", true).await;
+        assert!(after["password"] != stolen["password"], "the revoked password is used again");
+        assert!(is_permitted(client(story, "main", &after).await.unwrap().put("/app/a", "", None).await));
+    })
+    .await;
+}
+
 /// An immutable ConfigMap stands for any refusal of a write to the ledger, and a quota for one of the Secret.
 #[tokio::test]
 async fn no_secret_gets_a_certificate_that_could_not_be_revoked() {
