@@ -18,6 +18,7 @@ use rustix::process::Signal;
 use serde::Deserialize;
 
 use crate::config::Config;
+use crate::disk_activity::DiskActivity;
 use crate::log;
 use crate::probe::is_ready;
 use crate::stop::Stopper;
@@ -27,8 +28,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// An etcd that still listens this long after SIGTERM does not run, and is killed. But a process that waits for its
 /// disk would then keep its sockets open.
 const SIGTERM_TIMEOUT: Duration = Duration::from_secs(1);
-/// An etcd that reads or writes this many bytes during the check is busy with its database, and its disk works.
-const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
 /// The part of the annotation that concerns the guard (`src/plan/observed/silence.rs`). Times are seconds of the Unix epoch.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -96,33 +95,18 @@ impl Orders {
     }
 
     fn stays_ill(&self, order: Order) -> bool {
-        let (end, before) = (Instant::now() + order.check_time(), self.disk_bytes());
+        let (end, before) = (Instant::now() + order.check_time(), self.disk_activity());
         while let Some(left) = end.checked_duration_since(Instant::now()) {
             if is_ready(self.metrics, left.max(POLL_INTERVAL)) {
                 return false;
             }
             thread::sleep(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
         }
-        self.disk_bytes().saturating_sub(before) < MIN_PROGRESS_BYTES && self.current().is_some()
+        !self.disk_activity().has_progressed_since(&before) && self.current().is_some()
     }
 
-    /// The bytes that etcd has read from disks and written to them; 0 if the kernel does not count them.
-    fn disk_bytes(&self) -> u64 {
-        let text = self.stopper.etcd().and_then(|etcd| fs::read_to_string(format!("/proc/{etcd}/io")).ok());
-        let count = |line: &str| {
-            let number = line.strip_prefix("read_bytes: ").or_else(|| line.strip_prefix("write_bytes: "))?;
-            number.parse::<u64>().ok()
-        };
-        text.unwrap_or_default().lines().filter_map(count).sum()
-    }
-
-    /// Whether a thread of etcd is in an uninterruptible wait.
-    fn waits_for_disk(&self) -> bool {
-        let threads = self.stopper.etcd().and_then(|etcd| fs::read_dir(format!("/proc/{etcd}/task")).ok());
-        let waits = |thread: fs::DirEntry| {
-            fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") D "))
-        };
-        threads.into_iter().flatten().flatten().any(waits)
+    fn disk_activity(&self) -> DiskActivity {
+        self.stopper.etcd().map(DiskActivity::of_process).unwrap_or_default()
     }
 
     fn obey(&self) {
@@ -133,7 +117,7 @@ impl Orders {
         thread::sleep(SIGTERM_TIMEOUT);
         let connected = TcpStream::connect_timeout(&self.clients, POLL_INTERVAL);
         let is_closed = connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
-        if (!is_closed || self.has_grpc_server) && !self.waits_for_disk() {
+        if (!is_closed || self.has_grpc_server) && !self.disk_activity().is_waiting() {
             log::warn("etcd may still have clients a second after SIGTERM, and is killed");
             self.stopper.send(Signal::KILL);
         }

@@ -76,6 +76,7 @@ pub mod command;
 pub mod config;
 pub mod decide;
 pub mod disconnect;
+mod disk_activity;
 pub mod durable;
 pub mod guard;
 pub mod identity;

@@ -47,9 +47,10 @@ const EXCLUSIVE: [&str; 13] = [
 ];
 
 /// Stories that need idle processors, or overload them. They run after all others.
-const WHOLE_MACHINE: [&str; 6] = [
+const WHOLE_MACHINE: [&str; 7] = [
     "comparisons::compactions_replace",
     "diagnosis::a_healthy_cluster",
+    "faults::ill::a_member_whose_writes_stall",
     "faults::ill::the_clients_of_a_member",
     "harmless::",
     "slow_apiserver::",

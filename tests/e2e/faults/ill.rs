@@ -174,6 +174,57 @@ async fn the_clients_of_a_member_whose_disk_stalls_go_on_with_the_others() {
     .await;
 }
 
+/// A full thin pool also completes reads and no writes. The database exceeds the memory limit, so that reads reach the disk.
+#[tokio::test]
+async fn a_member_whose_writes_stall_is_stopped_although_it_still_reads_its_disk() {
+    const KEYS: usize = 800;
+    story_alone("stalled-writes", async |story| {
+        story.create(json!({"quotaBackend": "1Gi", "resources": {"limits": {"memory": "320Mi"}}})).await;
+        let members = story.healthy().await.members;
+        let [leader, ill] = ["leader", "follower"]
+            .map(|role| &members.iter().find(|member| member.role == role).unwrap().name);
+        let (mut writer, mut reader) = (story.etcd(leader).await, story.etcd(ill).await);
+        for number in 0..KEYS {
+            writer.put(format!("large-{number}"), vec![b'v'; 500_000], None).await.unwrap();
+        }
+        let uid = story.pod(ill).await.unwrap().metadata.uid.unwrap();
+        let counters = processes(&uid, "--data-dir").pop().unwrap().join("io");
+        let bytes_read = || -> u64 {
+            let text = std::fs::read_to_string(&counters).unwrap();
+            text.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
+        };
+        // A commit of the database that is under way when the disk stalls would block the reads, too.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let stall = Device::of(story, ill).await.stall();
+        let before = bytes_read();
+        let writes = async {
+            for number in 0_u64.. {
+                drop(tokio::time::timeout(TURN, writer.put("key", number.to_string(), None)).await);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let read_until_disconnected = async {
+            let options = etcd_client::GetOptions::new().with_serializable();
+            for number in (0..KEYS).cycle() {
+                if reader.get(format!("large-{number}"), Some(options.clone())).await.is_err() {
+                    break;
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            () = read_until_disconnected => {}
+            () = writes => {}
+            () = tokio::time::sleep(LASTS) => panic!("{ill} keeps its clients; it has read {} bytes", bytes_read() - before),
+        }
+        let mebibytes = (bytes_read() - before) >> 20;
+        assert!(mebibytes > 10, "{ill} has read only {mebibytes} MiB from its disk");
+        drop(stall);
+        wait_for_event(story, &format!("The guard of {ill} has stopped etcd")).await;
+    })
+    .await;
+}
+
 /// It runs alone, because a member is slow only in comparison with the others.
 #[tokio::test]
 async fn a_slow_follower_without_clients_keeps_its_pod() {
