@@ -195,7 +195,7 @@ pub(crate) fn baseline() -> Option<String> {
 }
 
 /// Applies `deploy/install.yaml` once for all stories and waits for both replicas.
-fn install() {
+pub(crate) fn install() {
     static INSTALLED: OnceLock<()> = OnceLock::new();
     // kubectl's default may be a cluster that matters.
     assert!(

@@ -18,7 +18,7 @@ use super::cell::{Load, Told, cell};
 use super::page::Page;
 use super::{Expected, FAULTS, Fault};
 use crate::operator::kill_operators;
-use crate::support::{Story, baseline, runtime, story};
+use crate::support::{Story, baseline, install, runtime, story};
 
 /// A kind of cluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -134,6 +134,8 @@ fn the_fault_matrix() {
     // The pauses of the baselines are too long for that to matter.
     matrix.run_with(calm_alone, if baseline().is_some() { AT_ONCE } else { 1 });
     if !dying.is_empty() {
+        // These cells may be the first of the run, and a Deployment whose Pods keep dying never finishes its roll-out.
+        install();
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
             let killer = scope.spawn(|| runtime().block_on(kill_operators(LIFE..=LIFE, &stop)));
