@@ -625,7 +625,22 @@ impl Scene<'_> {
         let _spared = if self.fault.is_alone() { self.operators_may_live().await } else { None };
         let replaced: &[String] =
             if self.expected == Expected::DisruptionBlocker { &[] } else { &struck.harmed };
-        self.well_with(replaced).await;
+        tokio::select! { () = self.well_with(replaced) => {}, () = self.spare_operators_that_compare() => {} }
+    }
+
+    /// Different hashes count only after a second round, and an operator that is killed every second has no time for both. So after
+    /// a while the operators live until the member has left, and are killed again for the rest of its replacement. Never returns.
+    async fn spare_operators_that_compare(&self) {
+        if self.operators_die && self.fault.may_change_data() {
+            tokio::time::sleep(REFUSAL_HOLDS).await;
+            let _spared = Spared::from_now_on();
+            let has_left = async || {
+                let status = self.story.status().await;
+                (!ids(&status).is_superset(&ids(&self.before))).then_some(())
+            };
+            eventually("the member whose data differ has left", has_left).await;
+        }
+        std::future::pending().await
     }
 
     /// Waits until the cluster is healthy and has all earlier members, except for the harmed ones where a replacement

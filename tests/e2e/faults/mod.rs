@@ -281,6 +281,11 @@ impl Fault {
         matches!(self, NodeKilled | NodeBackAfterRepair | CutFromControlPlane)
     }
 
+    /// Whether only a comparison of the members' data may find it.
+    pub(crate) const fn may_change_data(self) -> bool {
+        matches!(self, ValueChanged | HealthyRestartedBesideChangedValue | DatabaseDamaged)
+    }
+
     /// Whether it takes a minute or more.
     pub(crate) const fn is_long(self) -> bool {
         self.is_alone() || matches!(self, Stopped2Minutes | Ill(..) | AllDisksStall)
