@@ -640,7 +640,7 @@ impl Scene<'_> {
             };
             eventually("the member whose data differ has left", has_left).await;
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     /// Waits until the cluster is healthy and has all earlier members, except for the harmed ones where a replacement
