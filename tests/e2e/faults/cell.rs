@@ -32,6 +32,8 @@ use crate::support::{Story, cluster_tool, copy, eventually, identities, kubectl,
 const BAD_LINK: Duration = Duration::from_secs(30);
 /// How long a refusal is watched.
 const REFUSAL_HOLDS: Duration = Duration::from_secs(8);
+/// How long operators are still killed after a member's data have changed, before they get the time to compare hashes.
+const KILLS_BEFORE_COMPARISON: Duration = Duration::from_secs(8);
 /// How long the clients' usual write is measured.
 pub(super) const BEFORE: Duration = Duration::from_secs(3);
 /// How long clients go on after the cluster is healthy again.
@@ -632,7 +634,7 @@ impl Scene<'_> {
     /// a while the operators live until the member has left, and are killed again for the rest of its replacement. Never returns.
     async fn spare_operators_that_compare(&self) {
         if self.operators_die && self.fault.may_change_data() {
-            tokio::time::sleep(REFUSAL_HOLDS).await;
+            tokio::time::sleep(KILLS_BEFORE_COMPARISON).await;
             let _spared = Spared::from_now_on();
             let has_left = async || {
                 let status = self.story.status().await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use etcd_client::Client as Etcd;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;
 use serde_json::json;
@@ -174,7 +175,7 @@ async fn the_clients_of_a_member_whose_disk_stalls_go_on_with_the_others() {
     .await;
 }
 
-/// A full thin pool also completes reads and no writes. The database exceeds the memory limit, so that reads reach the disk.
+/// The file system is frozen, so it completes reads and no writes. The database exceeds the memory limit, so that reads reach the disk.
 #[tokio::test]
 async fn a_member_whose_writes_stall_is_stopped_although_it_still_reads_its_disk() {
     const KEYS: usize = 800;
@@ -197,12 +198,7 @@ async fn a_member_whose_writes_stall_is_stopped_although_it_still_reads_its_disk
         tokio::time::sleep(Duration::from_secs(3)).await;
         let stall = Device::of(story, ill).await.stall();
         let before = bytes_read();
-        let writes = async {
-            for number in 0_u64.. {
-                drop(tokio::time::timeout(TURN, writer.put("key", number.to_string(), None)).await);
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
+        let writes = keep_writing(&mut writer, Duration::from_millis(100));
         let read_until_disconnected = async {
             let options = etcd_client::GetOptions::new().with_serializable();
             for number in (0..KEYS).cycle() {
@@ -235,12 +231,7 @@ async fn a_slow_follower_without_clients_keeps_its_pod() {
             .map(|role| &members.iter().find(|member| member.role == role).unwrap().name);
         let (device, before) = (Device::of(story, slow).await, harm::restarts(story, slow).await);
         let mut etcd = story.etcd(leader).await;
-        let writes = async {
-            for number in 0_u64.. {
-                drop(tokio::time::timeout(TURN, etcd.put("key", number.to_string(), None)).await);
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
+        let writes = keep_writing(&mut etcd, Duration::from_millis(20));
         let fault = async {
             device.throttle(story, slow, Some(20)).await;
             let is_spared = async || {
@@ -257,6 +248,14 @@ async fn a_slow_follower_without_clients_keeps_its_pod() {
         assert_eq!(harm::restarts(story, slow).await, before, "{slow} was restarted");
     })
     .await;
+}
+
+/// Writes one key again and again, also after errors. Never returns.
+async fn keep_writing(etcd: &mut Etcd, interval: Duration) {
+    for number in 0_u64.. {
+        drop(tokio::time::timeout(TURN, etcd.put("key", number.to_string(), None)).await);
+        tokio::time::sleep(interval).await;
+    }
 }
 
 async fn wait_for_event(story: &Story, text: &str) {
