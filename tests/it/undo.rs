@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use etcd_client::{CompactionOptions, DeleteOptions, GetOptions, Permission, PutOptions};
+use etcd_client::{DeleteOptions, GetOptions, Permission, PutOptions};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::Api;
@@ -52,9 +52,9 @@ async fn delete(etcd: &Etcd, prefix: &str) -> i64 {
     deleted.header().unwrap().revision()
 }
 
+/// etcd refuses the older revisions at once. Removing a long history from its database can take longer than a request may.
 async fn compact(etcd: &Etcd) {
-    let physical = Some(CompactionOptions::new().with_physical());
-    etcd.client().await.compact(etcd.head().await, physical).await.unwrap();
+    etcd.client().await.compact(etcd.head().await, None).await.unwrap();
 }
 
 async fn has_stored(store: &Path, revision: i64) {
