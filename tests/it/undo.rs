@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use etcd_client::{DeleteOptions, GetOptions, Permission, PutOptions};
+use etcd_client::{CompactionOptions, DeleteOptions, GetOptions, Permission, PutOptions};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::Api;
@@ -52,9 +52,9 @@ async fn delete(etcd: &Etcd, prefix: &str) -> i64 {
     deleted.header().unwrap().revision()
 }
 
-/// etcd refuses the older revisions at once. Removing a long history from its database can take longer than a request may.
 async fn compact(etcd: &Etcd) {
-    etcd.client().await.compact(etcd.head().await, None).await.unwrap();
+    let physical = Some(CompactionOptions::new().with_physical());
+    etcd.client().await.compact(etcd.head().await, physical).await.unwrap();
 }
 
 async fn has_stored(store: &Path, revision: i64) {
@@ -285,8 +285,11 @@ async fn keys_of_a_kube_apiserver_get_their_last_values_back() {
                 delete(&etcd, PREFIX).await;
             }
             if is_compacted {
-                has_stored(store.path(), etcd.head().await).await;
-                compact(&etcd).await;
+                // The other writes go on, and compacting them before they are stored would leave a gap in the store.
+                let stored = etcd.head().await;
+                has_stored(store.path(), stored).await;
+                // A physical compaction of this many keys can take longer than a request may.
+                etcd.client().await.compact(stored, None).await.unwrap();
             }
             let (mut command, begun) =
                 (tokio::process::Command::new(env!("CARGO_BIN_EXE_quorate")), Instant::now());
