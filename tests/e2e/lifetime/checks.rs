@@ -31,7 +31,11 @@ impl Life<'_> {
 
     /// The cluster ID and revision, and all keys.
     pub(super) async fn read(&self) -> ((u64, i64), State) {
-        let found = self.etcd().await.get("/", Some(GetOptions::new().with_prefix())).await.unwrap();
+        self.read_with(GetOptions::new()).await
+    }
+
+    pub(super) async fn read_with(&self, options: GetOptions) -> ((u64, i64), State) {
+        let found = self.etcd().await.get("/", Some(options.with_prefix())).await.unwrap();
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
         let state =
             found.kvs().iter().map(|one| (text(one.key()), (text(one.value()), one.lease() != 0))).collect();

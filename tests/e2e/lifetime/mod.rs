@@ -28,13 +28,14 @@ const TOGETHER: usize = 4;
 /// Sequences that have shown a fault.
 const SECOND_RESTORE: &str =
     "3.6 auth:1 user:1 restore-revision:1 restore-revision:2 encrypt:1 restore-latest:1";
-const KEPT: [&str; 6] = [
+const KEPT: [&str; 7] = [
     "3.5 restore-latest:1 orphan:1 restore-latest:2 adopt:1 restore-latest:3",
     "3.6 auth:1 user:1 handover:1 user:2 restore-revision:1 handover:2",
     "3.6 auth:1 scale:1 orphan:1 defragment:1 restore-latest:1 damage:2 adopt:1 restart:1",
     "3.6 second-schedule:1 edit-schedule:1 restore-file:1 recreate:1 restore-time:1 hibernate:1 pause:1 restore-keys:1",
     "3.5 minor:1 restore-revision:1 compact:1 backup-now:1 auth:1 restore-upload:1 auth:2 restore-time:2",
     "3.7 scale:1 replace:1 damage:1 recover:1 restore-revision:3 restore-backup:1",
+    "3.6 restore-backup:187 restore-keys:968",
 ];
 
 /// Runs a minor version and steps, each with its own seed, so that one can be left out without changing the others.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use etcd_client::{Client, DeleteOptions, PutOptions};
+use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions};
 use jiff::Timestamp;
 use quorate_backup::encryption::PrivateKey;
 use quorate_client::connect::connect;
@@ -298,7 +298,14 @@ impl<'a> Life<'a> {
         self.quorate(&["restore-keys", "main", &format!("--revision={revision}"), "--prefix=/app/", "--yes"])
             .unwrap();
         if state != self.journal.last().state {
-            self.journal.add(self.read().await.0, state, begun);
+            // The command may write in several transactions, and the store has the states between them.
+            let (cluster_id, last) = self.read().await.0;
+            for between in self.journal.head() + 1..last {
+                let partial = self.read_with(GetOptions::new().with_revision(between)).await.1;
+                assert!(partial.iter().all(|(key, value)| state.get(key) == Some(value)), "{partial:?}");
+                self.journal.add((cluster_id, between), partial, begun);
+            }
+            self.journal.add((cluster_id, last), state, begun);
         }
     }
 
