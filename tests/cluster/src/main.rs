@@ -316,7 +316,7 @@ fn load(name: String, kind: Option<String>, stories: bool, release: bool) -> Res
         if stories {
             workspace::stories()?;
         }
-        images::quorate(&workspace::build_with(if release { "--profile=release" } else { workspace::DEV })?)
+        images::quorate(&workspace::build_with(if release { workspace::RELEASE } else { workspace::DEV })?)
     };
     if let Some(kind) = kind {
         let etcds = images::etcds(&programs::ensure(None, Extent::Members)?)?;

@@ -17,7 +17,7 @@ use crate::session::{self, Job};
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
 use crate::tally::Tally;
-use crate::{installation, kind, thorough, tiers, workspace};
+use crate::{images, installation, kind, thorough, tiers, workspace};
 
 /// The release check: the group of the parts that run every test once, in its short form.
 pub(crate) const THOROUGH: &str = "thorough";
@@ -128,7 +128,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "quiet-clusters",
         shows: "10 clusters for 5 minutes: no write to the apiserver but the lease; the operator below 64 MiB",
-        run: Run::Stories("quiet::"),
+        run: Run::OptimisedStories("quiet::"),
         variables: &[],
         minutes: 30,
     },
@@ -305,6 +305,8 @@ enum Run {
     MainStories(Kubernetes),
     /// The stories of this filter, one at a time, on a separate cluster.
     Stories(&'static str),
+    /// The same with the image of a release. Without optimisation, most of the operator's resident memory is its own machine code.
+    OptimisedStories(&'static str),
     /// The same as `cargo cluster kind-image` and `kind-stories`.
     Kind,
     /// The stories of installations, with that image.
@@ -367,8 +369,11 @@ impl Part {
                     vec![Stage::new(self.name, cluster, Selection::list(&plan.program)?.only(&filters)?)?];
                 stories(Plan { stages, ..plan })
             }
-            Run::Stories(filter) => {
+            Run::Stories(filter) | Run::OptimisedStories(filter) => {
                 let mut plan = Plan::one_at_a_time("full", &[filter], keep, deadline)?;
+                if matches!(self.run, Run::OptimisedStories(_)) {
+                    plan.images = vec![images::quorate(&workspace::build_with(workspace::RELEASE)?)?];
+                }
                 integrations::provide(&[filter], &mut plan)?;
                 plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
                 stories(plan)

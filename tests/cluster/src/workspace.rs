@@ -24,6 +24,7 @@ pub(crate) struct Built {
 }
 
 pub(crate) const DEV: &str = "--profile=dev";
+pub(crate) const RELEASE: &str = "--profile=release";
 
 pub(crate) fn build() -> Result<Built> {
     build_with(DEV)
