@@ -288,10 +288,13 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     let alerts = || operator.metrics().keys().any(|series| series.contains(r#"affects_users="true""#));
     assert!(read().await.iter().any(|key| key.starts_with("/other/")), "the previous default has no hole");
     assert!(alerts());
-    let (status, doctor) = (
-        shell(story, "quorate status main").await,
-        try_shell(story, "quorate doctor main --interval=1s").await.1,
-    );
+    // `quorate status` exits with 1 if a member answers late.
+    let healthy_status = async || {
+        let (succeeded, printed) = try_shell(story, "quorate status main").await;
+        succeeded.then_some(printed)
+    };
+    let status = eventually("status exits with 0", healthy_status).await;
+    let (_, doctor) = try_shell(story, "quorate doctor main --interval=1s").await;
     for screen in [&status, &doctor] {
         assert!(screen.contains("EtcdUsers can read each other's keys"), "{screen}");
     }
@@ -300,5 +303,6 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     shell(story, "kubectl wait ec/main --for=condition=UpToDate --timeout=8m").await;
     story.healthy().await;
     assert_eq!(read().await, ["/app/000000"]);
-    assert!(!shell(story, "quorate status main").await.contains("Defect") && !alerts());
+    let status = eventually("status exits with 0 again", healthy_status).await;
+    assert!(!status.contains("Defect") && !alerts());
 }
