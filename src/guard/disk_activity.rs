@@ -13,6 +13,7 @@ const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct DiskActivity {
     bytes_read: u64,
+    /// The kernel counts a page when it is changed in the cache, so this does not advance during a sync.
     bytes_written: u64,
     waits: BTreeSet<Wait>,
 }
@@ -83,7 +84,7 @@ mod tests {
         let earlier = activity(10, 10, Some(1));
         assert!(activity(20, 10, None).has_progressed_since(&earlier), "it hashes");
         assert!(activity(20, 10, Some(2)).has_progressed_since(&earlier), "it hashes, on a slow disk");
-        assert!(activity(20, 20, Some(1)).has_progressed_since(&earlier), "a defragmentation delays a sync");
+        assert!(activity(20, 20, Some(1)).has_progressed_since(&earlier), "a defragmentation copies keys");
         assert!(!activity(20, 10, Some(1)).has_progressed_since(&earlier), "only writes stall");
         assert!(!activity(10, 10, None).has_progressed_since(&earlier), "it does nothing");
     }
