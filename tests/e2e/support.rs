@@ -113,13 +113,14 @@ async fn has_room() -> bool {
     program.try_lock().is_ok() && free().await >= FREE
 }
 
-/// The part of the processors' time that nothing used, or only work with a low priority.
+/// The part of the processors' time that nothing used. The simulator's time is not free, although its priority is low: a
+/// priority counts only within one control group, and Pods have their own.
 async fn free() -> f64 {
     let before = processor_times();
     tokio::time::sleep(MEASURED).await;
     let spent: Vec<f64> = processor_times().iter().zip(before).map(|(now, before)| now - before).collect();
     // user, nice, system, idle, iowait, irq, softirq, steal (proc_stat(5))
-    (spent[1] + spent[3]) / spent.iter().sum::<f64>().max(1.0)
+    spent[3] / spent.iter().sum::<f64>().max(1.0)
 }
 
 fn processor_times() -> Vec<f64> {
