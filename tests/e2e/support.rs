@@ -77,7 +77,7 @@ pub(crate) async fn story(name: &str, tell: impl AsyncFnOnce(&Story)) {
     in_namespace(name, tell).await;
 }
 
-/// This many stories run at the same time, however busy the processors are. `cargo verify` runs two such programs at once.
+/// This many stories run at the same time, however busy the processors are. `cargo release-check` runs two such programs at once.
 const ALWAYS: usize = 1;
 /// Another one begins when so much of the processors' time is free.
 const FREE: f64 = 0.2;
