@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::operator::Operator;
 use crate::support::{
-    cluster_tool, eventually, identities, kill_in_pod, kubectl, measured, quorate, story_alone,
+    check_target, cluster_tool, eventually, identities, kill_in_pod, kubectl, measured, quorate, story_alone,
 };
 
 /// After a restart of the apiserver the operator must see an edit within this time.
@@ -51,7 +51,7 @@ async fn a_restart_of_the_apiserver_changes_nothing() {
             "an edit after a restart of the apiserver: seen after {:.1} s",
             took.as_secs_f64()
         ));
-        assert!(took < SEEN_WITHIN, "an edit was seen after {took:?}");
+        check_target(took < SEEN_WITHIN, &format!("an edit was seen after {took:?}"));
     })
     .await;
 }
@@ -184,7 +184,12 @@ async fn the_status_is_outdated_while_no_operator_runs() {
         story.create(json!({})).await;
         story.healthy().await;
         let run = |verb: &str| quorate(&[verb, "ec/main", "-n", &story.namespace]);
-        eventually("health exits with 0", async || (run("health").0 == Some(0)).then_some(())).await;
+        let assert_healthy = || {
+            let (code, line, errors) = run("health");
+            assert_eq!(code, Some(0), "{line}{errors}");
+        };
+        assert_healthy();
+        let deleted = story.pod("main-1").await.unwrap().uid();
         let stopped = NoOperator::begin();
         let operators = ["-n", "quorate-system", "get", "pods", "-o", "name"];
         eventually("the operator has ended", async || kubectl(&operators).is_empty().then_some(())).await;
@@ -205,7 +210,12 @@ async fn the_status_is_outdated_while_no_operator_runs() {
         );
         assert_eq!(story.status().await.ready.as_deref(), Some("3/3"));
         drop(stopped);
-        eventually("health exits with 0 again", async || (run("health").0 == Some(0)).then_some(())).await;
+        // Until the operator has made a new Pod, the status may be the outdated one.
+        let is_new = async || story.pod("main-1").await.filter(|pod| pod.uid() != deleted);
+        eventually("main-1 has a new Pod", is_new).await;
+        story.pod_ready("main-1").await;
+        story.healthy().await;
+        assert_healthy();
     })
     .await;
 }

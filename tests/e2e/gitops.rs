@@ -74,9 +74,8 @@ async fn example(story: &Story, file: &Path) {
         let arguments = [&["apply", "-n", &story.namespace, "-f", &file], &as_argo[..]].concat();
         let after: Value = serde_json::from_str(&kubectl(&arguments)).unwrap();
         assert_eq!(own(&after), own(&before), "{name}");
-        // On a busy machine a member answers late now and then, and the status reports that.
-        let current = async || (kstatus(&live(story, name).await) == "Current").then_some(());
-        eventually(&format!("{name} is Current"), current).await;
+        let object = live(story, name).await;
+        assert_eq!(kstatus(&object), "Current", "{name}: {}", object["status"]);
     }
     // The replacement after this needs the cluster main.
     if name != "main" {

@@ -11,7 +11,7 @@ use quorate::api::EtcdCluster;
 use serde_json::json;
 
 use crate::faults::harm::{empty, exchange};
-use crate::support::{Story, copy, eventually, identities, kill_in_pod, shift, signal_in_pod, story};
+use crate::support::{Story, case, copy, eventually, identities, kill_in_pod, shift, signal_in_pod, story};
 
 /// Kills the container's processes, so that the kubelet restarts the container in the same Pod.
 async fn restart_container(story: &Story, member: &str) {
@@ -96,10 +96,9 @@ async fn a_second_process_on_a_volume_is_refused() {
     .await;
 }
 
+/// Swaps this directory of two members' volumes, and swaps it back.
 async fn swapped(story: &Story, part: &str) {
-    story.create(json!({"repair": {"mode": "Manual"}})).await;
     let before = identities(&story.healthy().await);
-    story.write("key-", 20).await;
     let (first, second) = (story.volume("main-0").await.join(part), story.volume("main-1").await.join(part));
     pause(story, true).await;
     story.delete_pod("main-0").await;
@@ -120,13 +119,15 @@ async fn swapped(story: &Story, part: &str) {
 }
 
 #[tokio::test]
-async fn swapped_volumes_of_two_members_are_refused() {
-    story("swapped", async |story| swapped(story, "").await).await;
-}
-
-#[tokio::test]
-async fn swapped_data_of_two_members_are_refused() {
-    story("swapped-data", async |story| swapped(story, "data/member").await).await;
+async fn swapped_volumes_and_swapped_data_of_two_members_are_refused() {
+    story("swapped", async |story| {
+        story.create(json!({"repair": {"mode": "Manual"}})).await;
+        story.healthy().await;
+        story.write("key-", 20).await;
+        case("swapped volumes", swapped(story, "")).await;
+        case("swapped data", swapped(story, "data/member")).await;
+    })
+    .await;
 }
 
 #[tokio::test]

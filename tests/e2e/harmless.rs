@@ -1,6 +1,6 @@
 //! Healthy clusters under ordinary workloads are compared every ten seconds, and see no dispute, kill, restart or election.
 //!
-//! The test clusters cannot delay packets, so tests/it/hashes has the member that is 10 ms away.
+//! The test clusters cannot delay packets, so tests/etcd/hashes has the member that is 10 ms away.
 
 #[path = "../../benches/shared/apiserver.rs"]
 mod apiserver;

@@ -1,49 +1,60 @@
-//! Members with damaged data are repaired under load; if the operator cannot know what is right, it refuses. Each test
+//! Members with damaged data are repaired under load; if the operator cannot know what is right, it refuses. Each fault
 //! is a cell of the fault matrix.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use quorate::api::cluster::MemberStatus;
 use serde_json::json;
 
-use crate::faults::cell::cell;
+use crate::faults::Fault;
+use crate::faults::cell::{cell, cell_in_member};
 use crate::faults::harm::change_value_unnoticed;
-use crate::faults::{FAULTS, Fault};
 use crate::operator::Operator;
-use crate::support::{Story, eventually, kubectl, measured, quorate, story};
+use crate::support::{Story, case, eventually, kubectl, measured, quorate, story};
 
-/// Runs the fault in one of three members.
-async fn heals(version: &str, fault: Fault) {
-    let number = FAULTS.iter().position(|known| *known == fault).unwrap();
-    story(&format!("heal{number}"), async |story| {
+/// Runs the faults one after the other in one cluster of three members. Each strikes the next member, so that the report of
+/// an earlier repair cannot pass for that of a later one.
+async fn heals(version: &str, faults: &[Fault]) {
+    story("heal", async |story| {
         let mut spec = json!({"version": version});
-        if fault == Fault::ValueChanged {
+        if faults.contains(&Fault::ValueChanged) {
             // A member that lags by more gets the leader's database, which leaves nothing to find. On a busy machine its two
             // restarts can outlast etcd's default of 5,000 entries.
             spec["extraArgs"] = json!({"snapshot-catchup-entries": "100000"});
         }
         story.create(spec).await;
-        let before = story.healthy().await.members;
-        let told = cell(story, fault, false).await;
-        // A member whose claim is deleted may still be healthy when its replacement begins.
-        if !matches!(fault, Fault::ClaimDeleted | Fault::PodAndClaimDeleted) {
-            let cause = if fault == Fault::ValueChanged { "DataDiffer" } else { "DataUnusable" };
-            repair_is_reported(story, &before, cause).await;
+        let mut counts = BTreeMap::new();
+        for (turn, &fault) in (1..).zip(faults) {
+            let name = format!("{fault:?} on {version}");
+            let heals = async {
+                let before = story.healthy().await.members;
+                let told = cell_in_member(story, fault, turn, false).await;
+                // A member whose claim is deleted may still be healthy when its replacement begins.
+                if !matches!(fault, Fault::ClaimDeleted | Fault::PodAndClaimDeleted) {
+                    let cause = if fault == Fault::ValueChanged { "DataDiffer" } else { "DataUnusable" };
+                    *counts.entry(cause).or_default() += 1;
+                    repair_is_reported(story, &before, cause, &counts).await;
+                }
+                let (seconds, verdict) =
+                    (told.took.as_secs_f64(), told.load.expect("it was under load").verdict);
+                measured(&format!("{name}: three voters again after {seconds:.1} s; {}", verdict.summary()));
+            };
+            case(&name, Box::pin(heals)).await;
         }
-        let verdict = told.load.expect("it was under load").verdict;
-        measured(&format!(
-            "{fault:?} on {version}: three voters again after {:.1} s; {}",
-            told.took.as_secs_f64(),
-            verdict.summary()
-        ));
     })
     .await;
 }
 
-/// The only repair is in the status, a Warning, the command line and the metrics.
-async fn repair_is_reported(story: &Story, before: &[MemberStatus], cause: &str) {
+/// The last repair is in the status, a Warning, the command line and the metrics. `counts` has all repairs so far, by cause.
+async fn repair_is_reported(
+    story: &Story,
+    before: &[MemberStatus],
+    cause: &str,
+    counts: &BTreeMap<&str, u32>,
+) {
     let repairs = story.status().await.repairs.unwrap();
-    assert_eq!(json!(repairs.counts), json!({cause: 1}));
+    assert_eq!(json!(repairs.counts), json!(counts));
     let failed =
         before.iter().find(|member| member.member_id.as_ref() == Some(&repairs.last.member_id)).unwrap();
     let expected = format!("{} on the node {} ({cause})", failed.name, failed.node.as_ref().unwrap());
@@ -55,54 +66,39 @@ async fn repair_is_reported(story: &Story, before: &[MemberStatus], cause: &str)
     assert!(printed.contains(&expected), "{printed}");
     let series =
         format!(r#"quorate_cluster_repairs_total{{namespace="{namespace}",name="main",cause="{cause}"}}"#);
+    let count = f64::from(counts[cause]);
     let counted =
-        async || (Operator::find(&story.client).await.metrics().get(&series) == Some(&1.0)).then_some(());
+        async || (Operator::find(&story.client).await.metrics().get(&series) == Some(&count)).then_some(());
     eventually("the metric has the repair", counted).await;
 }
 
+/// `cargo verify` has time for one fault only.
 #[tokio::test]
 async fn a_member_with_a_wiped_volume_is_replaced() {
-    heals("3.6", Fault::VolumeWiped).await;
+    heals("3.6", &[Fault::VolumeWiped]).await;
+}
+
+/// The deleted claims come last, because whether they count as repairs is not fixed.
+#[tokio::test]
+async fn members_with_old_or_damaged_data_or_a_deleted_claim_are_replaced() {
+    let faults = [
+        Fault::RolledBack,
+        Fault::WalDamaged,
+        Fault::DatabaseBegun,
+        Fault::ClaimDeleted,
+        Fault::PodAndClaimDeleted,
+    ];
+    heals("3.6", &faults).await;
 }
 
 #[tokio::test]
-async fn a_member_without_its_log_is_replaced() {
-    heals("3.7", Fault::WalGone).await;
+async fn members_with_a_changed_value_or_without_their_log_are_replaced() {
+    heals("3.7", &[Fault::ValueChanged, Fault::WalGone]).await;
 }
 
 #[tokio::test]
 async fn a_member_without_its_database_is_replaced() {
-    heals("3.5", Fault::DatabaseGone).await;
-}
-
-#[tokio::test]
-async fn a_member_with_rolled_back_data_is_replaced() {
-    heals("3.6", Fault::RolledBack).await;
-}
-
-#[tokio::test]
-async fn a_member_with_a_damaged_log_is_replaced() {
-    heals("3.6", Fault::WalDamaged).await;
-}
-
-#[tokio::test]
-async fn a_member_with_a_damaged_database_is_replaced() {
-    heals("3.6", Fault::DatabaseBegun).await;
-}
-
-#[tokio::test]
-async fn a_member_with_a_deleted_claim_is_replaced_while_it_still_runs() {
-    heals("3.6", Fault::ClaimDeleted).await;
-}
-
-#[tokio::test]
-async fn a_member_without_pod_and_claim_is_replaced() {
-    heals("3.6", Fault::PodAndClaimDeleted).await;
-}
-
-#[tokio::test]
-async fn a_member_with_a_changed_value_is_found_and_replaced() {
-    heals("3.7", Fault::ValueChanged).await;
+    heals("3.5", &[Fault::DatabaseGone]).await;
 }
 
 /// No member is restarted: the leader compares the members' hashes after a compaction and raises CORRUPT, which blocks

@@ -4,6 +4,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt};
+use quorate::api::condition::{READY, is_true};
 use serde_json::json;
 
 use crate::support::{eventually, kubectl, pod_is_ready, quorate, story};
@@ -41,15 +42,12 @@ async fn status_shows_the_members_and_ctl_reads_and_writes() {
         assert!(code == Some(2) && said.contains("main"), "{code:?} {said}");
         story.create(json!({})).await;
         story.healthy().await;
-        // `quorate status` asks the members again, and one of them may answer late once.
-        let shows = async |exit: i32, words: &str| {
-            let shown = async || {
-                let (code, said, _) = quorate(&["status", "-n", &story.namespace, "main"]);
-                (code == Some(exit) && said.contains(words)).then_some(said)
-            };
-            eventually(&format!("status says {words}"), shown).await
+        let shows = |exit: i32, words: &str| {
+            let (code, said, errors) = quorate(&["status", "-n", &story.namespace, "main"]);
+            assert!(code == Some(exit) && said.contains(words), "{code:?} {said}{errors}");
+            said
         };
-        assert!(shows(0, "3/3 voters healthy").await.contains("main-2"));
+        assert!(shows(0, "3/3 voters healthy").contains("main-2"));
         let put = quorate(&["ctl", "-n", &story.namespace, "main", "--", "put", "hello", "world"]);
         assert_eq!((put.0, put.1.trim()), (Some(0), "OK"), "{}", put.2);
         let get =
@@ -59,7 +57,13 @@ async fn status_shows_the_members_and_ctl_reads_and_writes() {
         story.condition("Paused", "PausedByUser").await;
         story.delete_pod("main-1").await;
         story.member_health("main-1", "MemberDown").await;
-        shows(1, "2/3").await;
+        // The others may have to elect a leader first.
+        let two_serve = async || {
+            let status = story.status().await;
+            (status.ready.as_deref() == Some("2/3") && is_true(&status.conditions, READY)).then_some(())
+        };
+        eventually("the other two members serve", two_serve).await;
+        shows(1, "2/3");
     })
     .await;
 }

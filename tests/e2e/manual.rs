@@ -9,9 +9,9 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::faults::harm::{Damage, damage};
-use crate::support::{Story, eventually, kubectl, story};
+use crate::support::{Story, kubectl, story};
 
-/// `tests/it/hosts.rs` runs the pages for hosts, `cargo verify` the demo, and `company`, `sites` and `namespace` their own. The others quote commands for particular situations.
+/// The tests `hosts::` run the pages for hosts, `cargo verify` the demo, and `company`, `sites` and `namespace` their own. The others quote commands for particular situations.
 const NOT_RUN: [&str; 10] = [
     "demo.md",
     "production.md",
@@ -38,20 +38,6 @@ const SKIPPED: [&str; 10] = [
     "sed ",
     "kubectl delete -f deploy/install.yaml",
 ];
-
-/// These exit with 1 while a member or an agent answers late, which happens on busy processors.
-const STATUS_COMMANDS: [&str; 3] =
-    ["kubectl quorate status ", "kubectl quorate health ", "kubectl quorate mirror status "];
-
-/// Repeats a command for half a minute while it exits with 1. Any other failure ends it at once.
-const UNTIL_HEALTHY: &str = r#"until_healthy() {
-    for attempt in $(seq 15); do
-        "$@" && return
-        [ $? = 1 ] || return 2
-        sleep 2
-    done
-    "$@"
-}"#;
 
 fn read(page: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap()
@@ -97,17 +83,6 @@ pub(crate) fn script(page: &str) -> String {
     commands.join("\n")
 }
 
-fn repeat_status_commands(script: &str) -> String {
-    let lines = script.lines().map(|line| {
-        if STATUS_COMMANDS.iter().any(|command| line.starts_with(command)) {
-            format!("until_healthy {line}")
-        } else {
-            line.to_owned()
-        }
-    });
-    format!("{UNTIL_HEALTHY}\n{}", lines.collect::<Vec<_>>().join("\n"))
-}
-
 /// Runs a script with the story's namespace as the current one, and with the plugin in the PATH.
 async fn shell(story: &Story, script: &str) {
     let directory = tempfile::tempdir().unwrap();
@@ -125,7 +100,6 @@ async fn shell(story: &Story, script: &str) {
     for name in ["kubectl-quorate", "kubectl_complete-quorate"] {
         symlink(env!("CARGO_BIN_EXE_quorate"), directory.path().join(name)).unwrap();
     }
-    let script = repeat_status_commands(script);
     let mut shell = Command::new("timeout");
     shell
         .args(["600", "sh", "-exc", &format!("exec 2>&1\n{script}")])
@@ -167,7 +141,12 @@ async fn guides(name: &str, pages: &[&str]) {
     story(name, async |story| {
         create(story).await;
         for page in pages {
-            shell(story, &script(page)).await;
+            let script = script(page);
+            // Such a page assumes a cluster at rest. After a step of its own, a page waits by itself.
+            if script.starts_with("kubectl quorate status ") {
+                story.healthy().await;
+            }
+            shell(story, &script).await;
         }
     })
     .await;
@@ -353,8 +332,7 @@ async fn output_for_scripts() {
             let (_, printed, errors) = crate::support::quorate(&words);
             serde_json::from_str(&printed).unwrap_or_else(|error| panic!("{line}: {error}\n{printed}{errors}"))
         };
-        let is_healthy = async || (json("health")["clusters"][0]["state"] == "HEALTHY").then_some(());
-        eventually("health says HEALTHY", is_healthy).await;
+        assert_eq!(json("health")["clusters"][0]["state"], "HEALTHY");
         assert_eq!(json("backups main")["timelines"][0]["backups"][0]["keys"], 3);
         let diff = json("diff main --prefix=");
         assert_eq!((&diff["keys"][0]["change"], &diff["counts"]["unchanged"]), (&json!("new"), &json!(3)));

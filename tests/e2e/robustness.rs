@@ -16,7 +16,7 @@ use tokio::process::Command;
 use tokio::time::sleep;
 
 use crate::faults::harm::{Damage, damage};
-use crate::support::{Story, eventually, measured, story};
+use crate::support::{Story, check_target, eventually, measured, story};
 use crate::witnesses::verified;
 
 /// The traffic runs for this time before and after the steps.
@@ -107,7 +107,8 @@ impl Recording {
             assert_eq!(verdict[check], "Success", "{verdict}");
         }
         assert!(verdict["writes"].as_u64().unwrap() > 200, "{verdict}");
-        assert!(verdict["longestPauseSeconds"].as_f64().unwrap() < 30.0, "{verdict}");
+        let pause = verdict["longestPauseSeconds"].as_f64().unwrap();
+        check_target(pause < 30.0, &format!("the clients paused for {pause:.1} s"));
         measured(&format!("etcd's validator: {verdict}"));
         assert_eq!(self.judge(&["-drop-event"]).await["watch"], "Failure");
     }

@@ -128,14 +128,16 @@ impl Sites {
         self.try_run(&command).inspect_err(|why| println!("{command}: {why}")).ok()
     }
 
-    /// Repeats a request that fails, as it may while a site starts. A missing object is an answer, and is empty.
-    async fn read(&self, site: usize, what: &str) -> String {
-        eventually("the apiserver answers", async || self.get(site, &format!("{what} --ignore-not-found")))
-            .await
+    /// Asks once, and gives a busy apiserver more time than [`Sites::get`] does. A missing object is an answer, and is empty.
+    fn read(&self, site: usize, what: &str) -> String {
+        self.run(&format!(
+            "kubectl --context {} --request-timeout 2m get {what} --ignore-not-found",
+            NAMES[site]
+        ))
     }
 
-    async fn published(&self, site: usize) -> String {
-        self.read(site, "configmap dc-active -o jsonpath='{.data.site}'").await
+    fn published(&self, site: usize) -> String {
+        self.read(site, "configmap dc-active -o jsonpath='{.data.site}'")
     }
 
     async fn until(
@@ -166,7 +168,7 @@ impl Sites {
                     && is_true(&status.conditions, SWITCHOVER_READY)
             };
             self.until(site, "is ready for a switchover", is_so).await;
-            assert_eq!(self.published(site).await, NAMES[active]);
+            assert_eq!(self.published(site), NAMES[active]);
         }
     }
 
@@ -244,8 +246,7 @@ impl Sites {
 
     async fn reach_step(&self, to: usize, step: &str) {
         self.sites.iter().for_each(|site| site.balancer.distance(FAR));
-        let agent =
-            self.read(to, "pods -l quorate.dev/mirror=dc -o jsonpath='{.items[0].status.podIP}'").await;
+        let agent = self.read(to, "pods -l quorate.dev/mirror=dc -o jsonpath='{.items[0].status.podIP}'");
         let before = probe(&agent).await.unwrap().switch;
         self.commit(to, "");
         self.sync(1 - to).await;
@@ -278,13 +279,13 @@ impl Sites {
         self.commit(remaining, &failover.map(|line| format!("  givesUp: {line}")).unwrap_or_default());
         self.sync(remaining).await;
         let begun = Instant::now();
-        while self.published(remaining).await != NAMES[remaining]
+        while self.published(remaining) != NAMES[remaining]
             || !tokio::time::timeout(WRITE, application.put("/app/after", "1", None))
                 .await
                 .is_ok_and(|put| put.is_ok())
         {
             assert!(
-                begun.elapsed() < Duration::from_mins(2),
+                begun.elapsed() < Duration::from_mins(5),
                 "{}",
                 self.get(remaining, "em dc -o yaml").unwrap_or_default()
             );

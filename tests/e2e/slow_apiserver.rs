@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use crate::faults::harm::{Damage, damage};
 use crate::operator::Operator;
-use crate::support::{Story, eventually, kubectl, measured, story_alone};
+use crate::support::{Story, check_target, eventually, kubectl, measured, story_alone};
 
 const DELAY: Duration = Duration::from_millis(500);
 const OTHER_CLUSTERS: usize = 20;
@@ -163,9 +163,10 @@ async fn a_repair_does_not_wait_for_the_edits_of_other_clusters() {
             beside_edits.shown.as_secs_f64(),
             beside_edits.back.as_secs_f64(),
         ));
-        assert!(alone.shown <= SHOWN_WITHIN, "shown after {:?} without edits", alone.shown);
-        assert!(beside_edits.shown <= SHOWN_WITHIN, "shown after {:?}", beside_edits.shown);
-        assert!(beside_edits.back <= alone.back * 2, "{:?} against {:?}", beside_edits.back, alone.back);
+        check_target(alone.shown <= SHOWN_WITHIN, &format!("shown after {:?} without edits", alone.shown));
+        check_target(beside_edits.shown <= SHOWN_WITHIN, &format!("shown after {:?}", beside_edits.shown));
+        let times = format!("back after {:?}, against {:?}", beside_edits.back, alone.back);
+        check_target(beside_edits.back <= alone.back * 2, &times);
 
         let are_observed = async || {
             let clusters = story.api::<EtcdCluster>().list(&ListParams::default()).await.unwrap().items;

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,7 @@ use quorate_history::check::{Verdict, check};
 use quorate_history::record;
 pub(crate) use quorate_support::size::full;
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, RwLock};
+use tokio::sync::RwLock;
 
 /// Longest wait for anything: far above what a loaded machine of two cores needs, also where its host withholds them for some
 /// minutes; long stories load it more.
@@ -55,6 +55,16 @@ pub(crate) fn measured(words: &str) {
     println!("measured: {words}");
 }
 
+/// Checks a target for speed. A target holds only on an idle machine, so only the long parts enforce it, which run one story at
+/// a time. Elsewhere a miss is printed.
+#[track_caller]
+pub(crate) fn check_target(is_met: bool, miss: &str) {
+    if !is_met {
+        assert!(!full(), "{miss}");
+        measured(&format!("a target is missed, perhaps on a busy machine: {miss}"));
+    }
+}
+
 /// Where a member listens for clients, if its Pod has an address.
 pub(crate) fn client_port(pod: &Pod) -> Option<String> {
     let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
@@ -73,60 +83,7 @@ static KUBERNETES: RwLock<()> = RwLock::const_new(());
 /// Runs a story in a fresh namespace with Pod Security `restricted`; on failure tells what was there.
 pub(crate) async fn story(name: &str, tell: impl AsyncFnOnce(&Story)) {
     let _shared = KUBERNETES.read().await;
-    let _turn = Turn::wait().await;
     in_namespace(name, tell).await;
-}
-
-/// This many stories run at the same time, however busy the processors are. `cargo release-check` runs two such programs at once.
-const ALWAYS: usize = 1;
-/// Another one begins when so much of the processors' time is free.
-const FREE: f64 = 0.2;
-/// The free time is measured over this time.
-const MEASURED: Duration = Duration::from_secs(4);
-
-static RUNNING: AtomicUsize = AtomicUsize::new(0);
-static NEXT: Mutex<()> = Mutex::const_new(());
-
-/// A running story. On busy processors every story takes longer, and so does the load that it puts on its clusters: eleven
-/// stories took 348 s four at a time, and 223 s two at a time. Those that wait for something leave room for others.
-struct Turn;
-
-impl Turn {
-    async fn wait() -> Self {
-        let _next = NEXT.lock().await;
-        while RUNNING.load(Ordering::Relaxed) >= ALWAYS && !has_room().await {}
-        RUNNING.fetch_add(1, Ordering::Relaxed);
-        Self
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        RUNNING.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// Only one of the programs measures at a time. Otherwise each would give the same free time to a story of its own.
-async fn has_room() -> bool {
-    let program = fs::File::open("/proc/self/exe").unwrap();
-    tokio::time::sleep(ASK_AGAIN).await;
-    program.try_lock().is_ok() && free().await >= FREE
-}
-
-/// The part of the processors' time that nothing used. The simulator's time is not free, although its priority is low: a
-/// priority counts only within one control group, and Pods have their own.
-async fn free() -> f64 {
-    let before = processor_times();
-    tokio::time::sleep(MEASURED).await;
-    let spent: Vec<f64> = processor_times().iter().zip(before).map(|(now, before)| now - before).collect();
-    // user, nice, system, idle, iowait, irq, softirq, steal (proc_stat(5))
-    spent[3] / spent.iter().sum::<f64>().max(1.0)
-}
-
-fn processor_times() -> Vec<f64> {
-    let all = fs::read_to_string("/proc/stat").unwrap();
-    let first = all.lines().next().unwrap();
-    first.split_whitespace().skip(1).take(8).map(|time| time.parse().unwrap()).collect()
 }
 
 /// For a story on a thread of its own.
@@ -161,6 +118,16 @@ pub(crate) async fn in_namespace(name: &str, tell: impl AsyncFnOnce(&Story)) {
     }
     namespaces.delete(&namespace, &DeleteParams::default()).await.unwrap();
     if let Err(panic) = outcome {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+/// Runs one of several cases that share a story's cluster. A failure names the case.
+pub(crate) async fn case(name: &str, check: impl Future<Output = ()>) {
+    if let Err(panic) = AssertUnwindSafe(check).catch_unwind().await {
+        at_once(&format!("the case that has failed: {name}\n"));
+        // The report repeats these lines.
+        measured(&format!("the case that has failed: {name}"));
         std::panic::resume_unwind(panic);
     }
 }

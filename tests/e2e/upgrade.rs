@@ -288,12 +288,8 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     let alerts = || operator.metrics().keys().any(|series| series.contains(r#"affects_users="true""#));
     assert!(read().await.iter().any(|key| key.starts_with("/other/")), "the previous default has no hole");
     assert!(alerts());
-    // `quorate status` exits with 1 if a member answers late.
-    let healthy_status = async || {
-        let (succeeded, printed) = try_shell(story, "quorate status main").await;
-        succeeded.then_some(printed)
-    };
-    let status = eventually("status exits with 0", healthy_status).await;
+    shell(story, "kubectl wait ec/main --for=condition=AllMembersHealthy --timeout=5m").await;
+    let status = shell(story, "quorate status main").await;
     let (_, doctor) = try_shell(story, "quorate doctor main --interval=1s").await;
     for screen in [&status, &doctor] {
         assert!(screen.contains("EtcdUsers can read each other's keys"), "{screen}");
@@ -303,6 +299,6 @@ async fn advised_edit_closes_the_hole(story: &Story, fields: &users::Fields) {
     shell(story, "kubectl wait ec/main --for=condition=UpToDate --timeout=8m").await;
     story.healthy().await;
     assert_eq!(read().await, ["/app/000000"]);
-    let status = eventually("status exits with 0 again", healthy_status).await;
+    let status = shell(story, "quorate status main").await;
     assert!(!status.contains("Defect") && !alerts());
 }

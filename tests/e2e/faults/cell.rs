@@ -95,7 +95,12 @@ enum Undo {
 
 /// Runs the fault in a story's cluster, under load. The cluster is healthy before, and afterwards if that is possible.
 pub(crate) async fn cell(story: &Story, fault: Fault, operators_die: bool) -> Told {
-    let scene = scene(story, fault, 1, operators_die).await;
+    cell_in_member(story, fault, 1, operators_die).await
+}
+
+/// The same in the member with this number.
+pub(crate) async fn cell_in_member(story: &Story, fault: Fault, turn: usize, operators_die: bool) -> Told {
+    let scene = scene(story, fault, turn, operators_die).await;
     if fault.ends_clients() {
         return Told { took: scene.play().await, load: None };
     }

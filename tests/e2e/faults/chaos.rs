@@ -1,4 +1,4 @@
-//! Random faults for some minutes, while one history is recorded: `cargo chaos`. `cargo verify` runs a short form.
+//! Random faults for some minutes, while one history is recorded: `cargo chaos`. The release check runs a short form.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
@@ -51,14 +51,14 @@ struct Run {
 fn faults_by_lot() {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let minutes = number("QUORATE_CHAOS_MINUTES");
-    // `cargo verify` always uses the same seed; other seeds are for longer searches.
+    // The release check always uses the same seed; other seeds are for longer searches.
     let lot = || if minutes.is_some() { rand::random::<u32>().into() } else { 1 };
     let seed = number("QUORATE_CHAOS_SEED").unwrap_or_else(lot);
     let run = &Run {
         begun: Instant::now(),
         seed,
         minutes: minutes.unwrap_or(1),
-        // In `cargo verify` other stories run at the same time.
+        // In the release check other stories run at the same time.
         nodes: minutes.is_some(),
         kubernetes: RwLock::new(()),
         done: Mutex::default(),
@@ -69,7 +69,7 @@ fn faults_by_lot() {
     };
     println!("seed {seed}, {} minutes", run.minutes);
     thread::scope(|scope| {
-        // `cargo verify` has other stories for clusters of three members.
+        // The release check has other stories for clusters of three members.
         let chosen = if minutes.is_some() { &CLUSTERS[..] } else { &CLUSTERS[1..] };
         let clusters = chosen.iter().map(|cluster| scope.spawn(|| run.on_a_thread(run.disturb(*cluster))));
         let clusters: Vec<_> = clusters.collect();

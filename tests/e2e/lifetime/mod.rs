@@ -22,8 +22,8 @@ use crate::support::{full, measured, runtime, story};
 
 /// Steps in a random sequence.
 const LENGTH: usize = 12;
-/// Sequences that run at the same time while the processors have room, since they mostly wait.
-const TOGETHER: usize = 4;
+/// Sequences that run at the same time, since they mostly wait.
+const TOGETHER: usize = 3;
 
 /// Sequences that have shown a fault.
 const SECOND_RESTORE: &str =
@@ -104,11 +104,10 @@ async fn a_ready_schedule_can_be_restored_whatever_happens_to_its_store() {
     run("3.6 undo:1 move-store:1 encrypt:1 lose-secret:1 hibernate:1 correct-schedule:1 restore-latest:1 undo:2").await;
 }
 
-#[tokio::test]
-async fn every_step_is_right_after_others() {
-    for sequence in KEPT {
-        run(sequence).await;
-    }
+#[test]
+fn every_step_is_right_after_others() {
+    let failed = failing(KEPT.map(str::to_owned).to_vec());
+    assert!(failed.is_empty(), "these sequences fail: {failed:#?}");
 }
 
 #[test]
