@@ -1,4 +1,4 @@
-# Every change: the lints, `cargo test` (only compiled on macOS), and `cargo verify`.
+# Every change: the lints, `cargo test` (only compiled on macOS), and `cargo verify`, which repeats none of those tests.
 name: check
 on:
   push:

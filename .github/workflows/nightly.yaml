@@ -26,6 +26,7 @@ jobs:
           - company
           - clients
           - dashboards
+          - timings
           - diagnosis
           - kind
           - installation
@@ -64,6 +65,6 @@ jobs:
           # One part saves the programs for all. This one builds those that most of them need.
           save: ${{ matrix.part == 'thorough-stories' }}
       - run: cargo verify --full --part ${{ matrix.part }}
-      - name: Show the part's row of docs/contributing/long-tests.md
+      - name: Show the part's result
         if: ${{ !cancelled() }}
-        run: grep -e '^| part |' -e '^|---' -e '^| ${{ matrix.part }} |' docs/contributing/long-tests.md >> "$GITHUB_STEP_SUMMARY"
+        run: cat ~/.cache/quorate/long-tests.txt >> "$GITHUB_STEP_SUMMARY"

@@ -25,7 +25,7 @@ pub(crate) fn run(minutes: u64) -> Result<()> {
     let mut steps = Vec::new();
     for (target, filter) in SEARCHES {
         let mut command = workspace::test(Some(target))?;
-        command.args(["--include-ignored", "--show-output"]);
+        command.arg("--show-output");
         command.args(workspace::list(target)?.only(&[filter])?.arguments()?);
         command.env("QUORATE_EXPLORE_MINUTES", minutes.to_string()).env("QUORATE_THOROUGH", "1");
         steps.push((filter, command));

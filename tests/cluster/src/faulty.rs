@@ -1,11 +1,13 @@
 //! `cargo faults` and `cargo chaos`: faults on a separate cluster. `tests/e2e/faults` contains the faults and the
 //! expected results. `cargo verify --full` runs a short form of the same stories.
 
+use std::fs::File;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 
+use crate::programs::cache;
 use crate::session::Job;
 use crate::stories::Plan;
 use crate::tally::Tally;
@@ -19,10 +21,10 @@ const BESIDES: Duration = Duration::from_mins(15);
 /// Options of `cargo faults`.
 #[derive(clap::Args)]
 pub(crate) struct Matrix {
-    /// Only cells whose "COLUMN: FAULT", as in tests/e2e/faults/results.tsv, contains this.
+    /// Only cells whose "COLUMN: FAULT", as in the results, contains this.
     #[arg(long, default_value = "")]
     only: String,
-    /// Also run the cells that tests/e2e/faults/results.tsv contains already.
+    /// Also run the cells that have passed in an earlier run.
     #[arg(long)]
     again: bool,
     /// Measure the baselines instead. The directory has install.yaml and image.tar of the release that is compared.
@@ -49,8 +51,10 @@ pub(crate) struct Chaos {
 
 /// Runs every fault on every kind of cluster.
 pub(crate) fn matrix(options: &Matrix) -> Result<()> {
+    let results = cache()?.join("faults.tsv");
     let variables = [
         ("QUORATE_FAULTS", options.only.clone()),
+        ("QUORATE_FAULTS_RESULTS", results.display().to_string()),
         ("QUORATE_FAULTS_AGAIN", u8::from(options.again).to_string()),
     ];
     let mut plan = plan("faults", "faults::matrix::the_fault_matrix", options.keep, LONGEST, &variables)?;
@@ -61,7 +65,12 @@ pub(crate) fn matrix(options: &Matrix) -> Result<()> {
         plan.images = vec![file("image.tar")?];
         plan.variables.push(("QUORATE_BASELINE".to_owned(), file("install.yaml")?.display().to_string()));
     }
-    run(plan)
+    // Created here, so that it is the user's.
+    let created = File::options().create(true).append(true).open(&results);
+    created.with_context(|| format!("cannot write {}", results.display()))?;
+    let outcome = run(plan);
+    println!("the results are in {}", results.display());
+    outcome
 }
 
 /// Runs random faults.

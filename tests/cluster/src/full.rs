@@ -1,10 +1,10 @@
 //! `cargo verify --full`: runs the [`PARTS`], which take hours.
 //!
 //! A part that has passed is recorded in the cache with a hash of the checkout's content and does not run again for the
-//! same content, so an interrupted run continues where it stopped. The result of each part is written to `docs/contributing/long-tests.md`
-//! at once.
+//! same content, so an interrupted run continues where it stopped. The result of each part is appended to [`RESULTS`] at once.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -20,9 +20,8 @@ use crate::programs::{cache, checkout, hex, short};
 use crate::tally::Tally;
 use crate::{preflight, setup};
 
-const DOCUMENT: &str = "docs/contributing/long-tests.md";
-/// The page that `cargo faults` writes.
-pub(crate) const MATRIX: [&str; 2] = ["docs/contributing/fault-matrix.md", "tests/e2e/faults/results.tsv"];
+/// The file in the cache that has a line for each run of a part.
+const RESULTS: &str = "long-tests.txt";
 
 #[derive(Serialize, Deserialize)]
 struct Outcome {
@@ -62,7 +61,7 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
             println!("the long parts wait until the release check passes");
             break;
         }
-        println!("== {name}");
+        println!("== {name}: {}", part.shows);
         let (mut tally, begun) = (Tally::new(), Instant::now());
         let file = memory.join(format!("{name}.checkpoint"));
         if parts.len() == 1 || !file.exists() {
@@ -97,7 +96,8 @@ pub(crate) fn run(name: Option<&str>, keep: bool) -> Result<()> {
             fs::remove_file(memory.join(name))?;
         }
     }
-    println!("\n{:.0} minutes; the results are in {DOCUMENT}", begun.elapsed().as_secs_f64() / 60.0);
+    let minutes = begun.elapsed().as_secs_f64() / 60.0;
+    println!("\n{minutes:.0} minutes; the results are in {}", cache()?.join(RESULTS).display());
     whole.report()
 }
 
@@ -110,13 +110,12 @@ impl Outcome {
     }
 }
 
-/// A hash of the current content of all files that git does not ignore, except for the documents that long runs write.
+/// A hash of the current content of all files that git does not ignore.
 fn content() -> Result<String> {
     let checkout = checkout()?;
     let mut list = command(&["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
     let list = finish(list.current_dir(&checkout)).context("the long form needs a git checkout")?;
-    let mut files: Vec<&str> =
-        list.split('\0').filter(|file| !["", DOCUMENT].contains(file) && !MATRIX.contains(file)).collect();
+    let mut files: Vec<&str> = list.split('\0').filter(|file| !file.is_empty()).collect();
     files.sort_unstable();
     files.dedup();
     let mut hash = Sha256::new();
@@ -132,64 +131,22 @@ fn remembered(memory: &Path) -> Option<Outcome> {
     serde_json::from_str(&fs::read_to_string(memory).ok()?).ok()
 }
 
-/// Writes a part's result into the document and keeps the others.
+/// Appends a part's result to [`RESULTS`].
 fn record(name: &str, Outcome { passed, failed, seconds, failed_before }: &Outcome) -> Result<()> {
-    let path = checkout()?.join(DOCUMENT);
-    let before = fs::read_to_string(&path).unwrap_or_default();
-    let (date, emphasis) = (process::run(&["date", "--utc", "+%F"])?, if *failed == 0 { "" } else { "**" });
-    let mut result = format!("{emphasis}{passed} passed, {failed} failed{emphasis}");
+    let (date, minutes) = (process::run(&["date", "--utc", "+%F"])?, seconds.div_ceil(60));
+    let mut line = format!("{} {name}: {passed} passed, {failed} failed, {minutes} min", date.trim());
     if !failed_before.is_empty() {
-        result += &format!(", **after {} failed in earlier attempts**", failed_before.len());
+        line += &format!(", after {} failed in earlier attempts", failed_before.len());
     }
-    write(&path, &document(&before, name, &format!("{} | {result} | {}", date.trim(), seconds.div_ceil(60))))
+    let path = cache()?.join(RESULTS);
+    let file = File::options().create(true).append(true).open(&path);
+    file.and_then(|mut file| writeln!(file, "{line}"))
+        .with_context(|| format!("cannot write {}", path.display()))
 }
-
-/// `result` has the last three cells of the part `name`.
-fn document(before: &str, name: &str, result: &str) -> String {
-    let row = |part: &Part| {
-        let begin = format!("| {} | ", part.name);
-        let old =
-            before.lines().find_map(|line| line.strip_prefix(&begin)?.strip_suffix(" |")?.split_once(" | "));
-        let result = if part.name == name { result } else { old.map_or(NO_RESULT, |(_, result)| result) };
-        format!("{begin}{} | {result} |\n", part.shows)
-    };
-    HEAD.to_owned() + &PARTS.iter().map(row).collect::<String>()
-}
-
-const NO_RESULT: &str = "- | none recorded | -";
-const HEAD: &str = "\
-# Results of the long tests
-
-The last run of each part, on two cores. `cargo verify --full --part NAME` rewrites its row, and prints what it has measured.
-
-| part | what it shows | date | result | minutes |
-|---|---|---|---|---|
-";
 
 fn write(path: &Path, text: &str) -> Result<()> {
     let draft: PathBuf = path.with_extension("draft");
     fs::write(&draft, text).with_context(|| format!("cannot write {}", draft.display()))?;
     fs::rename(&draft, path)?;
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_new_result_replaces_the_old_one_and_keeps_the_others() {
-        let first = document(&document("", "kind", "a | b | 1"), "buckets", "c | d | 2");
-        let second = document(&first, "kind", "e | f | 3");
-        let end =
-            |name: &str, end: &str| second.lines().any(|row| row.starts_with(name) && row.ends_with(end));
-        assert!(end("| kind |", " | e | f | 3 |") && end("| buckets |", " | c | d | 2 |"), "{second}");
-        assert_eq!(second.matches(NO_RESULT).count(), PARTS.len() - 2);
-    }
-
-    #[test]
-    fn the_document_has_every_part() {
-        let page = fs::read_to_string(checkout().unwrap().join(DOCUMENT)).unwrap();
-        assert_eq!(page, document(&page, "", ""), "left: {DOCUMENT}, right: what it should be");
-    }
 }

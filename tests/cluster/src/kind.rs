@@ -290,7 +290,7 @@ pub(crate) struct Stories {
 
 impl Stories {
     pub(crate) fn build(image: &NodeImage) -> Result<Self> {
-        let (demo, program) = (OnKind::build(Some(&image.name))?, workspace::stories()?);
+        let (demo, program) = (OnKind::build(Some(&image.name), workspace::TEST)?, workspace::stories()?);
         let arguments = Selection::list(&program)?.only(&STORIES)?.arguments()?;
         Ok(Self { demo, program, arguments, programs: image.programs.clone() })
     }
@@ -306,7 +306,7 @@ impl Stories {
         let link = ["docker", "network", "inspect", "--format=br-{{slice .Id 0 12}}", "kind"];
         run(&["ip", "route", "replace", PODS, "dev", run(&link)?.trim()])?;
         let mut stories = stories::command(&self.program)?;
-        stories.arg("--test-threads=3").args(&self.arguments);
+        stories.arg(format!("--test-threads={}", stories::AT_ONCE)).args(&self.arguments);
         let path = format!("{}:{}", path(&self.programs), self.programs.join("etcd-3.6").display());
         let status = self.demo.place.tell(&mut stories).env("PATH", path).status();
         run(&["ip", "route", "del", PODS])?;

@@ -112,7 +112,7 @@ enum Command {
     Status,
     /// Install what the machine lacks, or say what to install.
     Setup,
-    /// Provide the programs that ignored tests need, and print their directory. Needs no root.
+    /// Provide the programs that tests need, such as etcd and Helm, and print their directory. Needs no root.
     Programs,
     /// Build etcd's own benchmark, and print its path.
     Benchmark,
@@ -207,7 +207,7 @@ enum Command {
     KindImage,
     /// Build that image, and run the demo and the main stories on a kind cluster with it.
     KindStories,
-    /// Run every fault on every kind of cluster, and write the results to docs/contributing/fault-matrix.md.
+    /// Run every fault on every kind of cluster, and write the results to faults.tsv in the cache.
     Faults(faulty::Matrix),
     /// Cause random faults in clusters under load.
     Chaos(faulty::Chaos),
@@ -316,7 +316,7 @@ fn load(name: String, kind: Option<String>, stories: bool, release: bool) -> Res
         if stories {
             workspace::stories()?;
         }
-        images::quorate(&workspace::build_with(if release { workspace::RELEASE } else { workspace::DEV })?)
+        images::quorate(&workspace::build_with(if release { workspace::RELEASE } else { workspace::TEST })?)
     };
     if let Some(kind) = kind {
         let etcds = images::etcds(&programs::ensure(None, Extent::Members)?)?;

@@ -33,7 +33,7 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "thorough-stories",
-        shows: "all stories but those of installation, upgrade and sites, on Kubernetes 1.34 with IPv6 and on 1.37; the \
+        shows: "all stories but the two longest and those of installation, upgrade and sites, on Kubernetes 1.34 with IPv6 and on 1.37; the \
                 operator uses each of its permissions; the demo",
         run: Run::ThoroughStories,
         variables: &[],
@@ -49,7 +49,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "upgrade",
         shows: "the previous release runs a cluster with a user, a mirror and backups; an upgrade, a rollback and older CRDs restart no member and lose no write or field",
-        run: Run::Stories(UPGRADE),
+        run: Run::Stories(&[UPGRADE]),
         variables: &[],
         minutes: 30,
     },
@@ -57,7 +57,7 @@ pub(crate) const PARTS: &[Part] = &[
         name: "sites",
         shows: "a mirror pair in two Kubernetes clusters: either is switched off while copying and in each step of a switchover, one \
                 commit recovers, and the returned site lists what was missing",
-        run: Run::Stories(SITES),
+        run: Run::Stories(&[SITES]),
         variables: &[],
         minutes: 60,
     },
@@ -78,35 +78,47 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "addons",
         shows: "Flux's controllers create, upgrade, restore and prune a cluster from commits, and bring back a lost namespace; Argo CD syncs, heals and prunes without a lasting diff; cert-manager's renew certificates",
-        run: Run::Stories(ADDONS),
+        run: Run::Stories(&[ADDONS]),
         variables: &[],
-        minutes: 60,
+        minutes: 90,
     },
     Part {
         name: "company",
         shows: "under a policy that demands labels, an application's chart installs, backs up, restores, mirrors and upgrades its cluster; images in other layouts run and restore; nearly full volumes grow",
-        run: Run::Stories(COMPANY),
+        run: Run::Stories(&[COMPANY]),
         variables: &[],
         minutes: 40,
     },
     Part {
         name: "clients",
         shows: "two kube-apiservers, Patroni, and the examples in Go and Python work with the Secret of an EtcdUser; a tenant that outgrows its budget disturbs no other; an apiserver leaves a member whose disk stalls",
-        run: Run::Stories(CLIENTS),
+        run: Run::Stories(&[CLIENTS]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "dashboards",
         shows: "every query of the dashboards for a cluster and the fleet returns data from a real Prometheus",
-        run: Run::Stories(DASHBOARDS),
+        run: Run::Stories(&[DASHBOARDS]),
+        variables: &[],
+        minutes: 30,
+    },
+    Part {
+        name: "timings",
+        shows: "on an idle machine: an edit after a restart of the apiserver is seen within 30 s; behind a slow apiserver a wiped member \
+                shows within 15 s, and edits of other clusters at most double its repair; `doctor` finds nothing slow",
+        run: Run::Stories(&[
+            "alone::a_restart_of_the_apiserver",
+            "diagnosis::a_healthy_cluster",
+            "slow_apiserver::",
+        ]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "diagnosis",
         shows: "`du`, `top` and `history` agree with the etcd of a kube-apiserver with 200,000 objects",
-        run: Run::Tests("it", &["diagnosis::kubernetes::"]),
+        run: Run::Tests("etcd", &["diagnosis::kubernetes::"]),
         variables: &[],
         minutes: 30,
     },
@@ -128,77 +140,77 @@ pub(crate) const PARTS: &[Part] = &[
     Part {
         name: "quiet-clusters",
         shows: "10 clusters for 5 minutes: no write to the apiserver but the lease; the operator below 64 MiB",
-        run: Run::OptimisedStories("quiet::"),
+        run: Run::OptimisedStories(&["quiet::"]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "many-at-once",
         shows: "20 clusters applied at once are Ready; one bad object never stops the others",
-        run: Run::Stories("many::"),
+        run: Run::Stories(&["many::"]),
         variables: &[],
         minutes: 45,
     },
     Part {
         name: "every-revision",
         shows: "1,000 random revisions of each etcd come back from a backup and the changes, with etcd's own hash",
-        run: Run::Tests("it", &["moments::every_revision"]),
+        run: Run::Tests("etcd", &["moments::every_revision"]),
         variables: &[],
         minutes: 60,
     },
     Part {
         name: "roll-outs",
         shows: "3.5→3.7→3.5 under load, with a drain and operators killed every 2 s; a full database under load",
-        run: Run::Stories("rollout::"),
+        run: Run::Stories(&["rollout::"]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "undo",
         shows: "100,000 keys of a kube-apiserver are deleted beside other writes, in one request and key by key; one command restores their last values, from etcd's history and from the store",
-        run: Run::Tests("it", &["undo::keys_of_a_kube_apiserver"]),
+        run: Run::Tests("etcd", &["undo::keys_of_a_kube_apiserver"]),
         variables: &[],
         minutes: 45,
     },
     Part {
         name: "large-adoption",
         shows: "a running etcd of 1 GiB is adopted under load, backed up and restored",
-        run: Run::Stories("handover::a_large_etcd"),
+        run: Run::Stories(&["handover::a_large_etcd"]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "robustness",
         shows: "etcd's own validator accepts what clients see of scaling, a replacement, repairs, a restart and an upgrade, and rejects a lost event and a restore",
-        run: Run::Stories(ROBUSTNESS),
+        run: Run::Stories(&[ROBUSTNESS]),
         variables: &[],
         minutes: 45,
     },
     Part {
         name: "harmless",
         shows: "healthy clusters under ordinary workloads are compared 30 times, without a dispute, kill, restart or election",
-        run: Run::Stories("harmless::"),
+        run: Run::Stories(&["harmless::"]),
         variables: &[],
         minutes: 60,
     },
     Part {
         name: "key-layouts",
         shows: "500,000 keys with IDs in the middle, or of random bytes, need at most twice the requests of sequential keys",
-        run: Run::Tests("it", &["hashes::cost::no_layout"]),
+        run: Run::Tests("etcd", &["hashes::cost::no_layout"]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "witnesses",
         shows: "a value changes in one member of 1 GiB, and members are replaced, drained, scaled or wiped while the operator is killed",
-        run: Run::Stories("witnesses::no_change"),
+        run: Run::Stories(&["witnesses::no_change"]),
         variables: &[],
         minutes: 90,
     },
     Part {
         name: "lost-quorum",
         shows: "3 of 5 members are lost for good under load, and the cluster goes on from the data of the others",
-        run: Run::Stories("lost_quorum::"),
+        run: Run::Stories(&["lost_quorum::"]),
         variables: &[],
         minutes: 30,
     },
@@ -206,28 +218,28 @@ pub(crate) const PARTS: &[Part] = &[
         name: "buckets",
         shows: "backup, drill, new cluster, in place and one prefix, with the source's HashKV: s3:// on 3.5 and gs:// on 3.7 \
                 against s3s-fs, az:// on 3.6 against Azurite",
-        run: Run::Stories(BUCKETS),
+        run: Run::Stories(&[BUCKETS]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "scaling",
         shows: "1→3→5→3→1 and 3→7→3 under a writer, operators killed after 1 to 5 s again and again: every acknowledged key is there",
-        run: Run::Stories("scaling::"),
+        run: Run::Stories(&["scaling::"]),
         variables: &[],
         minutes: 30,
     },
     Part {
         name: "certificates",
         shows: "certificates that live for minutes are renewed, and CAs replaced, under load",
-        run: Run::Stories("certificates::"),
+        run: Run::Stories(&["certificates::"]),
         variables: &[],
         minutes: 60,
     },
     Part {
         name: "fuzz-backups",
         shows: "an hour of random damage to databases and to files with changes, in 512 MiB",
-        run: Run::Tests("it", &["fuzz::"]),
+        run: Run::Tests("etcd", &["fuzz::"]),
         variables: &[("QUORATE_FUZZ_MINUTES", "60")],
         minutes: 150,
     },
@@ -240,8 +252,8 @@ pub(crate) const PARTS: &[Part] = &[
     },
     Part {
         name: "lifetime",
-        shows: "30 new sequences of 12 steps, with restores, schedules, keys, auth and versions, on etcd 3.5, 3.6 and 3.7",
-        run: Run::Stories("lifetime::no_sequence"),
+        shows: "7 sequences that have shown a fault and 30 new ones of 12 steps, with restores, schedules, keys, auth and versions, on etcd 3.5, 3.6 and 3.7",
+        run: Run::Stories(&["lifetime::every_step", "lifetime::no_sequence"]),
         variables: &[],
         minutes: 300,
     },
@@ -271,7 +283,7 @@ pub(crate) const PARTS: &[Part] = &[
         shows: "a mirror between real etcds, killed 1,000 times, silent for an hour, behind a slow target for ten minutes, \
                 with a million keys: nothing is lost, repeated or written without need",
         run: Run::Tests(
-            "it",
+            "etcd",
             &["mirror::kills::", "mirror::links::connections_on_which_nothing_is_said", "mirror::scans::"],
         ),
         variables: &[],
@@ -281,7 +293,7 @@ pub(crate) const PARTS: &[Part] = &[
         name: "mirror-locks",
         shows: "ten clients of etcd's Go package contend for a lock and an election through 20 switchovers with each lease policy, \
                 while agents are killed: never two holders; how long writers pause with 10,000 leases",
-        run: Run::Tests("it", &["mirror::locks::"]),
+        run: Run::Tests("etcd", &["mirror::locks::"]),
         variables: &[],
         minutes: 60,
     },
@@ -289,7 +301,7 @@ pub(crate) const PARTS: &[Part] = &[
 
 pub(crate) struct Part {
     pub(crate) name: &'static str,
-    /// The text in the table.
+    /// The text in docs/contributing/long-tests.md.
     pub(crate) shows: &'static str,
     run: Run,
     /// Variables of a long part, besides QUORATE_FULL=1.
@@ -303,10 +315,10 @@ enum Run {
     ThoroughStories,
     /// The stories of `cargo verify`, on another Kubernetes.
     MainStories(Kubernetes),
-    /// The stories of this filter, one at a time, on a separate cluster.
-    Stories(&'static str),
+    /// The stories of these filters, one at a time, on a separate cluster.
+    Stories(&'static [&'static str]),
     /// The same with the image of a release. Without optimisation, most of the operator's resident memory is its own machine code.
-    OptimisedStories(&'static str),
+    OptimisedStories(&'static [&'static str]),
     /// The same as `cargo cluster kind-image` and `kind-stories`.
     Kind,
     /// The stories of installations, with that image.
@@ -316,10 +328,9 @@ enum Run {
     Tests(&'static str, &'static [&'static str]),
 }
 
-/// The parts that `--part` names. Names of earlier releases work, too: they had spaces, and handovers had a part of their own.
+/// The parts that `--part` names.
 pub(crate) fn named(name: &str) -> Result<Vec<&'static Part>> {
-    let wanted = name.replace(' ', "-").replace("thorough-handovers", "thorough-stories");
-    let is_named = |part: &&Part| part.name == wanted || (wanted == THOROUGH && part.is_thorough());
+    let is_named = |part: &&Part| part.name == name || (name == THOROUGH && part.is_thorough());
     let parts: Vec<_> = PARTS.iter().filter(is_named).collect();
     if parts.is_empty() {
         let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
@@ -336,7 +347,7 @@ impl Part {
             Run::ThoroughTests
                 | Run::ThoroughStories
                 | Run::Installation(Optimisation::None)
-                | Run::Stories(SITES | UPGRADE)
+                | Run::Stories(&[SITES | UPGRADE])
         )
     }
 
@@ -369,12 +380,12 @@ impl Part {
                     vec![Stage::new(self.name, cluster, Selection::list(&plan.program)?.only(&filters)?)?];
                 stories(Plan { stages, ..plan })
             }
-            Run::Stories(filter) | Run::OptimisedStories(filter) => {
-                let mut plan = Plan::one_at_a_time("full", &[filter], keep, deadline)?;
+            Run::Stories(filters) | Run::OptimisedStories(filters) => {
+                let mut plan = Plan::one_at_a_time("full", filters, keep, deadline)?;
                 if matches!(self.run, Run::OptimisedStories(_)) {
                     plan.images = vec![images::quorate(&workspace::build_with(workspace::RELEASE)?)?];
                 }
-                integrations::provide(&[filter], &mut plan)?;
+                integrations::provide(filters, &mut plan)?;
                 plan.variables.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
                 stories(plan)
             }
@@ -402,7 +413,7 @@ impl Part {
                 let guard = workspace::build()?.guard;
                 let names = workspace::list(target)?.only(filters)?;
                 let mut command = workspace::test(Some(target))?;
-                command.args(["--include-ignored", "--show-output"]).args(names.arguments()?);
+                command.arg("--show-output").args(names.arguments()?);
                 command.env("QUORATE_BIN", programs::for_tests()?);
                 command.env("QUORATE_GUARD", guard).envs(variables);
                 return tally.step(self.name, deadline, stop, &mut command);
@@ -417,6 +428,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{PARTS, THOROUGH, named};
+    use crate::programs::checkout;
 
     #[test]
     fn every_part_has_a_unique_name() {
@@ -428,13 +440,22 @@ mod tests {
     #[test]
     fn a_name_selects_a_part_or_the_group() {
         let names = |name| named(name).unwrap().iter().map(|part| part.name).collect::<Vec<_>>();
-        assert_eq!(names("many at once"), ["many-at-once"]);
+        assert_eq!(names("many-at-once"), ["many-at-once"]);
         assert_eq!(
             names("thorough"),
             ["thorough-tests", "thorough-stories", "thorough-installation", "upgrade", "sites"]
         );
-        assert_eq!(names("thorough-handovers"), ["thorough-stories"]);
         assert!(named("many").is_err());
+    }
+
+    #[test]
+    fn the_manual_lists_every_part() {
+        let page =
+            std::fs::read_to_string(checkout().unwrap().join("docs/contributing/long-tests.md")).unwrap();
+        let rows: Vec<_> = page.lines().filter(|line| line.starts_with("| `")).collect();
+        let parts: Vec<_> =
+            PARTS.iter().map(|part| format!("| `{}` | {} |", part.name, part.shows)).collect();
+        assert_eq!(rows, parts);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::process::finish;
 pub(crate) struct Selection(Vec<String>);
 
 impl Selection {
-    /// All tests in a test program, the ignored ones included.
+    /// All tests in a test program.
     pub(crate) fn list(program: &Path) -> Result<Self> {
         Ok(Self::parse(&finish(Command::new(program).args(["--list", "--format=terse"]))?))
     }

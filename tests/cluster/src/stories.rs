@@ -11,12 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::Checkpoint;
 use crate::demo::{self, Place};
-use crate::full::MATRIX;
 use crate::kubernetes::Kubernetes;
 use crate::lifecycle::{self, Blueprint};
 use crate::programs::{Extent, checkout};
 use crate::rights::Rights;
-use crate::root::{Root, User};
+use crate::root::Root;
 use crate::selection::Selection;
 use crate::session::{self, Job};
 use crate::state::{Cluster, Kind};
@@ -26,9 +25,9 @@ use crate::{images, process, workspace};
 /// One node more than most clusters have members: if a node dies, its member can move to another.
 const NODES: u8 = 4;
 
-/// How many stories may run at the same time. They see to it themselves that the processors are not too busy for that
-/// (`Turn` in tests/e2e/support.rs).
-const THREADS: u8 = 8;
+/// How many stories run on a cluster at the same time. On busy processors every story takes longer, and so does the load
+/// that it puts on its members: on two cores, eleven stories took 348 s four at a time, and 223 s two at a time.
+pub(crate) const AT_ONCE: u8 = 2;
 
 /// Everything that root needs to run stories.
 #[derive(Serialize, Deserialize)]
@@ -45,7 +44,6 @@ pub(crate) struct Plan {
     pub(crate) last_stories: Selection,
     /// A second cluster for the stories, as another site.
     pub(crate) other_site: Option<Blueprint>,
-    pub(crate) threads: u8,
     /// Further arguments for the test harness.
     pub(crate) arguments: Vec<String>,
     pub(crate) variables: Vec<(String, String)>,
@@ -59,7 +57,6 @@ pub(crate) struct Plan {
     pub(crate) keep: bool,
     /// The file of a [`Checkpoint`], which the user has created.
     pub(crate) checkpoint: Option<PathBuf>,
-    pub(crate) owner: User,
 }
 
 /// A cluster and its stories.
@@ -69,6 +66,8 @@ pub(crate) struct Stage {
     /// The name of the step.
     step: String,
     stories: Selection,
+    /// How many of them run at the same time.
+    at_once: u8,
 }
 
 impl Stage {
@@ -79,7 +78,11 @@ impl Stage {
 
     pub(crate) fn new(step: &str, blueprint: Blueprint, stories: Selection) -> Result<Self> {
         ensure!(!stories.names().is_empty(), "the filters leave no test");
-        Ok(Self { blueprint, step: step.to_owned(), stories })
+        Ok(Self { blueprint, step: step.to_owned(), stories, at_once: AT_ONCE })
+    }
+
+    pub(crate) fn one_at_a_time(self) -> Self {
+        Self { at_once: 1, ..self }
     }
 }
 
@@ -94,7 +97,6 @@ impl Plan {
             stages: Vec::new(),
             last_stories: Selection::default(),
             other_site: None,
-            threads: THREADS,
             arguments: Vec::new(),
             variables: Vec::new(),
             deadline,
@@ -102,7 +104,6 @@ impl Plan {
             demo: false,
             keep,
             checkpoint: None,
-            owner: User::current()?,
         })
     }
 
@@ -117,7 +118,7 @@ impl Plan {
         let stories = Selection::list(&plan.program)?.only(filters)?;
         let kind = Kind { kubernetes: Kubernetes::Built, ..Kind::default() };
         let stage = Stage::new(&filters.join(" "), Stage::cluster(name, kind, Extent::Tests)?, stories)?;
-        Ok(Self { stages: vec![stage], threads: 1, ..plan })
+        Ok(Self { stages: vec![stage.one_at_a_time()], ..plan })
     }
 
     /// Starts the clusters, runs the stories and removes the clusters, as root.
@@ -156,7 +157,7 @@ impl Plan {
         for (stage, cluster) in self.stages.iter().zip(clusters) {
             let remaining = stage.stories.without(&checkpoint.passed);
             if !remaining.names().is_empty() {
-                steps.push((stage.step.as_str(), cluster, remaining.arguments()?));
+                steps.push((stage.step.as_str(), cluster, stage.at_once, remaining.arguments()?));
             }
         }
         let mut outcome = self.stories(&steps, stop, tally);
@@ -165,13 +166,13 @@ impl Plan {
             && outcome.is_ok()
             && !remaining.names().is_empty()
         {
-            let step = ("stories that need the whole machine", cluster, remaining.arguments()?);
+            let step = ("stories that need the whole machine", cluster, 1, remaining.arguments()?);
             outcome = self.stories(std::slice::from_ref(&step), stop, tally);
             steps.push(step);
         }
         checkpoint.passed.extend(tally.successes.iter().cloned());
         if self.permissions {
-            for (_, cluster, _) in steps {
+            for (_, cluster, ..) in steps {
                 outcome = outcome.and(checkpoint.rights.note(cluster));
             }
         }
@@ -185,7 +186,7 @@ impl Plan {
     pub(crate) fn run_on(&self, name: &str, stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
         let cluster = Cluster::existing(name)?;
         lifecycle::load(&cluster, &self.images)?;
-        self.stories(&[("stories", &cluster, Vec::new())], stop, tally)
+        self.stories(&[("stories", &cluster, AT_ONCE, Vec::new())], stop, tally)
     }
 
     fn up(&self, blueprint: &Blueprint, tally: &mut Tally) -> Result<Cluster> {
@@ -199,21 +200,22 @@ impl Plan {
         Ok(cluster)
     }
 
-    /// Runs steps at the same time. Each has a name, a cluster, and the arguments that select its stories.
+    /// Runs steps at the same time. Each has a name, a cluster, the number of stories at a time, and the arguments that
+    /// select its stories.
     fn stories(
         &self,
-        steps: &[(&str, &Cluster, Vec<String>)],
+        steps: &[(&str, &Cluster, u8, Vec<String>)],
         stop: &AtomicBool,
         tally: &mut Tally,
     ) -> Result<()> {
         process::check_not_stopped()?;
         let (tool, path) = (Root::obtain()?.tool, std::env::var("PATH").unwrap_or_default());
         let mut commands = Vec::new();
-        for (step, cluster, stories) in steps {
+        for (step, cluster, at_once, stories) in steps {
             let (programs, etcd) = (cluster.programs.display(), cluster.program("etcd-3.6"));
             let mut command = command(&self.program)?;
             command
-                .arg(format!("--test-threads={}", self.threads))
+                .arg(format!("--test-threads={at_once}"))
                 .args(&self.arguments)
                 .args(stories)
                 .envs(self.variables.iter().cloned())
@@ -228,9 +230,7 @@ impl Plan {
             }
             commands.push((*step, command));
         }
-        let outcome = tally.steps_at_once(self.deadline, stop, &mut commands);
-        // The only files in the checkout that a story writes.
-        outcome.and(MATRIX.iter().try_for_each(|file| self.owner.give(&checkout()?.join(file))))
+        tally.steps_at_once(self.deadline, stop, &mut commands)
     }
 }
 
@@ -250,7 +250,7 @@ pub(crate) fn on_running(name: &str, filters: &[String]) -> Result<()> {
 pub(crate) fn command(program: &Path) -> Result<Command> {
     let mut command = Command::new(program);
     command.current_dir(checkout()?).env("CARGO_MANIFEST_DIR", checkout()?);
-    command.args(["--include-ignored", "--show-output"]);
+    command.arg("--show-output");
     Ok(command)
 }
 

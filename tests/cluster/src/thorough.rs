@@ -1,5 +1,5 @@
-//! The release check, which is the group `thorough` of `cargo verify --full`: every test and story once, in its short
-//! form, with all versions of etcd and Kubernetes.
+//! The release check, which is the group `thorough` of `cargo verify --full`: every test and story but the two longest
+//! once, in its short form, with all versions of etcd and Kubernetes.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -46,16 +46,18 @@ const EXCLUSIVE: [&str; 13] = [
     "witnesses::no_change",
 ];
 
-/// Stories that need idle processors, or overload them. They run after all others.
-const WHOLE_MACHINE: [&str; 7] = [
+/// Stories that overload the processors or the disk, or whose members must lack nothing but what the story takes from
+/// them. They run after all others, one at a time.
+const WHOLE_MACHINE: [&str; 5] = [
     "comparisons::compactions_replace",
-    "diagnosis::a_healthy_cluster",
     "faults::ill::a_member_whose_writes_stall",
     "faults::ill::the_clients_of_a_member",
     "harmless::",
-    "slow_apiserver::",
     "users::clients::ill::",
 ];
+
+/// The two longest stories. The parts `addons` and `lifetime` run them.
+const NIGHTLY: [&str; 2] = ["addons::flux::a_lost_namespace", "lifetime::every_step"];
 
 /// Tests with a fixed rate of writes, or with so much data that etcd misses the deadlines of requests beside other tests.
 const HEAVY_TESTS: [&str; 2] = ["hashes::many_keys", "mirror::incident::a_quiet_prefix"];
@@ -66,7 +68,7 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
         verify::format(stop, tally)?;
         tally.step("lints", deadline, stop, process::cargo().arg("lint"))?;
         tally.step("the library's exports", deadline, stop, process::cargo().arg("exports"))?;
-        verify::compile(stop, tally)
+        verify::compile(&["*"], stop, tally)
     };
     let programs = tally.at_once(compile, |tally| {
         verify::programs(tally, || programs::ensure(Some(Kubernetes::Built), Extent::WithoutCluster))
@@ -79,27 +81,28 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
         stop,
         workspace::test(None)?.arg("--show-output").env("QUORATE_GUARD", &guard),
     )?;
-    let heavy = workspace::list("it")?.only(&HEAVY_TESTS)?.arguments()?;
-    let others = HEAVY_TESTS.map(|name| format!("--skip={name}")).to_vec();
-    // Unlike the tests of `cargo verify`, many of these keep a processor busy, so fewer run at a time.
-    for (name, target, selection, threads) in [
-        ("tests that need the whole machine", Some("it"), heavy, "1"),
-        ("tests with real programs", None, others, "5"),
-    ] {
-        let mut tests = workspace::test(target)?;
-        tests.args(["--ignored", "--show-output", "--test-threads", threads]).args(selection);
+    let heavy = workspace::list("etcd")?.only(&HEAVY_TESTS)?.arguments()?;
+    let mut steps = vec![("tests that need the whole machine".to_owned(), "etcd".to_owned(), heavy, "1")];
+    for target in workspace::targets_with_programs()? {
+        let others = HEAVY_TESTS.map(|name| format!("--skip={name}")).to_vec();
+        // Unlike the tests of `cargo verify`, many of these keep a processor busy, so fewer run at a time.
+        steps.push((format!("tests with real programs: {target}"), target, others, "5"));
+    }
+    for (name, target, selection, threads) in steps {
+        let mut tests = workspace::test(Some(&target))?;
+        tests.args(["--show-output", "--test-threads", threads]).args(selection);
         // For these the variable means every version of etcd. For the others it means more seeds, which `many-seeds` runs.
         tests.env("QUORATE_THOROUGH", "1").env("QUORATE_BIN", &programs).env("QUORATE_GUARD", &guard);
-        tally.step(name, deadline, stop, &mut tests)?;
+        tally.step(&name, deadline, stop, &mut tests)?;
     }
     Ok(())
 }
 
-/// The stories, on two clusters at the same time: where one waits for something, the other uses the processors.
+/// The stories, on two clusters at the same time: one story at a time on the strict cluster, and two on the other.
 pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
     let mut plan = Plan::build(keep, deadline)?;
     integrations::provide(&INTEGRATIONS, &mut plan)?;
-    let all = Selection::list(&plan.program)?.except(&[INSTALLATION, SITES, UPGRADE])?;
+    let all = Selection::list(&plan.program)?.except(&[INSTALLATION, SITES, UPGRADE])?.except(&NIGHTLY)?;
     plan.last_stories = all.only(&WHOLE_MACHINE)?;
     let for_strict = [STRICT.as_slice(), &EXCLUSIVE].concat();
     let (some, others) = (all.only(&for_strict)?, all.except(&for_strict)?.except(&WHOLE_MACHINE)?);
@@ -115,7 +118,8 @@ pub(crate) fn stories(keep: bool, deadline: Duration) -> Result<Plan> {
             "stories on the strict one",
             Stage::cluster("verify-strict", strict, Extent::Tests)?,
             some,
-        )?,
+        )?
+        .one_at_a_time(),
         Stage::new(
             "all other stories, beside them",
             Stage::cluster("verify", usual, Extent::Tests)?,

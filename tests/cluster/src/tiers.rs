@@ -1,9 +1,9 @@
-//! What `cargo verify` runs besides `cargo test`. It must stay within twelve minutes on two cores; everything
-//! else belongs to `cargo verify --full`.
+//! What `cargo verify` runs. It must stay within ten minutes on two cores; everything else that needs a program
+//! belongs to `cargo verify --full`.
 //!
 //! A filter is the beginning of a test's name. One that matches no test fails the run.
 
-/// Filters for one test target. A test that `cargo test` has run already does not run again.
+/// Filters for one test target.
 pub(crate) struct Tests {
     pub(crate) target: &'static str,
     pub(crate) only: &'static [&'static str],
@@ -12,13 +12,10 @@ pub(crate) struct Tests {
 
 /// The main tests that need a program, such as etcd or Helm.
 pub(crate) const TESTS: &[Tests] = &[
+    Tests { target: "helm", only: &["alerts::", "chart::"], except: &[] },
     Tests {
-        target: "it",
+        target: "etcd",
         only: &[
-            // What is installed
-            "alerts::",
-            "chart::",
-            "gitops::",
             // Compare and monitor members
             "hashes::",
             "heartbeat::",
@@ -35,7 +32,6 @@ pub(crate) const TESTS: &[Tests] = &[
             // Mirror
             "mirror::copies::",
             "mirror::foreign::",
-            "mirror::judge::",
             "mirror::keys::",
             "mirror::kills::kills_at_any_moment",
             "mirror::locks::a_switchover_keeps_the_order",
@@ -52,7 +48,7 @@ pub(crate) const TESTS: &[Tests] = &[
             "backup::a_backup_that_is_killed_after_any_request",
         ],
     },
-    Tests { target: "guard", only: &["orders::", "refusals::", "rollback::", "wipes::"], except: &[] },
+    Tests { target: "guard_etcd", only: &["orders::", "refusals::", "rollback::", "wipes::"], except: &[] },
 ];
 
 /// The stories, on one Kubernetes 1.34.

@@ -1,4 +1,4 @@
-//! `cargo verify`: format, `cargo test`, and what [`tiers`] selects, the cheapest first.
+//! `cargo verify`: format, and the tests and stories that [`tiers`] selects. It repeats nothing of `cargo test`.
 
 use std::fs;
 use std::process::Command;
@@ -61,65 +61,54 @@ fn checks(root: &Root, keep: bool, stop: &AtomicBool, tally: &mut Tally) -> Resu
     let cluster = || {
         Stage::cluster("verify", Kind { kubernetes: programs::sooner(), ..Kind::default() }, Extent::Verify)
     };
+    let targets: Vec<&str> =
+        tiers::TESTS.iter().map(|tests| tests.target).chain([workspace::STORIES]).collect();
     // With empty caches both wait for downloads, and at times use one processor only.
     let blueprint = tally.at_once(
-        |tally| format(stop, tally).and_then(|()| compile(stop, tally)),
-        |tally| programs(tally, cluster),
+        |tally| compile(&targets, stop, tally),
+        |tally| {
+            format(stop, tally)?;
+            workflows(stop, tally)?;
+            programs(tally, cluster)
+        },
     )?;
-    workflows(stop, tally)?;
 
     // All filters are checked before the first test, so that a wrong one costs no time.
     let plan = Plan::build(keep, DEADLINE)?;
     let stories = Selection::list(&plan.program)?.only(tiers::STORIES)?;
-    let (mut simulator, others) = split_cargo_test()?;
-    let mut steps = vec![("cargo test, without the simulator".to_owned(), others)];
+    let guard = workspace::build()?.guard;
+    let mut steps = Vec::new();
     for tiers::Tests { target, only, except } in tiers::TESTS {
         let names = workspace::list(target)?.only(only)?.except(except)?.arguments()?;
         let mut command = workspace::test(Some(target))?;
-        command.arg("--ignored").args(WAITING).args(names).env("QUORATE_BIN", &blueprint.programs);
+        // The output includes what the tests have measured.
+        command.arg("--show-output").args(WAITING).args(names);
+        command.env("QUORATE_BIN", &blueprint.programs).env("QUORATE_GUARD", &guard);
         steps.push((format!("tests with real programs: {target}"), command));
     }
 
-    let guard = workspace::build()?.guard;
-    let in_the_foreground = |tally: &mut Tally| {
-        for (name, mut command) in steps {
-            // The output includes what the tests have measured.
-            command.arg("--show-output").env("QUORATE_GUARD", &guard);
-            tally.step(&name, DEADLINE, stop, &mut command)?;
-        }
-        if tally.has_failed() {
-            println!("the stories wait until the steps before them pass");
-            return Ok(());
-        }
-        let plan = Plan { stages: vec![Stage::new("stories", blueprint, stories)?], demo: true, ..plan };
-        session::checks(root, &Job::Stories(plan), stop, tally)
-    };
-    tally.at_once(in_the_foreground, |tally| {
-        tally.step("the simulator, beside them", DEADLINE, stop, &mut simulator)
-    })
-}
-
-/// The two halves of `cargo test`: the simulator, and all other tests. The simulator has a clock of its own, so it can run at
-/// the lowest priority, on the processor time that other steps leave while they wait.
-fn split_cargo_test() -> Result<(Command, Command)> {
-    let (program, mut others) = (workspace::test_program("simulator")?, workspace::test(None)?);
-    others
-        .arg("--exact")
-        .args(Selection::list(&program)?.names().iter().map(|name| format!("--skip={name}")));
-    let mut simulator = process::command(&["nice", "-n", "19"]);
-    simulator.arg(program).arg("--show-output");
-    Ok((simulator, others))
+    for (name, mut command) in steps {
+        tally.step(&name, DEADLINE, stop, &mut command)?;
+    }
+    if tally.has_failed() {
+        println!("the stories wait until the steps before them pass");
+        return Ok(());
+    }
+    let plan = Plan { stages: vec![Stage::new("stories", blueprint, stories)?], demo: true, ..plan };
+    session::checks(root, &Job::Stories(plan), stop, tally)
 }
 
 pub(crate) fn format(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
     tally.step("format", DEADLINE, stop, process::cargo().args(["fmt", "--all", "--check"]))
 }
 
-/// Compiles all tests, the stories among them.
-pub(crate) fn compile(stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
+/// Compiles the test targets with these names or patterns.
+pub(crate) fn compile(targets: &[&str], stop: &AtomicBool, tally: &mut Tally) -> Result<()> {
     let (_, failed) = tally.sums();
-    let words = ["test", "--locked", "--workspace", "--no-run", "--lib", "--bins", "--test", "*"];
-    tally.step("tests and stories, compiled", DEADLINE, stop, process::cargo().args(words))?;
+    let mut command = process::cargo();
+    command.args(["test", "--locked", "--workspace", "--no-run"]);
+    command.args(targets.iter().map(|target| format!("--test={target}")));
+    tally.step("tests and stories, compiled", DEADLINE, stop, &mut command)?;
     if tally.sums().1 > failed {
         bail!("the tests do not compile");
     }

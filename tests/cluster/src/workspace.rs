@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::process::{cargo, finish};
@@ -23,15 +24,27 @@ pub(crate) struct Built {
     pub(crate) guard: PathBuf,
 }
 
-pub(crate) const DEV: &str = "--profile=dev";
-pub(crate) const RELEASE: &str = "--profile=release";
+/// The test target with the stories.
+pub(crate) const STORIES: &str = "e2e";
 
+/// The demo's profile.
+pub(crate) const DEV: &str = "dev";
+pub(crate) const TEST: &str = "test";
+pub(crate) const RELEASE: &str = "release";
+
+/// Builds the programs for tests, from the libraries that `cargo test` compiles.
 pub(crate) fn build() -> Result<Built> {
-    build_with(DEV)
+    build_with(TEST)
 }
 
 pub(crate) fn build_with(profile: &str) -> Result<Built> {
-    let messages = compile(&["build", "--bin=quorate", "--bin=quorate-guard", profile])?;
+    let mut command = cargo();
+    command.args(["build", "--bin=quorate", "--bin=quorate-guard", "--profile", profile]);
+    if profile == DEV {
+        // The demo is built once, so the state for later builds would only cost time.
+        command.env("CARGO_INCREMENTAL", "0");
+    }
+    let messages = compile(&mut command)?;
     Ok(Built {
         quorate: executable(&messages, "bin", "quorate")?,
         guard: link_static_guard(&messages, profile)?,
@@ -42,7 +55,9 @@ pub(crate) fn build_with(profile: &str) -> Result<Built> {
 /// selected, so this calls the compiler itself, for `main.rs` and with the libraries that cargo has built.
 fn link_static_guard(messages: &str, profile: &str) -> Result<PathBuf> {
     let dynamic = executable(messages, "bin", "quorate-guard")?;
-    let linked = dynamic.with_file_name("static").join("quorate-guard");
+    // The profiles dev and test write the same dynamic program, so its age says nothing about the other profile's guard.
+    let directory = dynamic.with_file_name("static").join(profile);
+    let linked = directory.join("quorate-guard");
     let modified = |path: &Path| path.metadata().and_then(|data| data.modified()).ok();
     if modified(&linked) > modified(&dynamic) {
         return Ok(linked);
@@ -51,7 +66,7 @@ fn link_static_guard(messages: &str, profile: &str) -> Result<PathBuf> {
     let library =
         library.pointer("/filenames/0").and_then(Value::as_str).context("the guard has no library")?;
     let unfinished = linked.with_extension("unfinished");
-    fs::create_dir_all(dynamic.with_file_name("static"))?;
+    fs::create_dir_all(directory)?;
     let mut rustc = Command::new("rustc");
     rustc.current_dir(checkout()?).args([
         "src/guard/main.rs",
@@ -59,10 +74,6 @@ fn link_static_guard(messages: &str, profile: &str) -> Result<PathBuf> {
         "-Ctarget-feature=+crt-static",
     ]);
     rustc.args(["-Cstrip=debuginfo", &format!("--extern=quorate_guard={library}")]);
-    if profile != DEV {
-        // The libraries of a release have no machine code yet.
-        rustc.args(["-Clto=thin", "-Copt-level=3"]);
-    }
     finish(rustc.arg("-L").arg(dynamic.with_file_name("deps")).arg("-o").arg(&unfinished))?;
     fs::rename(unfinished, &linked)?;
     Ok(linked)
@@ -70,7 +81,7 @@ fn link_static_guard(messages: &str, profile: &str) -> Result<PathBuf> {
 
 /// Builds the program with the stories. Root runs it directly, since cargo would leave files of root in the checkout.
 pub(crate) fn stories() -> Result<PathBuf> {
-    test_program("e2e")
+    test_program(STORIES)
 }
 
 /// `cargo test` for one test target or for all. Further arguments go to the test harness.
@@ -86,14 +97,43 @@ pub(crate) fn list(target: &str) -> Result<Selection> {
     Selection::list(&test_program(target)?)
 }
 
-/// Builds the program of a test target.
-pub(crate) fn test_program(target: &str) -> Result<PathBuf> {
-    executable(&compile(&["test", "--no-run", &format!("--test={target}")])?, "test", target)
+/// The test targets that need a program but no cluster: those with `test = false`, except for the stories.
+pub(crate) fn targets_with_programs() -> Result<Vec<String>> {
+    let words = ["metadata", "--locked", "--no-deps", "--format-version=1"];
+    let metadata: Metadata = serde_json::from_str(&finish(cargo().current_dir(checkout()?).args(words))?)?;
+    let targets = metadata.packages.into_iter().flat_map(|package| package.targets);
+    let needs_programs = |target: &Target| target.kind == ["test"] && !target.test && target.name != STORIES;
+    Ok(targets.filter(needs_programs).map(|target| target.name).collect())
 }
 
-fn compile(words: &[&str]) -> Result<String> {
-    let mut command = cargo();
-    command.current_dir(checkout()?).args(words);
+/// The output of `cargo metadata`.
+#[derive(Deserialize)]
+struct Metadata {
+    packages: Vec<Package>,
+}
+
+#[derive(Deserialize)]
+struct Package {
+    targets: Vec<Target>,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
+    /// Whether `cargo test` runs it.
+    test: bool,
+}
+
+/// Builds the program of a test target.
+fn test_program(target: &str) -> Result<PathBuf> {
+    executable(&compile(cargo().args(["test", "--no-run", "--test", target]))?, "test", target)
+}
+
+/// Runs a command of cargo, and returns its build messages.
+fn compile(command: &mut Command) -> Result<String> {
+    let words: Vec<_> = command.get_args().map(|word| word.to_string_lossy().into_owned()).collect();
+    command.current_dir(checkout()?);
     command.args(["--locked", "--workspace", "--quiet", MESSAGES]).stderr(Stdio::inherit());
     let output = progress::step("compiling Quorate", || command.output()).context("cannot run cargo")?;
     if !output.status.success() {
@@ -118,4 +158,19 @@ fn artifact(messages: &str, kind: &str, name: &str) -> Result<Value> {
     };
     let found = messages.lines().filter_map(|line| serde_json::from_str(line).ok()).find(is_wanted);
     found.with_context(|| format!("cargo built no {kind} {name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::targets_with_programs;
+    use crate::tiers::TESTS;
+
+    /// The release check runs all these targets, and `cargo test` runs all others.
+    #[test]
+    fn verify_runs_only_targets_that_cargo_test_leaves_out() {
+        let targets = targets_with_programs().unwrap();
+        for tests in TESTS {
+            assert!(targets.iter().any(|target| target == tests.target), "{}: {targets:?}", tests.target);
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! All faults in all kinds of clusters: `cargo faults`. `cargo verify` runs some of them.
+//! All faults in all kinds of clusters: `cargo faults`. The release check runs some of them.
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::baseline::{become_statefulset, measure};
 use super::cell::{Load, Told, cell};
-use super::page::Page;
+use super::results::Results;
 use super::{Expected, FAULTS, Fault};
 use crate::operator::kill_operators;
 use crate::support::{Story, baseline, install, runtime, story};
@@ -64,7 +64,7 @@ const LIFE: Duration = Duration::from_secs(1);
 /// This many cells run one after the other in the same cluster, as long as it stays healthy.
 const SHARE: usize = 6;
 
-/// The cells that `cargo verify` runs: short ones that no other story covers.
+/// The cells that the release check runs: short ones that no other story covers.
 const CHOICE: &[(usize, &[Fault])] = &[
     (0, &[Fault::MemberKilled, Fault::VolumeWiped, Fault::RolledBack]),
     (1, &[Fault::LeaderKilled, Fault::WalTorn, Fault::ForeignVolume, Fault::DatabaseUnused]),
@@ -80,8 +80,8 @@ struct Lane {
 /// The state that all lanes share.
 struct Matrix {
     lanes: Mutex<VecDeque<Lane>>,
-    /// `None`: `cargo verify` does not write the page.
-    page: Mutex<Option<Page>>,
+    /// `None`: the short form records nothing.
+    results: Mutex<Option<Results>>,
     failed: Mutex<Vec<String>>,
 }
 
@@ -97,13 +97,13 @@ fn the_fault_matrix() {
         matrix.run_alone(lanes.collect());
         return matrix.end();
     };
-    let page = Page::read();
+    let results = Results::read();
     let again = std::env::var("QUORATE_FAULTS_AGAIN").is_ok_and(|again| again == "1");
     let open = |column: &'static Column, is_alone: bool| {
         let wanted = |fault: &&Fault| {
             let named = format!("{}: {}", column.words, fault.words()).contains(&wanted);
             let sensible = column.has(**fault) && (fault.is_alone() || fault.is_timed()) == is_alone;
-            named && sensible && (again || !page.is_done(**fault, column))
+            named && sensible && (again || !results.is_done(**fault, column))
         };
         FAULTS.iter().filter(wanted).copied().collect::<Vec<_>>()
     };
@@ -125,7 +125,7 @@ fn the_fault_matrix() {
         count > 0 || !FAULTS.iter().all(|fault| !fault.words().contains(&wanted)),
         "no fault is called {wanted}"
     );
-    let matrix = Matrix::new(Some(page));
+    let matrix = Matrix::new(Some(results));
     let [calm, mut dying] = beside;
     let [calm_alone, dying_alone] = alone;
     dying.extend(dying_alone);
@@ -155,8 +155,8 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Matrix {
-    fn new(page: Option<Page>) -> Self {
-        Self { lanes: Mutex::default(), page: Mutex::new(page), failed: Mutex::default() }
+    fn new(results: Option<Results>) -> Self {
+        Self { lanes: Mutex::default(), results: Mutex::new(results), failed: Mutex::default() }
     }
 
     fn run(&self, lanes: VecDeque<Lane>) {
@@ -242,8 +242,8 @@ impl Matrix {
         if outcome.is_err() && !kubernetes_answers() {
             return;
         }
-        if let Some(page) = lock(&self.page).as_mut() {
-            page.write(fault, column, outcome);
+        if let Some(results) = lock(&self.results).as_mut() {
+            results.write(fault, column, outcome);
         }
     }
 
@@ -277,7 +277,7 @@ fn in_words(fault: Fault, column: &Column, told: &Told) -> String {
 fn the_table_of_faults_is_complete() {
     let words: std::collections::BTreeSet<_> = FAULTS.iter().map(|fault| fault.words()).collect();
     assert_eq!(words.len(), FAULTS.len(), "two faults have the same description");
-    assert!(FAULTS.is_sorted(), "the page has another order than the table");
+    assert!(FAULTS.is_sorted(), "the illnesses have another order than their type");
     for fault in FAULTS {
         assert!(fault.expected(3).is_some() || *fault == Fault::TwoOfFiveWiped, "{fault:?} is never done");
     }

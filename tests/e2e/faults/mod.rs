@@ -10,120 +10,91 @@ pub(crate) mod disk;
 pub(crate) mod harm;
 mod ill;
 mod matrix;
-mod page;
+mod results;
 
 use Expected::{DisruptionBlocker, Refused, Replaced, Whole};
 use Fault::*;
 use ill::{Illness, Role};
 
-/// All faults, in the order of the page.
-pub(crate) const FAULTS: &[Fault] = &[
-    Ill(Illness::DiskStalls, Role::Leader),
-    Ill(Illness::DiskStalls, Role::Follower),
-    Ill(Illness::DiskIsSlow, Role::Leader),
-    Ill(Illness::DiskIsSlow, Role::Follower),
-    Ill(Illness::DiskFails, Role::Leader),
-    Ill(Illness::DiskFails, Role::Follower),
-    Ill(Illness::ReadOnly, Role::Leader),
-    Ill(Illness::ReadOnly, Role::Follower),
-    Ill(Illness::CpuStarved, Role::Leader),
-    Ill(Illness::CpuStarved, Role::Follower),
-    Ill(Illness::Hangs, Role::Leader),
-    Ill(Illness::Hangs, Role::Follower),
-    Ill(Illness::CutOff, Role::Leader),
-    Ill(Illness::CutOff, Role::Follower),
-    Ill(Illness::CutOneWay, Role::Leader),
-    Ill(Illness::CutOneWay, Role::Follower),
-    Ill(Illness::CutFromOne, Role::Follower),
-    Ill(Illness::ComesAndGoes, Role::Leader),
-    Ill(Illness::ComesAndGoes, Role::Follower),
-    AllDisksStall,
-    MemberKilled,
-    LeaderKilled,
-    AllKilled,
-    Stopped15Seconds,
-    Stopped2Minutes,
-    VolumeWiped,
-    WalGone,
-    DatabaseGone,
-    RolledBack,
-    RolledBackBesideOneThatLags,
-    ValueChanged,
-    HealthyRestartedBesideChangedValue,
-    AlarmOfRemoved,
-    VolumesSwapped,
-    ForeignVolume,
-    DatabaseDamaged,
-    DatabaseBegun,
-    DatabaseUnused,
-    WalDamaged,
-    WalTorn,
-    ClaimDeleted,
-    PodAndClaimDeleted,
-    ClaimStuck,
-    DiskFull,
-    CutFromPeers,
-    CutFromOperator,
-    CutFromBoth,
-    CutFromControlPlane,
-    Lossy,
-    Slow,
-    WrongCertificate,
-    ExpiredCertificate,
-    MostWiped,
-    TwoOfFiveWiped,
-    FrozenWhileTheOthersWrote,
-    AllVolumesGone,
-    TwoOperators,
-    CreatedAgain,
-    NodeKilled,
-    NodeBackAfterRepair,
-];
+/// Defines [`Fault`], [`FAULTS`] and the descriptions from one list.
+macro_rules! faults {
+    (illnesses { $($illness:ident: $($role:ident),+;)+ } others { $($fault:ident: $words:literal;)+ }) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Fault {
+            Ill(Illness, Role),
+            $($fault,)+
+        }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fault {
-    Ill(Illness, Role),
-    AllDisksStall,
-    MemberKilled,
-    LeaderKilled,
-    AllKilled,
-    Stopped15Seconds,
-    Stopped2Minutes,
-    VolumeWiped,
-    WalGone,
-    DatabaseGone,
-    RolledBack,
-    RolledBackBesideOneThatLags,
-    ValueChanged,
-    HealthyRestartedBesideChangedValue,
-    AlarmOfRemoved,
-    VolumesSwapped,
-    ForeignVolume,
-    DatabaseDamaged,
-    DatabaseBegun,
-    DatabaseUnused,
-    WalDamaged,
-    WalTorn,
-    ClaimDeleted,
-    PodAndClaimDeleted,
-    ClaimStuck,
-    DiskFull,
-    CutFromPeers,
-    CutFromOperator,
-    CutFromBoth,
-    CutFromControlPlane,
-    Lossy,
-    Slow,
-    WrongCertificate,
-    ExpiredCertificate,
-    MostWiped,
-    TwoOfFiveWiped,
-    FrozenWhileTheOthersWrote,
-    AllVolumesGone,
-    TwoOperators,
-    CreatedAgain,
-    NodeKilled,
-    NodeBackAfterRepair,
+        /// All faults, in the order of the manual.
+        pub(crate) const FAULTS: &[Fault] = &[$($(Ill(Illness::$illness, Role::$role),)+)+ $($fault,)+];
+
+        impl Fault {
+            pub(crate) const fn words(self) -> &'static str {
+                match self {
+                    Ill(illness, role) => illness.words(role),
+                    $($fault => $words,)+
+                }
+            }
+        }
+    };
+}
+
+faults! {
+    illnesses {
+        DiskStalls: Leader, Follower;
+        DiskIsSlow: Leader, Follower;
+        DiskFails: Leader, Follower;
+        ReadOnly: Leader, Follower;
+        CpuStarved: Leader, Follower;
+        Hangs: Leader, Follower;
+        CutOff: Leader, Follower;
+        CutOneWay: Leader, Follower;
+        CutFromOne: Follower;
+        ComesAndGoes: Leader, Follower;
+    }
+    others {
+        AllDisksStall: "all disks stall for 20 s";
+        MemberKilled: "a member killed -9";
+        LeaderKilled: "the leader killed -9";
+        AllKilled: "all members killed -9";
+        Stopped15Seconds: "SIGSTOP for 15 s";
+        Stopped2Minutes: "SIGSTOP for 2 min";
+        VolumeWiped: "volume wiped";
+        WalGone: "only `wal` gone";
+        DatabaseGone: "only `snap/db` gone";
+        RolledBack: "`member/` 10,000 writes old";
+        RolledBackBesideOneThatLags: "`member/` rolled back while another member lags by 200 acknowledged writes";
+        ValueChanged: "a value changed silently in one member's db";
+        HealthyRestartedBesideChangedValue: "a healthy member restarted while a value of another one was changed silently";
+        AlarmOfRemoved: "an alarm of a member that is removed";
+        VolumesSwapped: "volumes of two members swapped";
+        ForeignVolume: "volume of another cluster";
+        DatabaseDamaged: "64 KiB of random bytes in the middle of the used part of `db`";
+        DatabaseBegun: "64 KiB of random bytes in the first page of `db`";
+        DatabaseUnused: "64 KiB of random bytes behind the used part of `db`";
+        WalDamaged: "random bytes in the middle of the WAL";
+        WalTorn: "torn tail of the WAL";
+        ClaimDeleted: "PVC deleted";
+        PodAndClaimDeleted: "Pod and PVC deleted";
+        ClaimStuck: "PVC stuck Terminating, Pod killed";
+        DiskFull: "disk full";
+        CutFromPeers: "member cut from its peers for 30 s";
+        CutFromOperator: "member cut from the operator for 30 s";
+        CutFromBoth: "member cut from its peers and the operator for 30 s";
+        CutFromControlPlane: "node cut from the control plane and the operator, not from its peers, until it would be given up";
+        Lossy: "20 % loss on one member's link for 30 s";
+        Slow: "1 Mbit/s on one member's link for 30 s";
+        WrongCertificate: "wrong certificate on one member";
+        ExpiredCertificate: "expired certificate on one member";
+        MostWiped: "most volumes wiped";
+        TwoOfFiveWiped: "two of five volumes wiped";
+        FrozenWhileTheOthersWrote: "one frozen, 50 keys acknowledged by the others, those wiped and killed, the frozen one thawed";
+        AllVolumesGone: "all Pods and volumes gone";
+        TwoOperators: "volume wiped while two operators are active at once";
+        CreatedAgain: "volume wiped, EtcdCluster deleted and created again under its name (`quorate.dev/adopt`)";
+        NodeKilled: "node killed and never back";
+        NodeBackAfterRepair: "node killed and back after the repair";
+    }
 }
 
 /// The expected result. In any case no acknowledged write may be lost, and every member that was not harmed keeps its
@@ -157,63 +128,6 @@ const fn refused(health: &'static str) -> Expected {
 }
 
 impl Fault {
-    pub(crate) const fn words(self) -> &'static str {
-        match self {
-            Ill(illness, role) => illness.words(role),
-            AllDisksStall => "all disks stall for 20 s",
-            MemberKilled => "a member killed -9",
-            LeaderKilled => "the leader killed -9",
-            AllKilled => "all members killed -9",
-            Stopped15Seconds => "SIGSTOP for 15 s",
-            Stopped2Minutes => "SIGSTOP for 2 min",
-            VolumeWiped => "volume wiped",
-            WalGone => "only `wal` gone",
-            DatabaseGone => "only `snap/db` gone",
-            RolledBack => "`member/` 10,000 writes old",
-            RolledBackBesideOneThatLags => {
-                "`member/` rolled back while another member lags by 200 acknowledged writes"
-            }
-            ValueChanged => "a value changed silently in one member's db",
-            HealthyRestartedBesideChangedValue => {
-                "a healthy member restarted while a value of another one was changed silently"
-            }
-            AlarmOfRemoved => "an alarm of a member that is removed",
-            VolumesSwapped => "volumes of two members swapped",
-            ForeignVolume => "volume of another cluster",
-            DatabaseDamaged => "64 KiB of random bytes in the middle of the used part of `db`",
-            DatabaseBegun => "64 KiB of random bytes in the first page of `db`",
-            DatabaseUnused => "64 KiB of random bytes behind the used part of `db`",
-            WalDamaged => "random bytes in the middle of the WAL",
-            WalTorn => "torn tail of the WAL",
-            ClaimDeleted => "PVC deleted",
-            PodAndClaimDeleted => "Pod and PVC deleted",
-            ClaimStuck => "PVC stuck Terminating, Pod killed",
-            DiskFull => "disk full",
-            CutFromPeers => "member cut from its peers for 30 s",
-            CutFromOperator => "member cut from the operator for 30 s",
-            CutFromBoth => "member cut from its peers and the operator for 30 s",
-            CutFromControlPlane => {
-                "node cut from the control plane and the operator, not from its peers, until it would be given up"
-            }
-            Lossy => "20 % loss on one member's link for 30 s",
-            Slow => "1 Mbit/s on one member's link for 30 s",
-            WrongCertificate => "wrong certificate on one member",
-            ExpiredCertificate => "expired certificate on one member",
-            MostWiped => "most volumes wiped",
-            TwoOfFiveWiped => "two of five volumes wiped",
-            FrozenWhileTheOthersWrote => {
-                "one frozen, 50 keys acknowledged by the others, those wiped and killed, the frozen one thawed"
-            }
-            AllVolumesGone => "all Pods and volumes gone",
-            TwoOperators => "volume wiped while two operators are active at once",
-            CreatedAgain => {
-                "volume wiped, EtcdCluster deleted and created again under its name (`quorate.dev/adopt`)"
-            }
-            NodeKilled => "node killed and never back",
-            NodeBackAfterRepair => "node killed and back after the repair",
-        }
-    }
-
     /// The expected result for this size; `None`: the fault makes no sense there.
     pub(crate) const fn expected(self, size: usize) -> Option<Expected> {
         Some(match (self, size) {

@@ -85,7 +85,7 @@ fn here() -> Result<Place> {
         .context("`cargo demo --here` needs kubectl, and a Kubernetes in its current context")?;
     let context = place.context.as_deref().unwrap_or("of this Pod");
     println!("The demo uses the context {context}. It changes only what it has created there.");
-    place.quorate = timed("Quorate is built", workspace::build)?.quorate;
+    place.quorate = build(workspace::DEV)?.quorate;
     show(&place)?;
     Ok(place)
 }
@@ -113,7 +113,7 @@ fn built_in() -> Result<Place> {
     let (started, built) = progress::with_estimate(estimate_build()?, || {
         std::thread::scope(|scope| {
             let started = scope.spawn(|| timed("Kubernetes is ready", start_kubernetes));
-            let built = timed("Quorate is built", workspace::build);
+            let built = build(workspace::DEV);
             (started.join(), built)
         })
     });
@@ -127,8 +127,12 @@ fn built_in() -> Result<Place> {
     Ok(place)
 }
 
+fn build(profile: &str) -> Result<workspace::Built> {
+    timed("Quorate is built", || workspace::build_with(profile))
+}
+
 fn estimate_build() -> Result<Duration> {
-    if target::directory()?.join("debug/quorate").exists() && cache()?.join("images").exists() {
+    if target::directory()?.join("debug/static/dev").exists() && cache()?.join("images").exists() {
         return Ok(Duration::from_mins(1));
     }
     let processors = u32::try_from(std::thread::available_parallelism()?.get())?;
@@ -141,7 +145,7 @@ fn on_kind(image: Option<&str>) -> Result<Place> {
     if root.is_none() {
         check_kind()?;
     }
-    let demo = OnKind::build(image)?;
+    let demo = OnKind::build(image, workspace::DEV)?;
     match root {
         Some(root) => session::run(&root, &Job::KindDemo(demo.clone()))?,
         None => demo.show()?,
@@ -173,10 +177,10 @@ pub(crate) struct OnKind {
 }
 
 impl OnKind {
-    pub(crate) fn build(node_image: Option<&str>) -> Result<Self> {
+    pub(crate) fn build(node_image: Option<&str>, profile: &str) -> Result<Self> {
         setup::for_building()?;
         let programs = timed("etcd is built", || programs::ensure(None, Extent::Members))?;
-        let built = timed("Quorate is built", workspace::build)?;
+        let built = build(profile)?;
         let images = [images::etcds(&programs)?, vec![images::quorate(&built)?]].concat();
         // A separate file, because the user's current context may be any other cluster.
         let kubeconfig = cache()?.join(format!("{KIND_NAME}.kubeconfig"));
