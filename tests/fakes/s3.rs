@@ -1,6 +1,6 @@
 //! An S3 server in the test's own process.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use axum::Router;
@@ -23,6 +23,11 @@ pub fn buckets(root: &Path, secret: Option<&str>) -> Router {
         service.clone().oneshot(request).await.unwrap()
     };
     Router::new().fallback(answer)
+}
+
+/// Serves on loopback. Returns the server's URL.
+pub async fn serve(buckets: Router) -> String {
+    serve_at(Ipv4Addr::LOCALHOST.into(), buckets).await
 }
 
 /// Returns the server's URL.

@@ -1,11 +1,9 @@
 //! Every alert links to its section in the manual, and names the cluster, mirror or volume that it is about.
 
 use std::path::Path;
-use std::process::Command;
 
 use quorate_fakes::schema::yaml;
 use quorate_mirror::metrics::METRICS;
-use quorate_support::programs;
 use serde_json::Value;
 
 const MANUAL: &str = "https://github.com/quorate/quorate/blob/main/docs/operations.md#";
@@ -95,64 +93,4 @@ fn alerts_and_dashboards_use_metrics_that_exist() {
     for name in asked {
         assert!(known(&name), "no metric has the name {name}");
     }
-}
-
-/// Runs Prometheus' own test tool, which says when alerts fire and when they do not.
-fn judge(cases: &str) {
-    let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it").join(cases);
-    let promtool = Some(programs::directory().join("promtool")).filter(|path| path.exists());
-    let output =
-        Command::new(promtool.unwrap_or("promtool".into())).args(["test", "rules"]).arg(cases).output();
-    let output = output.expect("there is no promtool: run `cargo cluster programs`");
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
-    assert!(said.contains("SUCCESS"), "{said}");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn alerts_for_mirrors_fire_only_when_they_should() {
-    judge("alerts_of_mirrors.yaml");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn a_cluster_that_sleeps_causes_no_alert() {
-    judge("alerts_of_sleep.yaml");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn the_alert_for_full_volumes_fires_for_members_only() {
-    judge("alerts_of_volumes.yaml");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn different_data_and_failing_comparisons_cause_alerts() {
-    judge("alerts_of_data.yaml");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn repeated_repairs_and_lasting_illnesses_cause_alerts() {
-    judge("alerts_of_repairs.yaml");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn backups_that_stop_in_silence_cause_an_alert() {
-    judge("alerts_of_backups.yaml");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn a_mirror_on_a_host_that_is_gone_causes_an_alert() {
-    judge("alerts_of_hosts.yaml");
-}
-
-#[test]
-#[ignore = "needs promtool"]
-fn access_that_is_not_as_its_spec_says_causes_alerts() {
-    judge("alerts_of_access.yaml");
 }

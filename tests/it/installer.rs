@@ -1,46 +1,8 @@
 //! What `deploy/install` refuses, and what it builds, with stand-ins for kubectl, Docker and kind. `tests/e2e/installation.rs` has the
 //! real ones.
 
-use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::Path;
-use std::process::Command;
-
-use crate::chart::{documents, objects};
-
-struct Outcome {
-    has_succeeded: bool,
-    printed: String,
-    /// One line for each call of a program.
-    calls: String,
-    applied: Option<String>,
-}
-
-/// The variables are those of `tests/it/installer.sh`.
-fn install(arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
-    let directory = tempfile::tempdir().unwrap();
-    let engine = if variables.contains(&("ENGINE", "podman")) { "podman" } else { "docker" };
-    for program in ["kubectl", engine, "kind", "k3d", "minikube"] {
-        let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/installer.sh");
-        symlink(stand_in, directory.path().join(program)).unwrap();
-    }
-    // Only these, so that the script does not find this machine's Docker.
-    for program in ["awk", "cat", "cut", "dirname", "grep", "head", "mktemp", "rm", "sed", "sleep", "sort"] {
-        let installed = ["/usr/bin", "/bin"].map(|directory| Path::new(directory).join(program));
-        symlink(installed.iter().find(|path| path.exists()).unwrap(), directory.path().join(program))
-            .unwrap();
-    }
-    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/install"));
-    script.args(arguments).env_clear().envs(variables.iter().copied()).env("RECORD", directory.path());
-    let output = script.env("PATH", directory.path()).output().unwrap();
-    let read = |file| fs::read_to_string(directory.path().join(file)).ok();
-    Outcome {
-        has_succeeded: output.status.success(),
-        printed: String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
-        calls: read("calls").unwrap_or_default(),
-        applied: read("applied"),
-    }
-}
+use crate::install_script::{Outcome, install};
+use crate::manifests::documents;
 
 #[test]
 fn what_cannot_work_is_refused_before_the_build() {
@@ -135,17 +97,4 @@ fn an_existing_image_needs_no_build_and_no_node_and_can_be_upgraded() {
     let operator = &documents(&applied.unwrap())["Deployment quorate-system quorate-operator"];
     assert_eq!(operator["spec"]["template"]["spec"]["containers"][0]["image"], "a/quorate:v1");
     assert_eq!(operator["metadata"]["annotations"]["quorate.dev/installer"], "deploy/install");
-}
-
-#[test]
-#[ignore = "needs Helm"]
-fn openshift_assigns_the_user_unless_an_operator_runs_with_the_fixed_one() {
-    let name = "Deployment quorate-system quorate-operator";
-    for (running, user) in [("", "none"), ("65532/", "none"), ("/2", "none"), ("65532/2", "65532")] {
-        let variables = [("GROUP", "security.openshift.io"), ("RUNNING", running)];
-        let applied = install(&["--image=a/quorate:v1"], &variables).applied.unwrap();
-        let rendered =
-            objects(&["--set=image.repository=a/quorate,image.tag=v1", &format!("--set=runAsUser={user}")]);
-        assert_eq!(documents(&applied)[name]["spec"], rendered[name]["spec"], "{running}");
-    }
 }

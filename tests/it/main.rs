@@ -1,4 +1,4 @@
-//! Tests of the program, the chart and the documents that need no Kubernetes cluster.
+//! Tests of the program, the CRDs and the documents that need no root, no cluster and no other program.
 
 #![expect(
     clippy::unwrap_used,
@@ -8,29 +8,35 @@
 )]
 
 mod alerts;
-mod backup;
 mod bad_input;
 mod bad_input_files;
 mod chart;
-mod cluster_chart;
 mod crds;
 mod diagnosis;
 mod edits;
 mod examples;
+#[path = "../shared/failure_fixtures.rs"]
+mod failure_fixtures;
 mod failures;
-mod fuzz;
 mod gitops;
-mod hashes;
-mod heartbeat;
-mod hosts;
 mod imports;
+#[path = "../shared/install_script.rs"]
+mod install_script;
 mod installer;
+#[path = "../shared/judge.rs"]
+mod judge;
+#[path = "../shared/key_value.rs"]
+mod key_value;
 mod kubeconfigs;
-mod logins;
+#[path = "../shared/manifests.rs"]
+mod manifests;
 mod metrics;
 mod mirror;
+#[path = "../shared/mirror_fixtures.rs"]
+mod mirror_fixtures;
 mod mirror_plan;
-mod moments;
+#[path = "../shared/program.rs"]
+mod program;
 mod recoveries;
 mod reference;
 mod released;
@@ -38,11 +44,11 @@ mod released_constraints;
 mod released_objects;
 mod released_program;
 mod released_store;
-mod restores;
 mod rotation;
 mod snapshots;
+#[path = "../shared/store_files.rs"]
+mod store_files;
 mod stores;
 mod tidy;
 mod timelines;
-mod undo;
 mod years;

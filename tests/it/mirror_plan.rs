@@ -5,11 +5,9 @@ use std::fmt::Write as _;
 
 use expect_test::{Expect, expect};
 use jiff::{SignedDuration, Timestamp};
-use quorate::api::EtcdMirror;
 use quorate::api::mirror::EtcdMirrorStatus;
 use quorate::api::reason::Reason;
 use quorate_fakes::gitops::{argo, kstatus};
-use quorate_fakes::schema::refusals;
 use quorate_mirror::agent::config::{AgentConfig, Fence, Requests};
 use quorate_mirror::agent::status::{
     AgentPhase, AgentStatus, Problem, ProblemReason, Readiness, SiteSeen, Switch, SwitchStep, Verification,
@@ -18,83 +16,16 @@ use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::says_all;
 use quorate_plan::mirror::desired::Desired;
-use quorate_plan::mirror::observed::{AgentPod, Cluster, ClusterSeen, Fields, MirrorOutline, Observed};
+use quorate_plan::mirror::observed::{AgentPod, Cluster, ClusterSeen, MirrorOutline, Observed};
 use quorate_plan::mirror::plan::{GIVEN_UP, MirrorWrite, Plan, plan};
 use quorate_plan::mirror::readiness::switchover_warnings;
 use quorate_plan::mirror::status::{differs, status};
 use quorate_plan::mirror::writers::{WRITERS_STOPPED, said};
 use serde_json::{Value, json};
 
-const NAMESPACE: &str = "team";
-
-/// A mirror from the EtcdCluster `main` to an external etcd; `more` is merged into its spec.
-fn object(more: &Value) -> EtcdMirror {
-    let mut spec = json!({
-        "active": "south",
-        "sites": [
-            {"name": "south", "clusterRef": {"name": "main"}},
-            {"name": "north", "external": {
-                "endpoints": ["https://etcd.north.example:2379"], "tlsSecretRef": {"name": "north-client"},
-            }},
-        ],
-    });
-    for (field, value) in more.as_object().unwrap() {
-        spec[field] = value.clone();
-    }
-    let object = json!({
-        "apiVersion": "quorate.dev/v1alpha1",
-        "kind": "EtcdMirror",
-        "metadata": {"name": "dc", "namespace": NAMESPACE, "uid": "uid-of-ours", "generation": 3,
-            "creationTimestamp": "2026-01-02T00:00:00Z"},
-        "spec": spec,
-    });
-    assert_eq!(refusals(&object, None), Vec::<String>::new(), "the apiserver accepts the tested object");
-    serde_json::from_value(object).unwrap()
-}
-
-fn desired(more: &Value) -> Desired {
-    Desired::of(&object(more), &Installation::of("quorate:test")).unwrap()
-}
-
-const CA: &str = include_str!("../fixtures/certificates/authority.crt");
-
-fn fields(keys: &[&str]) -> Fields {
-    let text = |key: &str| if key == "ca.crt" { CA.to_owned() } else { format!("text of {key}") };
-    Fields(keys.iter().map(|key| ((*key).to_owned(), text(key).into_bytes())).collect())
-}
-
-fn main_cluster(namespace: &str) -> Cluster {
-    Cluster {
-        has_operators_ca: true,
-        certificate_failure: None,
-        namespace: namespace.to_owned(),
-        name: "main".to_owned(),
-        members: ["main-0", "main-1", "main-3"].map(str::to_owned).to_vec(),
-        tls: true,
-        client: Some(("main-client".to_owned(), Some(fields(&["ca.crt", "tls.crt", "tls.key"])))),
-    }
-}
-
-fn now() -> Timestamp {
-    "2026-01-02T03:04:05Z".parse().unwrap()
-}
-
-/// Everything that an agent needs exists, but no object of the mirror itself.
-fn ready_to_start() -> Observed {
-    Observed {
-        clusters: BTreeMap::from([("south".to_owned(), ClusterSeen::Formed(main_cluster(NAMESPACE)))]),
-        secrets: BTreeMap::from([("north-client".to_owned(), fields(&["ca.crt", "tls.crt", "tls.key"]))]),
-        children: BTreeMap::new(),
-        pods: BTreeMap::new(),
-        answer: None,
-        others: Vec::new(),
-        now: now(),
-    }
-}
-
-fn decide(desired: &Desired, observed: &Observed) -> Plan {
-    plan(desired, observed, &EtcdMirrorStatus::default())
-}
+use crate::mirror_fixtures::{
+    CA, NAMESPACE, decide, desired, fields, main_cluster, manifest, now, object, ready_to_start,
+};
 
 /// The observations after the apiserver has carried out the plan.
 fn carried_out(observed: &Observed, plan: &Plan) -> Observed {
@@ -106,24 +37,6 @@ fn carried_out(observed: &Observed, plan: &Plan) -> Observed {
         }
     }
     after
-}
-
-fn manifest<'a>(plan: &'a Plan, kind: ObjectKind, name: &str) -> &'a Value {
-    let found = plan.ensure.iter().find_map(|ensure| match ensure {
-        MirrorWrite::Apply { kind: found, manifest }
-            if *found == kind && manifest["metadata"]["name"] == name =>
-        {
-            Some(manifest)
-        }
-        MirrorWrite::Apply { .. } | MirrorWrite::Touch { .. } => None,
-    });
-    found.unwrap_or_else(|| panic!("the plan has no {kind} {name}: {:?}", plan.ensure))
-}
-
-/// The agent's Pod as its Deployment creates it.
-pub(crate) fn agent() -> Value {
-    let plan = decide(&desired(&json!({})), &ready_to_start());
-    manifest(&plan, ObjectKind::Deployment, "dc-agent").pointer("/spec/template").unwrap().clone()
 }
 
 fn file(plan: &Plan) -> AgentConfig {

@@ -145,7 +145,7 @@ fn the_chart_reference_is_current() {
 
 #[test]
 fn the_table_of_permissions_is_current() {
-    let objects = crate::chart::documents(&read("deploy/install.yaml"));
+    let objects = crate::manifests::documents(&read("deploy/install.yaml"));
     let list = |words: &Value| serde_json::from_value::<Vec<String>>(words.clone()).unwrap().join(", ");
     let mut body = "[The chart's template](../../deploy/chart/templates/rbac.yaml) gives the reasons. With `watchNamespaces`, the rules for namespaced\n\
         resources apply only in those namespaces, and the operator may also get Pods in its own.\n".to_owned();

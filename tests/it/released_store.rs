@@ -7,8 +7,8 @@ use prost::Message as _;
 use quorate_backup::inspect::inspect;
 use tempfile::TempDir;
 
-use crate::backup::{SECRET, with_credentials};
-use crate::snapshots::Record;
+use crate::key_value::Record;
+use crate::program::{SECRET, with_credentials};
 
 const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ff134e3/store");
 const REVISIONS: &str = include_str!("../fixtures/ff134e3/revisions.txt");

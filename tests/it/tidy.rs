@@ -151,8 +151,16 @@ fn every_reason_has_a_heading_in_the_manual_and_every_heading_a_reason() {
 #[test]
 fn nothing_is_left_for_later_and_no_test_is_switched_off() {
     // The words are split so that the test does not find them in this file.
-    let words = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("#[", "ignore]"), concat!("dbg", "!(")];
+    let words = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("dbg", "!(")];
     complain_about(&words, "is not committed: do it, or open an issue");
+    let switched_off =
+        sources("").into_iter().filter(|(_, text)| code(text).contains(concat!("#[", "ignore")));
+    let complaints: Vec<String> = switched_off
+        .map(|(path, _)| {
+            format!("{path} ignores a test: move the test to the target that has what the test needs")
+        })
+        .collect();
+    none(&complaints);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Which state a store gives, and which files a schedule deletes, for stores with several histories. The snapshots are empty files:
 //! only names, manifests, notes and changes decide.
 
-use jiff::Timestamp;
 use quorate_backup::catalog::Catalog;
 use quorate_backup::change_log::{LogEntry, Piece, text};
 use quorate_backup::choose::{
@@ -16,14 +15,10 @@ use quorate_backup::watch_note::WatchNote;
 use quorate_etcd::ClusterId;
 use quorate_report::backup::manifest::{Manifest, beside};
 use serde_json::json;
-use tempfile::TempDir;
+
+use crate::store_files::{Files, at};
 
 const DAY: i64 = 86_400;
-
-/// Milliseconds since 1970 of a second of the test, which begins on Monday, 2026-09-21, at 00:00.
-pub(crate) fn at(second: i64) -> i64 {
-    (1_789_948_800 + second) * 1000
-}
 
 pub(crate) fn main(id: u64) -> Series {
     Series::new("main", ClusterId(id))
@@ -33,49 +28,7 @@ pub(crate) fn by(id: u64, schedule: &str) -> Series {
     main(id).of_schedule(Some(schedule))
 }
 
-pub(crate) struct Files(pub(crate) TempDir);
-
 impl Files {
-    pub(crate) fn new() -> Self {
-        Self(TempDir::new().unwrap())
-    }
-
-    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
-        std::fs::write(self.0.path().join(name), content).unwrap();
-    }
-
-    pub(crate) fn backup(&self, series: &Series, second: i64, revision: i64) -> String {
-        self.backup_as(series, second, revision, (true, false))
-    }
-
-    fn backup_as(
-        &self,
-        series: &Series,
-        second: i64,
-        revision: i64,
-        (proven, lasting): (bool, bool),
-    ) -> String {
-        let file = series.next(Timestamp::from_millisecond(at(second)).unwrap(), proven, lasting);
-        let manifest = Manifest {
-            file: file.clone(),
-            revision,
-            proven,
-            reached: Some(at(second) + 500),
-            ..Manifest::default()
-        };
-        self.write(&file, "");
-        self.write(&beside(&file), json!(manifest).to_string());
-        file
-    }
-
-    /// Changes the manifest of a backup.
-    pub(crate) fn edit(&self, file: &str, edit: impl FnOnce(&mut Manifest)) {
-        let mut manifest =
-            serde_json::from_slice(&std::fs::read(self.0.path().join(beside(file))).unwrap()).unwrap();
-        edit(&mut manifest);
-        self.write(&beside(file), json!(manifest).to_string());
-    }
-
     fn backup_in_a_tie(&self, series: &Series, second: i64, revision: i64) -> String {
         let file = self.backup_as(series, second, revision, (false, false));
         let manifest = Manifest { file: file.clone(), revision, tie: true, ..Manifest::default() };

@@ -6,7 +6,7 @@ use axum::http::{Method, Uri};
 use quorate_plan::names::KEEP_DATA_OF;
 use serde_json::{Value, json};
 
-use crate::backup::quorate;
+use crate::program::quorate;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn it_sets_only_the_annotation_and_waits_until_the_members_are_back() {

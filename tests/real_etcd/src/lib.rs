@@ -14,6 +14,7 @@
 )]
 
 mod certificates;
+pub mod conformance;
 pub mod etcd;
 pub mod gateway;
 pub mod guarded;

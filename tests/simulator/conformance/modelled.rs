@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::Alarm;
 use quorate_etcd::version::Minor;
+use quorate_real_etcd::conformance::{Call, Reply, Row, Subject, TOKEN};
 
-use super::{Call, Reply, Row, Subject, TOKEN};
 use crate::etcd::{Disk, Error, Etcd, Member, Millis, Start};
 
 /// The beginning of a second.

@@ -6,9 +6,9 @@ use quorate_etcd::MemberId;
 use quorate_etcd::quorum::quorum;
 use quorate_etcd::survey::Alarm;
 use quorate_etcd::version::Minor;
+use quorate_real_etcd::conformance::added_member_id;
 
 use super::disk::{Kind, Member};
-use super::join::added_member_id;
 use super::{Error, Etcd, HEALTHY, Status};
 
 impl Etcd {

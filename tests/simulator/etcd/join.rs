@@ -2,17 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use quorate_etcd::MemberId;
 use quorate_etcd::identity::{bootstrap_cluster_id, bootstrap_member_id};
 use quorate_etcd::version::Minor;
 
 use super::disk::{Data, Member, Members};
 use super::{Etcd, Process, Start};
-
-/// The ID of a member that is added in this second. It is computed from the time, not from the token.
-pub(crate) fn added_member_id(peer_url: &str, seconds: u64) -> MemberId {
-    bootstrap_member_id(peer_url, &seconds.to_string())
-}
 
 impl Etcd {
     /// The data of a new process, and its member list if that differs from the applied one.

@@ -2,8 +2,8 @@
 //!
 //! It has no I/O, no clock and no randomness: the caller sets the time, and where etcd uses random timeouts the member
 //! with the lowest ID wins. Raft is complete (each member has a log, a term and a vote, and majorities are counted);
-//! only its timing is simplified. `conformance/mod.rs` runs the same sequences against this model and against real
-//! processes.
+//! only its timing is simplified. `conformance/mod.rs` runs the same sequences against this model that
+//! `tests/etcd/conformance` runs against real processes.
 
 mod answers;
 mod disk;
@@ -17,7 +17,6 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use disk::{Data, Disk, Member, Members};
-pub(crate) use join::added_member_id;
 use quorate_etcd::version::Minor;
 use quorate_etcd::{ClusterId, MemberId};
 

@@ -15,11 +15,11 @@ use quorate_guard::stamp::{Phase, STAMP, Stamp};
 use quorate_guard::steps::{Step, perform_step, steps, steps_to_write_stamp};
 use quorate_guard::volume::{LogFound, inspect, log_directory};
 use quorate_guard::wal::Summary;
+use quorate_real_etcd::guarded::wal::{IDENTITY, Writer, hard, position};
 use quorate_real_etcd::programs::quick_folder;
 use tempfile::TempDir;
 
 use crate::planted::{config, stamp};
-use crate::writer::{IDENTITY, Writer, hard, position};
 
 /// The new member after a wipe.
 const NEW: Identity = Identity { cluster: IDENTITY.cluster, member: HexId(0xa2) };

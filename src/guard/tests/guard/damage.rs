@@ -1,26 +1,12 @@
 //! Torn, truncated and damaged logs: etcd starts if a crash explains the state, and is refused otherwise.
 
 use std::fs;
-use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use quorate_real_etcd::guarded::cluster::{Cluster, Member, copy, replace, write_sparse};
-use quorate_real_etcd::guarded::http;
-use quorate_real_etcd::guarded::programs::on_every_minor;
+use quorate_real_etcd::guarded::wal::{Writer, frames, hard, position, read};
 use quorate_real_etcd::programs::quick_folder;
 use quorate_support::size::MINORS;
 use tempfile::TempDir;
-
-use crate::logs::read;
-use crate::writer::{Writer, frames, hard, position};
-
-/// A change to the bytes of a segment.
-type Change<'a> = &'a dyn Fn(&mut Vec<u8>);
-
-/// The only segment of a member.
-fn segment(member: &Member) -> PathBuf {
-    member.data().join("wal/0000000000000000-0000000000000000.wal")
-}
 
 /// Segments written by real etcds (see `fixtures/README.md`), without the preallocated zeros.
 pub(crate) fn fixtures() -> Vec<Vec<u8>> {
@@ -110,60 +96,4 @@ fn a_flipped_bit_anywhere_before_the_end_is_damage() {
 fn padding(bytes: &[u8], frame: usize) -> usize {
     let flags = bytes[frame + 7];
     if flags & 0x80 == 0 { 0 } else { usize::from(flags & 7) }
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn real_etcd_agrees() {
-    on_every_minor(|minor| {
-        let cluster = Cluster::new(minor, 1);
-        let member = cluster.members[0].clone();
-        let guard = member.serve();
-        member.put_many('a', 10);
-        http::put(member.client, "b", &"large".repeat(1000)).unwrap();
-        guard.crash();
-        let whole = TempDir::new().unwrap();
-        copy(&member.data(), whole.path());
-        let bytes = fs::read(segment(&member)).unwrap();
-        let offsets = frames(&bytes);
-        let large = offsets.windows(2).rposition(|pair| pair[1] - pair[0] > 5000).unwrap();
-        let (begin, end) = (offsets[large], offsets[large + 1]);
-        let middle = offsets[large - 5];
-
-        let with = |change: Change<'_>| {
-            replace(&member.data(), whole.path());
-            let mut changed = bytes.clone();
-            change(&mut changed);
-            write_sparse(&segment(&member), &changed);
-            // The mark would correctly report a rollback.
-            member.clone().in_new_pod()
-        };
-        let torn: [Change<'_>; 4] = [
-            &|bytes| bytes.truncate(begin + 20),
-            &|bytes| bytes.truncate(begin + 3),
-            &|bytes| bytes[begin + 1024..begin + 2048].fill(0),
-            &|bytes| bytes[(begin + 8).next_multiple_of(512)..end].fill(0),
-        ];
-        for change in torn {
-            let member = with(change);
-            let guard = member.serve();
-            assert_eq!(http::count(member.client, 'a'), Ok(10), "etcd repaired it");
-            guard.crash();
-        }
-        let damaged: [(Change<'_>, bool); 4] = [
-            (&|bytes| flip(bytes, middle + 30..middle + 31), false),
-            (&|bytes| flip(bytes, begin + 4000..begin + 4001), false),
-            (&|bytes| bytes.truncate(0), false),
-            // One flipped bit in a length: etcd cuts the log there, and loses everything acknowledged after it.
-            (&|bytes| bytes[middle + 5] ^= 1, true),
-        ];
-        for (change, etcd_starts) in damaged {
-            with(change).assert_refused("WalDamaged");
-            assert_eq!(member.etcd_starts_alone(), etcd_starts, "etcd {minor}");
-        }
-    });
-}
-
-fn flip(bytes: &mut [u8], range: Range<usize>) {
-    bytes[range].iter_mut().for_each(|byte| *byte ^= 0x10);
 }

@@ -4,10 +4,10 @@
 use std::io::{self, Read};
 
 use quorate_guard::wal::{Extent, Log, read_records};
+use quorate_real_etcd::guarded::wal::frames;
 use quorate_support::fuzz::fuzz;
 
 use crate::damage::fixtures;
-use crate::writer::frames;
 
 const ROUNDS: u64 = 20_000;
 

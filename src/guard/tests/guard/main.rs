@@ -1,4 +1,4 @@
-//! The guard against real etcd on loopback, and against volumes that the tests make up.
+//! The guard against volumes that the tests make up.
 
 #![expect(
     clippy::unwrap_used,
@@ -11,13 +11,5 @@ mod boots;
 mod crashes;
 mod damage;
 mod fuzz;
-mod init;
 mod logs;
-mod orders;
 mod planted;
-mod refusals;
-mod restores;
-mod rollback;
-mod survivors;
-mod wipes;
-mod writer;

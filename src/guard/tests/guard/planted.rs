@@ -13,8 +13,7 @@ use quorate_guard::mark::Mark;
 use quorate_guard::stamp::{Phase, Stamp};
 use quorate_guard::volume::{LogFound, Note, Volume};
 use quorate_guard::wal::Summary;
-
-use crate::writer::{IDENTITY, hard, position};
+use quorate_real_etcd::guarded::wal::{IDENTITY, hard, position};
 
 /// Another member of the same cluster.
 const OTHER: Identity = Identity { cluster: IDENTITY.cluster, member: HexId(0xa2) };

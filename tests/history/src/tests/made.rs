@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use expect_test::{Expect, expect};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::check::{Gap, check};
 use crate::history::{
@@ -623,8 +624,10 @@ fn a_long_history_takes_no_longer_than_a_sort() {
         }
     }
     let history = made.finished();
-    let begun = std::time::Instant::now();
+    let processor_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+    let before = processor_time();
     assert_eq!(check(&history).violations, []);
+    let took = processor_time().saturating_sub(before);
     // Comparing all pairs would take minutes.
-    assert!(begun.elapsed() < Duration::from_secs(20), "took {:?}", begun.elapsed());
+    assert!(took < Duration::from_secs(20), "took {took:?}");
 }

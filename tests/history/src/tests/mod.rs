@@ -1,4 +1,3 @@
-//! The checker against histories made by hand, and the whole against a real etcd.
+//! The checker against histories that the tests make up. `tests/etcd/history.rs` has the load against a real etcd.
 
 mod made;
-mod real;

@@ -1,4 +1,3 @@
-//! The proxy against plain sockets, and the etcds with and without it.
+//! The proxy against plain sockets. `tests/etcd/real_etcd.rs` has the etcds with and without it.
 
-mod etcds;
 mod proxies;

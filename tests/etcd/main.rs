@@ -1,0 +1,42 @@
+//! Tests with real etcds, some also with kube-apiserver. `cargo cluster programs` provides the programs.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "a test that cannot go on panics; clippy exempts only the test functions themselves"
+)]
+
+#[path = "../shared/antagonist.rs"]
+mod antagonist;
+mod backup;
+mod conformance;
+mod diagnosis;
+#[path = "../shared/failure_fixtures.rs"]
+mod failure_fixtures;
+mod failures;
+#[path = "../shared/fenced_pair.rs"]
+mod fenced_pair;
+mod fuzz;
+mod hashes;
+mod heartbeat;
+mod history;
+mod hosts;
+#[path = "../shared/judge.rs"]
+mod judge;
+#[path = "../shared/key_value.rs"]
+mod key_value;
+mod logins;
+mod mirror;
+mod moments;
+#[path = "../shared/program.rs"]
+mod program;
+mod real_etcd;
+mod recoveries;
+mod restores;
+mod snapshots;
+#[path = "../shared/store_files.rs"]
+mod store_files;
+mod stores;
+mod undo;
+mod years;

@@ -1,0 +1,127 @@
+//! Ignore patterns get the same warnings and counts by every way in, and the status counts only mirrored keys.
+
+use std::fs;
+
+use quorate_mirror::agent::status::AgentPhase;
+use quorate_real_etcd::Pair;
+use serde_json::json;
+
+use super::agent::until_it_says;
+use super::{Mirror, ended, held};
+use crate::fenced_pair::File;
+
+const PATTERNS: [&str; 3] = ["/secrets/*", "/locks/.*", r"/names/\w+"];
+const MESSAGES: [&str; 5] = [
+    "'/secrets/*' looks like a glob",
+    "'/secrets/*' matches no key",
+    "'/locks/.*' matches 2 keys",
+    "leaves out letters such as ü",
+    "+' matches 1 key",
+];
+
+async fn pair() -> Pair {
+    let pair = Pair::of("3.6").await;
+    for key in ["/secrets/db", "/locks/1", "/locks/2", "/names/Miller", "/names/Müller"] {
+        pair.source.etcd.put(key, "1").await;
+    }
+    pair
+}
+
+fn assert_messages(output: &str) {
+    for message in MESSAGES {
+        assert!(output.contains(message), "{message}: {output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn flags_and_a_file_give_the_same_warnings_and_counts() {
+    let pair = pair().await;
+    let flags: Vec<&str> = PATTERNS.iter().flat_map(|pattern| ["--ignore", *pattern]).collect();
+    for (mode, code) in [("--dry-run", 1), ("--once", 0)] {
+        let run = ended(&pair.source, &pair.target, &[flags.as_slice(), &[mode]].concat()).await;
+        assert_eq!(run.code, Some(code), "{}", run.said);
+        assert_messages(&run.said);
+    }
+    let mut file = File::of(&pair);
+    file.change(|config| config.ignore = PATTERNS.map(str::to_owned).to_vec());
+    for by_file in [false, true] {
+        let mut mirror = if by_file {
+            Mirror::by_file(&file.path())
+        } else {
+            Mirror::start(&pair.source, &pair.target, &flags)
+        };
+        for message in MESSAGES {
+            mirror.says(message).await;
+        }
+    }
+    let refused = ended(&pair.source, &pair.target, &["--ignore", "*.lock"]).await;
+    assert!(refused.code == Some(3) && refused.said.contains(r"write .*\.lock"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_checks_a_file_and_writes_to_neither_site() {
+    let pair = pair().await;
+    let file = File::of(&pair);
+    let write = |active: &str, more: &str| {
+        let (a, b, ignore) = (pair.source.endpoints(), pair.target.endpoints(), json!(PATTERNS));
+        let text = format!(
+            "sites: [{{name: a, external: {{endpoints: ['{a}']}}}}, {{name: b, endpoints: ['{b}']}}]\nactive: {active}\n\
+             ignore: {ignore}\ninitialSync: Overwrite\nverify: {{interval: 1h}}\n{more}\n"
+        );
+        fs::write(file.path(), text).unwrap();
+    };
+    let dry_run = async |active: &str, more: &str| {
+        write(active, more);
+        let before = (pair.source.etcd.head().await, pair.target.etcd.head().await);
+        let run = Mirror::by_file_with(&file.path(), &["--dry-run"]).ended().await;
+        assert_eq!((pair.source.etcd.head().await, pair.target.etcd.head().await), before, "{}", run.said);
+        run
+    };
+    let first = dry_run("a", "fence: {mode: Manual}").await;
+    assert!(first.code == Some(1) && first.said.contains("put 2 keys"), "{first:?}");
+    assert_messages(&first.said);
+    for (more, named) in [
+        ("prun: true", "line 6"),
+        ("agent: {site: c}", "names no site"),
+        ("mappings: [{prefixes: {a: /x/}}]", "lacks a prefix"),
+        ("fence: {root: [{site: a, credentials: {userFile: u}}]}", "without a passwordFile"),
+    ] {
+        let refused = dry_run("a", more).await;
+        assert!(refused.code == Some(3) && refused.said.contains(named), "{more}: {refused:?}");
+    }
+
+    write("a", "");
+    let agent = Mirror::by_file(&file.path());
+    until_it_says(&agent, "that it streams", |status| status.phase == AgentPhase::Streaming).await;
+    agent.terminate().await;
+    assert_eq!(held(&pair.target, "").await.len(), 2);
+    assert_eq!(dry_run("a", "").await.code, Some(0));
+    let other = dry_run("b", "").await;
+    assert!(
+        other.code == Some(0) && other.said.contains("a is active, although the file says b"),
+        "{other:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_counts_the_keys_that_are_mirrored_now() {
+    let pair = Pair::of("3.6").await;
+    for key in ["/app/first", "/locks/1", "/locks/2"] {
+        pair.source.etcd.put(key, "1").await;
+    }
+    pair.target.etcd.put("/locks/local", "1").await;
+    let mut file = File::of(&pair);
+    file.change(|config| {
+        config.ignore = vec!["/locks/.*".to_owned()];
+        config.requests.verify = Some("now".to_owned());
+    });
+    let agent = Mirror::by_file(&file.path());
+    let first = until_it_says(&agent, "a count", |status| status.keys.is_some()).await;
+    assert_eq!(first.keys, Some(1));
+    until_it_says(&agent, "that it has compared", |status| status.verification.is_some()).await;
+    pair.source.etcd.fill("/app/more", 10, 1).await;
+    until_it_says(&agent, "11 keys", |status| status.keys == Some(11)).await;
+    pair.source.etcd.delete("/app/first").await;
+    pair.target.etcd.delete("/locks/local").await;
+    until_it_says(&agent, "10 keys", |status| status.keys == Some(10)).await;
+}
