@@ -37,7 +37,7 @@ impl Agent {
     /// Starts to copy the source's keys. make-mirror can begin after a revision instead, because it has no checkpoint.
     pub(crate) fn start(contender: Contender, pair: &Pair, after: Option<i64>) -> Self {
         let source = pair.source.etcd.url(pair.source.etcd.address(0));
-        let mut command = match contender {
+        let command = match contender {
             Contender::MakeMirror => {
                 make_mirror(&source, &pair.target.proxies[0].address().to_string(), after)
             }
@@ -45,6 +45,17 @@ impl Agent {
             Contender::Other => quorate(&other().unwrap(), &source, &pair.target.endpoints()),
             Contender::Bare | Contender::Watch => unreachable!("it is no process"),
         };
+        Self::spawn(contender, command)
+    }
+
+    /// Starts `quorate mirror` with these arguments.
+    pub(crate) fn with(arguments: &[&str]) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.arg("mirror").args(arguments);
+        Self::spawn(Contender::Quorate, command)
+    }
+
+    fn spawn(contender: Contender, mut command: Command) -> Self {
         let log = File::create(std::env::temp_dir().join(format!("bench-{contender:?}.log"))).unwrap();
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         Self(Running::start(&mut command))

@@ -4,30 +4,40 @@
 //! The two real etcds have one member each, on loopback, and store their data on disk with fsync; a proxy simulates the
 //! distance to the target. The copying program runs beside the source, which is the worse place. Both copies end with a
 //! comparison of both sides. The results go to benches/results.md; `small` only tests the bench itself, and writes
-//! nothing. `-- against PROGRAM` prints the same runs for this build and another one of Quorate, in turn.
+//! nothing. `-- against PROGRAM` prints the same runs for this build and another one of Quorate, in turn. `-- waits` prints
+//! only how long changes and writers wait in disturbances and switchovers.
 
 #![expect(
     clippy::unwrap_used,
+    clippy::panic,
     clippy::print_stdout,
     clippy::indexing_slicing,
     reason = "a bench that cannot go on panics, and tells what it does"
 )]
 
+#[path = "../../tests/shared/antagonist.rs"]
+mod antagonist;
 mod bare;
+mod calibration;
 mod contender;
 mod copy;
+#[path = "../../tests/shared/fenced_pair.rs"]
+mod fenced_pair;
 mod live;
 #[path = "../shared/memory.rs"]
 mod memory;
 #[path = "../shared/results.rs"]
 mod results;
+mod switchovers;
 mod table;
+mod waits;
 
 use std::time::Duration;
 
 use self::contender::Contender;
 use self::copy::Copied;
 use self::live::Lived;
+use self::waits::Wait;
 
 /// The minor of both etcds and of etcdctl.
 const MINOR: &str = "3.6";
@@ -87,6 +97,7 @@ impl Plan {
 struct Samples {
     copied: Vec<Copied>,
     lived: Vec<Lived>,
+    waits: Vec<Wait>,
 }
 
 #[tokio::main]
@@ -99,6 +110,10 @@ async fn main() {
     } else {
         Plan::whole()
     };
+    if std::env::args().any(|argument| argument == "waits") {
+        println!("{}", table::waits(&waits::measure(&plan).await));
+        return;
+    }
     let load = results::load();
     let mut samples = Samples::default();
     copy::measure(&plan, &mut samples.copied).await;
@@ -106,6 +121,7 @@ async fn main() {
     if plan.peer == Contender::Other {
         return;
     }
+    samples.waits = waits::measure(&plan).await;
     let table = table::write(&plan, &samples, &load);
     println!("{table}");
     if !small {

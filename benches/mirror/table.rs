@@ -7,6 +7,7 @@ use crate::contender::Contender;
 use crate::copy::{Copied, Load};
 use crate::live::Lived;
 use crate::results::{Spread, measured};
+use crate::waits::Wait;
 use crate::{Plan, Samples};
 
 /// The round-trip time of the budgets.
@@ -27,6 +28,7 @@ pub(crate) fn write(plan: &Plan, samples: &Samples, load: &str) -> String {
     }
     lived(&mut text, plan, &samples.lived, &mut budgets);
     writeln!(text, "- {}\n", budgets.join("\n- ")).unwrap();
+    writeln!(text, "{}", waits(&samples.waits)).unwrap();
     write!(
         text,
         "{} runs each of the bare writer and of Quorate (least to most), one of make-mirror. {}",
@@ -126,6 +128,15 @@ fn lived(text: &mut String, plan: &Plan, samples: &[Lived], budgets: &mut Vec<St
         }
     }
     text.push('\n');
+}
+
+pub(crate) fn waits(waits: &[Wait]) -> String {
+    let mut text = "| wait | measured | budget |\n|---|---|---|\n".to_owned();
+    for Wait { what, took, budget } in waits {
+        let verdict = if took < budget { "kept" } else { "missed" };
+        writeln!(text, "| {what} | {took:.2?} | < {budget:?}, {verdict} |").unwrap();
+    }
+    text
 }
 
 fn lags(lived: &Lived) -> String {
