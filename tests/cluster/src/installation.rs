@@ -37,9 +37,6 @@ pub(crate) struct Stories {
     programs: Vec<PathBuf>,
     /// Where `tests/cluster/installs` has put its results.
     installs: PathBuf,
-    toolchain: PathBuf,
-    /// cargo's cache of crates.
-    crates: PathBuf,
 }
 
 impl Stories {
@@ -64,8 +61,6 @@ impl Stories {
                 programs::from_debian("docker-registry")?,
             ],
             installs,
-            toolchain,
-            crates,
         })
     }
 
@@ -80,7 +75,6 @@ impl Stories {
         stories.arg("--test-threads=1").args(&self.arguments).env("PATH", path);
         stories.env("QUORATE_KIND_IMAGE", &self.node_image).env("QUORATE_RUST_IMAGE", RUST_IMAGE);
         stories.env("QUORATE_INSTALLS", &self.installs);
-        stories.env("QUORATE_TOOLCHAIN", &self.toolchain).env("QUORATE_CRATES", &self.crates);
         if !stories.status()?.success() {
             bail!("an installation has failed: what it printed is above");
         }
@@ -101,7 +95,7 @@ fn rust_image(root: &Root, toolchain: &Path, crates: &Path, optimisation: Optimi
     }
     let mut environment = vec!["CARGO_HOME=/usr/local/cargo", "CARGO_NET_OFFLINE=true"];
     if optimisation == Optimisation::None {
-        environment.extend(["CARGO_PROFILE_RELEASE_OPT_LEVEL=0", "CARGO_PROFILE_RELEASE_LTO=off"]);
+        environment.push("CARGO_PROFILE_RELEASE_OPT_LEVEL=0");
     }
     let archive = images::image(&Image {
         name: RUST_IMAGE,
