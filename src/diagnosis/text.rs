@@ -1,10 +1,11 @@
 //! Values as text. They are bytes from outside, and no control character in them may reach a terminal.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_etcd::key::escaped;
 use serde_json::Value;
-use similar::{ChangeTag, TextDiff};
+use similar::ChangeTag;
+use similar::algorithms::{Capture, Compact, Replace, myers};
 
 /// After this time a diff is made coarser, not shorter.
 const DIFF_DEADLINE: Duration = Duration::from_millis(500);
@@ -38,13 +39,21 @@ pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
                 .to_owned(),
         ];
     }
-    let [old, new] =
-        [&old_lines, &new_lines].map(|lines| lines.iter().map(String::as_str).collect::<Vec<_>>());
-    let (diff, mut shown) =
-        (TextDiff::configure().timeout(DIFF_DEADLINE).diff_slices(&old, &new), Vec::new());
-    for group in diff.grouped_ops(CONTEXT_LINES) {
+    // `similar::TextDiff` chooses among its algorithms at run time, so it would compile 2 MB of code for the other ones.
+    let mut edits = Compact::new(Replace::new(Capture::new()), &old_lines, &new_lines);
+    let deadline = Some(Instant::now() + DIFF_DEADLINE);
+    let Ok(()) = myers::diff_deadline(
+        &mut edits,
+        &old_lines,
+        0..old_lines.len(),
+        &new_lines,
+        0..new_lines.len(),
+        deadline,
+    );
+    let mut shown = Vec::new();
+    for group in edits.into_inner().into_inner().into_grouped_ops(CONTEXT_LINES) {
         shown.extend((!shown.is_empty()).then(|| "  ...".to_owned()));
-        for change in group.iter().flat_map(|operation| diff.iter_changes(operation)) {
+        for change in group.iter().flat_map(|operation| operation.iter_changes(&old_lines, &new_lines)) {
             let sign = match change.tag() {
                 ChangeTag::Equal => ' ',
                 ChangeTag::Delete => '-',
