@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_fakes::schema::yaml;
 use serde_json::Value;
 
-pub(crate) const HEADER: &str = "# generated from crds/ and deploy/chart by `UPDATE_EXPECT=1 cargo test --test it chart -- --include-ignored`, do not edit\n";
+pub(crate) const HEADER: &str = "# generated from crds/ and deploy/chart by `UPDATE_EXPECT=1 cargo test --test it --test helm chart`, do not edit\n";
 
 /// The first line of what Helm renders.
 pub(crate) const RENDERED: &str = "---\n# Source: ";

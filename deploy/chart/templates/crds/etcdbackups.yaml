@@ -1,4 +1,4 @@
-{{- /* generated from crds/ and deploy/chart by `UPDATE_EXPECT=1 cargo test --test it chart -- --include-ignored`, do not edit */}}
+{{- /* generated from crds/ and deploy/chart by `UPDATE_EXPECT=1 cargo test --test it --test helm chart`, do not edit */}}
 {{- if .Values.crds.enabled }}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

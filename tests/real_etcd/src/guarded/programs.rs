@@ -23,7 +23,8 @@ pub fn guard() -> &'static Path {
 
 fn build_guard() -> PathBuf {
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--quiet", "--locked", "--workspace", "--bin=quorate-guard", "--message-format=json"])
+        .args(["build", "--quiet", "--locked", "--workspace", "--profile=test"])
+        .args(["--bin=quorate-guard", "--message-format=json"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .stderr(Stdio::inherit())
         .output()
