@@ -51,6 +51,22 @@ build_image() (
         ${QUORATE_RUST_IMAGE:+--build-arg "RUST_IMAGE=$QUORATE_RUST_IMAGE"} "$@" .
 )
 
+# Prints this machine's architecture, as images name it.
+machine_architecture() {
+    case $(uname -m) in
+        x86_64) echo amd64 ;;
+        aarch64 | arm64) echo arm64 ;;
+        *) fail "Quorate is built for amd64 and arm64, not for $(uname -m)" ;;
+    esac
+}
+
+# extract_program IMAGE ARCHITECTURE FILE: copies the command line out of an image.
+extract_program() (
+    container=$("$engine" create --platform "linux/$2" "$1") || exit
+    trap '"$engine" rm "$container" > /dev/null' EXIT
+    "$engine" cp "$container:/usr/local/bin/quorate" "$3"
+)
+
 # push_image NAME LOCAL ARCHITECTURE…: pushes the images LOCAL-ARCHITECTURE under one name, from which each node pulls its own.
 push_image() (
     name=$1 built=$2 insecure=

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -52,12 +52,7 @@ impl User {
     }
 
     fn command(&self, script: &str) -> Command {
-        let own = [
-            self.path("bin"),
-            self.path(".cargo/bin"),
-            Path::new(&variable("QUORATE_TOOLCHAIN")).join("bin"),
-        ];
-        let path = format!("{}:{}", std::env::join_paths(own).unwrap().display(), variable("PATH"));
+        let path = format!("{}:{}", self.path("bin").display(), variable("PATH"));
         let mut shell = Command::new("timeout");
         shell.args(["1h", "sh", "-exc", &format!("exec 2>&1\n{script}")]).current_dir(self.path("quorate"));
         let kept = std::env::vars().filter(|(name, _)| {
@@ -191,9 +186,6 @@ fn gives_a_cluster_and_a_backup(user: &User, repository: &str, install: &str, af
 fn the_readme_gives_a_cluster_and_a_plugin() {
     let user = User::new();
     let _kind = Kind::create(&user);
-    user.run(r#"mkdir -p ~/.cargo/registry && cp -R "$QUORATE_CRATES/cache" "$QUORATE_CRATES/index" ~/.cargo/registry"#);
-    let settings = "net.offline = true\nprofile.release = { opt-level = 0, lto = \"off\" }\n";
-    fs::write(user.path(".cargo/config.toml"), settings).unwrap();
     let printed = user.run(&format!("{} {ON_ONE_NODE}", block("README.md", "deploy/install")));
     assert!(printed.contains("voters healthy") && !has_warning(&printed), "{printed}");
     user.run(ALL_HEALTHY);

@@ -1,6 +1,10 @@
 //! What `deploy/install` refuses, and what it builds, with stand-ins for kubectl, Docker and kind. `tests/e2e/installation.rs` has the
 //! real ones.
 
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
 use crate::install_script::{Outcome, install};
 use crate::manifests::documents;
 
@@ -97,4 +101,64 @@ fn an_existing_image_needs_no_build_and_no_node_and_can_be_upgraded() {
     let operator = &documents(&applied.unwrap())["Deployment quorate-system quorate-operator"];
     assert_eq!(operator["spec"]["template"]["spec"]["containers"][0]["image"], "a/quorate:v1");
     assert_eq!(operator["metadata"]["annotations"]["quorate.dev/installer"], "deploy/install");
+}
+
+#[test]
+fn the_plugin_comes_from_the_image_without_a_second_build() {
+    for (source, image, builds) in [
+        ("--registry=registry.example", "localhost/quorate:build-amd64", 2),
+        ("--image=a/quorate:v1", "a/quorate:v1", 0),
+    ] {
+        let home = tempfile::tempdir().unwrap();
+        let directory = home.path().join("my bin");
+        // What `cargo install` and `ln` have left.
+        fs::create_dir(&directory).unwrap();
+        fs::write(directory.join("quorate"), "old").unwrap();
+        symlink("quorate", directory.join("kubectl-quorate")).unwrap();
+        let variables = [("ARCHITECTURES", "arm64 amd64"), ("HOME", home.path().to_str().unwrap())];
+        let Outcome { has_succeeded, printed, calls, .. } =
+            install(&[source, "--plugin=~/my bin"], &variables);
+        assert!(has_succeeded, "{printed}");
+        assert!(printed.contains(&format!("export PATH=\"{}:$PATH\"", directory.display())), "{printed}");
+        assert_eq!(calls.matches("docker build").count(), builds, "{calls}");
+        assert!(calls.contains(&format!("docker create --platform linux/amd64 {image}\n")), "{calls}");
+        assert!(calls.contains("docker rm container"), "{calls}");
+        for name in ["kubectl-quorate", "kubectl_complete-quorate"] {
+            assert_eq!(Command::new(directory.join(name)).output().unwrap().stdout, b"new\n");
+        }
+        assert_eq!(fs::read_to_string(directory.join("quorate")).unwrap(), "old");
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 3);
+    }
+}
+
+#[test]
+fn a_plugin_that_cannot_work_is_refused_before_the_build() {
+    let directory = tempfile::tempdir().unwrap();
+    let writable = directory.path().to_str().unwrap();
+    for (plugin, variable, why) in [
+        (writable, ("FAILS", "getconf"), "only on Linux with glibc 2.34"),
+        (writable, ("GLIBC", "2.31"), "only on Linux with glibc 2.34"),
+        (writable, ("ARCHITECTURES", "arm64"), "no node has this machine's architecture"),
+        ("/dev/null/bin", ("ARCHITECTURES", "amd64"), "cannot write to /dev/null/bin"),
+    ] {
+        let Outcome { has_succeeded, printed, calls, applied } = install(&["--plugin", plugin], &[variable]);
+        assert!(!has_succeeded && printed.contains(why), "{why}: {printed}");
+        assert!(!calls.contains("docker build") && applied.is_none(), "{why}: {calls}");
+    }
+}
+
+#[test]
+fn a_failed_copy_keeps_the_older_plugin() {
+    let directory = tempfile::tempdir().unwrap();
+    let plugin = directory.path().join("kubectl-quorate");
+    fs::write(&plugin, "old").unwrap();
+    let Outcome { has_succeeded, printed, calls, .. } =
+        install(&["--plugin", directory.path().to_str().unwrap()], &[("FAILS", "docker cp")]);
+    assert!(
+        !has_succeeded && printed.contains("the operator runs, but the plugin was not copied"),
+        "{printed}"
+    );
+    assert!(calls.contains("docker rm container"), "{calls}");
+    assert_eq!(fs::read_to_string(plugin).unwrap(), "old");
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
 }

@@ -17,12 +17,12 @@ pub(crate) struct Outcome {
 pub(crate) fn install(arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
     let directory = tempfile::tempdir().unwrap();
     let engine = if variables.contains(&("ENGINE", "podman")) { "podman" } else { "docker" };
-    for program in ["kubectl", engine, "kind", "k3d", "minikube"] {
+    for program in ["kubectl", engine, "kind", "k3d", "minikube", "getconf", "uname"] {
         let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/shared/installer.sh");
         symlink(stand_in, directory.path().join(program)).unwrap();
     }
     // Only these, so that the script does not find this machine's Docker.
-    for program in ["awk", "cat", "cut", "dirname", "grep", "head", "mktemp", "rm", "sed", "sleep", "sort"] {
+    for program in "awk cat chmod cut dirname grep head ln mkdir mktemp mv rm sed sleep sort".split(' ') {
         let installed = ["/usr/bin", "/bin"].map(|directory| Path::new(directory).join(program));
         symlink(installed.iter().find(|path| path.exists()).unwrap(), directory.path().join(program))
             .unwrap();

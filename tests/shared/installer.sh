@@ -1,5 +1,5 @@
 #!/bin/sh
-# kubectl, docker, podman, kind, k3d and minikube for install_script.rs. A call that contains the text of FAILS fails.
+# kubectl, docker, podman, kind, k3d, minikube, getconf and uname for install_script.rs. A call that contains the text of FAILS fails.
 call="${0##*/} $*"
 printf '%s\n' "$call" >> "$RECORD/calls"
 case $call in
@@ -16,5 +16,9 @@ case $call in
     *"get storageclasses"*) echo "{\"storageclass.kubernetes.io/is-default-class\":\"${DEFAULT_CLASS:-true}\"}" ;;
     *" apply "*) cat > "$RECORD/applied" ;;
     "kind get clusters") echo mine ;;
+    getconf*) echo "glibc ${GLIBC:-2.36}" ;;
+    uname*) echo x86_64 ;;
+    *" create --platform "*) echo container ;;
+    *" cp container:"*) printf '#!/bin/sh\necho new\n' > "$3" && chmod +x "$3" ;;
     *" image inspect"*) echo sha256:0123456789abcdef ;;
 esac
