@@ -186,7 +186,7 @@ fn gives_a_cluster_and_a_backup(user: &User, repository: &str, install: &str, af
 fn the_readme_gives_a_cluster_and_a_plugin() {
     let user = User::new();
     let _kind = Kind::create(&user);
-    let printed = user.run(&format!("{} {ON_ONE_NODE}", block("README.md", "deploy/install")));
+    let printed = user.run(&format!("{} {ON_ONE_NODE}", block("README.md", "export PATH")));
     assert!(printed.contains("voters healthy") && !has_warning(&printed), "{printed}");
     user.run(ALL_HEALTHY);
 
