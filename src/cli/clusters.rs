@@ -7,6 +7,7 @@ use kube::api::{DynamicObject, ListParams};
 use kube::core::ApiResource;
 use quorate_api::EtcdCluster;
 use quorate_plan::inheritance::Inherited;
+use quorate_plan::json;
 
 use crate::connect::{Host, Objects};
 use crate::problem::Problem;
@@ -75,8 +76,7 @@ pub(crate) async fn list_clusters(
 
 /// Turns an object into an `EtcdCluster`.
 pub(crate) fn parse_cluster(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
-    let value = serde_json::to_value(object).context("could not read an answer of the Kubernetes API")?;
-    serde_json::from_value(value).with_context(|| {
+    json::parse(object).with_context(|| {
         format!(
             "the EtcdCluster {}/{} cannot be read by this version of kubectl quorate; use the version of the operator",
             object.namespace().unwrap_or_default(),

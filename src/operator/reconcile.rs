@@ -12,9 +12,10 @@ use kube::{Api, Resource, ResourceExt};
 use quorate_api::condition::STALLED;
 use quorate_api::reason::Reason;
 use quorate_client::error::chain;
+use quorate_plan::json;
 use quorate_plan::names::is_name;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::cache::Reads;
@@ -168,11 +169,11 @@ pub async fn reconcile<K: Kind>(
         }
         if !K::HAS_RECORD
             && let Some(status) = found.data.get_mut("status")
-            && K::Status::deserialize(&*status).is_err()
+            && json::parse::<K::Status>(status).is_err()
         {
             status.take();
         }
-        let Ok(current) = found.clone().try_parse::<K>() else {
+        let Ok(current) = json::parse::<K>(&found) else {
             return unless_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
         };
         match Box::pin(reconcile_once(&current, &context, scope.as_deref())).await {
@@ -233,7 +234,7 @@ async fn report_unreadable<K: Kind>(
         if let Some(fields) = object.data.as_object_mut() {
             fields.insert("spec".to_owned(), spec);
         }
-        serde_json::from_value::<K>(serde_json::to_value(object)?)
+        json::parse::<K>(&object)
     };
     let object = with(None).map_err(|source| ReconcileError::Get(kube::Error::SerdeError(source)))?;
     let mut fields = found.data.get("spec").and_then(Value::as_object).into_iter().flatten();

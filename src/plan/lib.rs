@@ -31,6 +31,7 @@ pub mod facts;
 pub mod inheritance;
 pub mod installation;
 pub mod invariants;
+pub mod json;
 pub mod kind;
 pub mod manifests;
 pub mod mirror;

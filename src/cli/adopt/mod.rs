@@ -31,6 +31,7 @@ use quorate_operator::cluster::observe::guests::ask;
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::refusal::before_first_member;
 use quorate_plan::installation::Installation;
+use quorate_plan::json;
 use quorate_plan::observed::guests::{Access, AskedGuest, Guests, KeyHashes, PodName, Route, client_url};
 
 pub(crate) use self::source::Arguments;
@@ -90,8 +91,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         password.map(|password| read_login(arguments.endpoints.user.as_deref().unwrap_or("root"), &password));
     let guests = inspect_guests(&host, &mut source, identity, login).await?;
     let proposal = manifest::propose_manifest(&arguments, &host, &source, &guests, &mut report)?;
-    let cluster: EtcdCluster = serde_json::from_value(proposal.manifest.clone())
-        .context("the etcd's settings make no valid EtcdCluster")?;
+    let cluster: EtcdCluster =
+        json::parse(&proposal.manifest).context("the etcd's settings make no valid EtcdCluster")?;
     match Desired::of(&cluster, &Installation::of("")) {
         Ok(desired) => report.extend(
             before_first_member(&desired, &guests)

@@ -16,6 +16,7 @@ use quorate_plan::backup::manifests::{
     CONTAINER, LONGEST_SECONDS, endpoints, member_endpoints, pod_for_command, tie_flag,
 };
 use quorate_plan::backup::task::{HasTask as _, Task};
+use quorate_plan::json;
 use quorate_plan::manifests::backup_store::access;
 use quorate_report::backup::manifest::Manifest;
 use serde_json::{Map, Value, json};
@@ -220,7 +221,7 @@ impl Schedule {
                 task.name
             ))
         })?;
-        let mut pod: Pod = serde_json::from_value(pod).context("the CronJob has no valid Pod")?;
+        let mut pod: Pod = json::parse(&pod).context("the CronJob has no valid Pod")?;
         for container in pod.spec.iter_mut().flat_map(|spec| &mut spec.containers) {
             if role == Role::Backup {
                 CONTAINER.clone_into(&mut container.name);

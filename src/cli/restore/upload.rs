@@ -17,6 +17,7 @@ use kube::{Resource as _, ResourceExt as _};
 use quorate_api::EtcdCluster;
 use quorate_backup::store::Store;
 use quorate_etcd::flags::CLIENT_PORT;
+use quorate_plan::json;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::restore::pods::Model;
 use serde_json::json;
@@ -100,7 +101,7 @@ pub(crate) async fn upload_file(
                 "resources": {"requests": {"storage": format!("{}Gi", (bytes + bytes / 5).div_ceil(1 << 30).max(1))}},
             },
         });
-        let mut claim: PersistentVolumeClaim = serde_json::from_value(claim)?;
+        let mut claim: PersistentVolumeClaim = json::parse(&claim)?;
         inherited.add_untracked_metadata(&mut claim.metadata);
         claims.send("create", Some(&name), claims.api.create(&PostParams::default(), &claim)).await?;
     }

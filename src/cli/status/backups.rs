@@ -6,6 +6,7 @@ use quorate_api::backup::{BackupMade, BackupStatus};
 use quorate_api::condition::{CHANGES_KEPT, PAUSED, STALLED, STORE_TOO_SMALL, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
+use quorate_plan::json;
 use quorate_report::grouped;
 use serde::de::DeserializeOwned;
 
@@ -33,7 +34,7 @@ async fn list_objects<K: Resource<DynamicType = ()> + DeserializeOwned>(
     host: &Host,
 ) -> Result<Vec<K>, Problem> {
     let found = host.untyped(&ApiResource::erase::<K>(&()), Some(&host.namespace)).labelled("").await?;
-    Ok(found.into_iter().filter_map(|found| found.try_parse().ok()).collect())
+    Ok(found.iter().filter_map(|found| json::parse(found).ok()).collect())
 }
 
 /// What the schedules and EtcdBackups of a cluster say.

@@ -11,6 +11,7 @@ use quorate_api::cluster::ClusterState;
 use quorate_plan::backup::hibernation::{self, MAX_WAIT};
 use quorate_plan::backup::observed::is_of;
 use quorate_plan::desired::Desired;
+use quorate_plan::json;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 
@@ -75,6 +76,6 @@ async fn list_running(context: &Context, desired: &Desired) -> Result<Vec<EtcdBa
         Err(error) if error.is_missing() || error.is_forbidden() => return Ok(Vec::new()),
         found => found?,
     };
-    let all = found.into_iter().filter_map(|found| found.try_parse::<EtcdBackupSchedule>().ok());
+    let all = found.iter().filter_map(|found| json::parse::<EtcdBackupSchedule>(found).ok());
     Ok(all.filter(|one| one.spec.cluster_ref.name == desired.name && !one.spec.paused).collect())
 }

@@ -19,6 +19,7 @@ use quorate_plan::backup::observed::{
 use quorate_plan::backup::restore_test;
 use quorate_plan::backup::store::{PresentStore, References, StoreId, describe_missing};
 use quorate_plan::backup::task::Task;
+use quorate_plan::json;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use serde::Serialize;
@@ -113,7 +114,7 @@ async fn read_cluster(context: &Context, task: &Task) -> Result<Option<EtcdClust
     let found =
         read_or_use_cache(context, "EtcdCluster", &task.cluster, read(&what, api.get_opt(&task.cluster)))
             .await?;
-    Ok(found.and_then(|found| found.try_parse().ok()))
+    Ok(found.and_then(|found| json::parse(&found).ok()))
 }
 
 async fn read_jobs(context: &Context, task: &Task) -> Result<(Option<Value>, Option<Value>), ObserveError> {

@@ -9,6 +9,7 @@ use kube::{Api, ResourceExt};
 use quorate_api::EtcdCluster;
 use quorate_api::mirror::{EtcdMirror, MirrorSite};
 use quorate_api::reference::SecretRef;
+use quorate_plan::json;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{
@@ -170,5 +171,5 @@ pub async fn mirrors(context: &Context, scope: Option<&str>) -> Result<Vec<EtcdM
     };
     let list = read("EtcdMirrors", api.list(&ListParams::default())).await?;
     // An object that was stored under another version of the CRD is skipped, and does not hide the others.
-    Ok(list.items.into_iter().filter_map(|object| object.try_parse::<EtcdMirror>().ok()).collect())
+    Ok(list.items.iter().filter_map(|object| json::parse(object).ok()).collect())
 }

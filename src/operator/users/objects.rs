@@ -15,6 +15,7 @@ use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_plan::desired::Desired;
+use quorate_plan::json;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::names::is_name;
@@ -81,7 +82,7 @@ pub(super) async fn list_users(
             }
             let name = format!("{}/{}", found.namespace().unwrap_or_default(), found.name_any());
             let in_etcd = found.data.pointer("/status/user").and_then(Value::as_str).map(str::to_owned);
-            match found.try_parse() {
+            match json::parse(&found) {
                 Ok(user) => users.push(user),
                 Err(error) => {
                     tracing::warn!(user = name, error = %chain(&error), "an EtcdUser of another version of Quorate is left as it is");
@@ -108,7 +109,7 @@ pub(super) async fn read_cluster(
     let Some(found) = read(&format!("EtcdCluster {key}"), api.get_opt(&key.name)).await? else {
         return Ok(Err(Obstacle::Missing));
     };
-    let parsed = found.try_parse::<EtcdCluster>().map_err(|error| chain(&error)).and_then(|cluster| {
+    let parsed = json::parse::<EtcdCluster>(&found).map_err(|error| chain(&error)).and_then(|cluster| {
         let desired = Desired::of(&cluster, &context.installation).map_err(|error| error.to_string())?;
         Ok((cluster, desired))
     });

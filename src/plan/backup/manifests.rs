@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::store::StoreId;
 use super::task::{Schedule, Task};
 use crate::installation::Installation;
+use crate::json;
 use crate::manifests::backup_store::{StoreAccess, access, gather, identify};
 use crate::manifests::base::{
     self, COMPONENT, PodManifest, container_port, empty_dir, http_probe, if_any, literal, read_only_mount,
@@ -254,7 +255,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     if !is_controlled_by(&task.uid, cron_job) {
         return None;
     }
-    let mut pod: PodManifest = serde_json::from_value(template.clone()).ok()?;
+    let mut pod: PodManifest = json::parse(template).ok()?;
     pod.metadata.generate_name = Some(format!("{}-command-", task.name));
     pod.metadata.owner_references = base::typed_owner_references(task.owner.clone());
     // That would take a further RBAC permission on OpenShift.

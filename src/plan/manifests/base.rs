@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 
 use super::common::{NO_LINKERD, NO_MESH, string_map};
 use crate::installation::Installation;
+use crate::json;
 
 /// The label that says what a Pod is for.
 pub(crate) const COMPONENT: &str = "app.kubernetes.io/component";
@@ -55,7 +56,7 @@ impl PodManifest {
     /// Edits a Pod or template that is given as JSON. Anything else is returned unchanged.
     pub fn edited(manifest: &Value, edit: impl FnOnce(&mut Self)) -> Value {
         let mut manifest = manifest.clone();
-        let Ok(mut pod) = serde_json::from_value::<Self>(manifest.clone()) else { return manifest };
+        let Ok(mut pod) = json::parse::<Self>(&manifest) else { return manifest };
         let before = json!(pod);
         edit(&mut pod);
         copy_changes(&before, json!(pod), &mut manifest);

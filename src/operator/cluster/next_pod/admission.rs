@@ -6,6 +6,7 @@ use kube::{Api, ResourceExt};
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::next_pod::quota::Exceeded;
 use quorate_plan::facts::next_pod::{has_present_spec, quota};
+use quorate_plan::json;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::guard;
 use quorate_plan::names;
@@ -24,7 +25,7 @@ use crate::remedy::cure;
 fn list_variants(context: &Context, desired: &Desired, manifest: &Value) -> Vec<Pod> {
     let manifest = context.inheritance.added_to(ObjectKind::Pod, manifest);
     let mounted = context.memory.mounts_guard(&desired.namespace).then(|| guard::mounted(&manifest));
-    mounted.into_iter().chain([manifest]).filter_map(|pod| serde_json::from_value(pod).ok()).collect()
+    mounted.into_iter().chain([manifest]).filter_map(|pod| json::parse(&pod).ok()).collect()
 }
 
 async fn dry_run(context: &Context, desired: &Desired, pod: &Pod) -> Result<Pod, ObserveError> {

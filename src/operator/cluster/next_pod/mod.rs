@@ -16,6 +16,7 @@ use quorate_client::error::chain;
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::next_pod::awaits_restart;
 use quorate_plan::facts::next_pod::needs::Needs;
+use quorate_plan::json;
 use quorate_plan::mode::Mode;
 use quorate_plan::observed::next_pod::{Missing, Obstacle};
 use quorate_plan::observed::{Inputs, Observed};
@@ -117,7 +118,7 @@ async fn find_obstacle(
     let present = read(&format!("Pod {member}"), pods.get(member)).await?;
     let present = present.spec.unwrap_or_default();
     let next = admission::check_admission(context, inputs, &manifest, &present, unreadable).await?;
-    let written = serde_json::from_value::<Pod>(manifest).ok().and_then(|pod| pod.spec).unwrap_or_default();
+    let written = json::parse::<Pod>(&manifest).ok().and_then(|pod| pod.spec).unwrap_or_default();
     let needed = Needs::of_next(&next, &written, &present);
     let missing = needs::list_missing(context, desired, &needed, unreadable).await?;
     if let Some(missing) = missing.into_iter().next() {

@@ -13,6 +13,7 @@ use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::vitals::PodLimits;
 use quorate_plan::desired::Desired;
+use quorate_plan::json;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
 use quorate_plan::observed::Nodes;
@@ -285,7 +286,7 @@ pub(crate) async fn read_replacements(
     // An object that was stored under another version of the CRD is skipped, and does not hide the others.
     let typed = |object: DynamicObject| {
         let name = object.name_any();
-        let parsed = object.try_parse::<EtcdMemberReplacement>();
+        let parsed = json::parse::<EtcdMemberReplacement>(&object);
         let warn = |error| tracing::warn!(name, %error, "cannot read an EtcdMemberReplacement; another version of Quorate may have written it");
         parsed.map_err(warn).ok()
     };

@@ -10,6 +10,7 @@ use quorate_api::cluster::Spread;
 use serde_json::Value;
 
 use crate::facts::unfit_node::tolerates_taint;
+use crate::json;
 use crate::manifests::affinity;
 use crate::observed::next_pod::Unfit;
 use crate::observed::{Inputs, NodeState};
@@ -48,7 +49,7 @@ pub fn check(node: &Node, pod: &PodSpec) -> Result<(), Unfit> {
 /// The nodes that reach a PersistentVolume; `None` if all do. Older volumes have only labels, which the scheduler enforces, too.
 pub fn reach_of(volume: &Value) -> Option<NodeSelector> {
     if let Some(required) = volume.pointer("/spec/nodeAffinity/required") {
-        return serde_json::from_value(required.clone()).ok();
+        return json::parse(required).ok();
     }
     // On another node the Pod would start with an empty directory.
     if volume.pointer("/spec/hostPath").is_some() {
