@@ -61,7 +61,7 @@ pub struct RestoreTestPod {
 impl RestoreTestPod {
     /// Reads the Pod.
     pub fn of(found: Value, now: Timestamp) -> Option<Self> {
-        let pod: Pod = json::parse(found).ok()?;
+        let pod: Pod = json::parse(&found).ok()?;
         let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let ready = conditions.into_iter().find(|one| one.type_ == "Ready" && one.status == "True");
         let serves_since = ready.and_then(|one| Some(one.last_transition_time.as_ref()?.0));
