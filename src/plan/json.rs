@@ -8,11 +8,15 @@ use serde::de::{DeserializeOwned, Error as _};
 /// The way through text reuses the parser that kube needs for each of these types. `serde_json::from_value` and
 /// `DynamicObject::try_parse` would compile a second one, which has a megabyte for all of them.
 pub fn parse<T: DeserializeOwned>(object: &impl Serialize) -> serde_json::Result<T> {
-    serde_json::from_str(&serde_json::to_string(object)?).map_err(|error| without_position(&error))
+    serde_json::from_str(&serde_json::to_string(object)?).map_err(|error| describe(&error))
 }
 
-/// The position refers to a text that the user never sees.
-fn without_position(error: &serde_json::Error) -> serde_json::Error {
+/// Rewrites an error that refers to the intermediate text, which the user never sees.
+fn describe(error: &serde_json::Error) -> serde_json::Error {
+    // The text is valid JSON, but serde_json reports a wrong type of an enum's value as an error of syntax.
+    if error.is_syntax() {
+        return serde_json::Error::custom("invalid type, expected one of the names that the field permits");
+    }
     let position = format!(" at line {} column {}", error.line(), error.column());
     serde_json::Error::custom(error.to_string().trim_end_matches(&position))
 }
@@ -20,7 +24,7 @@ fn without_position(error: &serde_json::Error) -> serde_json::Error {
 #[cfg(test)]
 mod tests {
     use kube::api::DynamicObject;
-    use quorate_api::EtcdCluster;
+    use quorate_api::{EtcdCluster, EtcdClusterSpec};
     use serde_json::json;
 
     use super::parse;
@@ -41,5 +45,11 @@ mod tests {
             let object: DynamicObject = serde_json::from_value(value.clone()).unwrap();
             assert_eq!(comparable(parse(&object)), comparable(serde_json::from_value(value)), "{spec}");
         }
+    }
+
+    #[test]
+    fn a_wrong_type_of_an_enum_is_named() {
+        let error = parse::<EtcdClusterSpec>(&json!({"repair": {"mode": false}})).unwrap_err();
+        assert_eq!(error.to_string(), "invalid type, expected one of the names that the field permits");
     }
 }
