@@ -60,11 +60,11 @@ machine_architecture() {
     esac
 }
 
-# extract_program IMAGE ARCHITECTURE FILE: copies the command line out of an image.
+# extract_program IMAGE FILE: copies the command line out of an image.
 extract_program() (
-    container=$("$engine" create --platform "linux/$2" "$1") || exit
+    container=$("$engine" create "$1") || exit
     trap '"$engine" rm "$container" > /dev/null' EXIT
-    "$engine" cp "$container:/usr/local/bin/quorate" "$3"
+    "$engine" cp "$container:/usr/local/bin/quorate" "$2"
 )
 
 # push_image NAME LOCAL ARCHITECTURE…: pushes the images LOCAL-ARCHITECTURE under one name, from which each node pulls its own.

@@ -121,7 +121,7 @@ fn the_plugin_comes_from_the_image_without_a_second_build() {
         assert!(has_succeeded, "{printed}");
         assert!(printed.contains(&format!("export PATH=\"{}:$PATH\"", directory.display())), "{printed}");
         assert_eq!(calls.matches("docker build").count(), builds, "{calls}");
-        assert!(calls.contains(&format!("docker create --platform linux/amd64 {image}\n")), "{calls}");
+        assert!(calls.contains(&format!("docker create {image}\n")), "{calls}");
         assert!(calls.contains("docker rm container"), "{calls}");
         for name in ["kubectl-quorate", "kubectl_complete-quorate"] {
             assert_eq!(Command::new(directory.join(name)).output().unwrap().stdout, b"new\n");

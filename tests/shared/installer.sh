@@ -18,7 +18,7 @@ case $call in
     "kind get clusters") echo mine ;;
     getconf*) echo "glibc ${GLIBC:-2.36}" ;;
     uname*) echo x86_64 ;;
-    *" create --platform "*) echo container ;;
+    "docker create "*) echo container ;;
     *" cp container:"*) printf '#!/bin/sh\necho new\n' > "$3" && chmod +x "$3" ;;
     *" image inspect"*) echo sha256:0123456789abcdef ;;
 esac
