@@ -27,6 +27,7 @@ jobs:
           - clients
           - dashboards
           - timings
+          - mirror-waits
           - diagnosis
           - kind
           - installation

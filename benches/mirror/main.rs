@@ -111,7 +111,9 @@ async fn main() {
         Plan::whole()
     };
     if std::env::args().any(|argument| argument == "waits") {
-        println!("{}", table::waits(&waits::measure(&plan).await));
+        let waits = waits::measure(&plan).await;
+        println!("{}", table::waits(&waits));
+        assert!(waits.iter().all(|wait| wait.took < wait.budget), "a wait has missed its budget");
         return;
     }
     let load = results::load();

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use crate::manual::script;
-use crate::support::{eventually, measured};
+use crate::support::{check_target, eventually, measured};
 
 const NAMES: [&str; 2] = ["north", "south"];
 const NODE_PORT: u16 = 32379;
@@ -292,6 +292,7 @@ impl Sites {
             tokio::time::sleep(AGAIN).await;
         }
         let took = begun.elapsed().as_secs_f64();
+        check_target(took < 120.0, &format!("the first write after the failover came after {took:.0} s"));
         let acknowledged = writer.stop().await;
         let there = self.keys(remaining, &prefix).await;
         let missing: BTreeMap<&String, &i64> =

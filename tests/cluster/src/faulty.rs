@@ -11,7 +11,7 @@ use crate::programs::cache;
 use crate::session::Job;
 use crate::stories::Plan;
 use crate::tally::Tally;
-use crate::{process, session, setup};
+use crate::{full, process, session, setup};
 
 /// More than the whole matrix takes.
 const LONGEST: Duration = Duration::from_hours(3);
@@ -24,7 +24,7 @@ pub(crate) struct Matrix {
     /// Only cells whose "COLUMN: FAULT", as in the results, contains this.
     #[arg(long, default_value = "")]
     only: String,
-    /// Also run the cells that have passed in an earlier run.
+    /// Also run the cells that have passed in an earlier run on the same content.
     #[arg(long)]
     again: bool,
     /// Measure the baselines instead. The directory has install.yaml and image.tar of the release that is compared.
@@ -51,7 +51,7 @@ pub(crate) struct Chaos {
 
 /// Runs every fault on every kind of cluster.
 pub(crate) fn matrix(options: &Matrix) -> Result<()> {
-    let results = cache()?.join("faults.tsv");
+    let results = cache()?.join(format!("faults-{}.tsv", full::content()?));
     let variables = [
         ("QUORATE_FAULTS", options.only.clone()),
         ("QUORATE_FAULTS_RESULTS", results.display().to_string()),

@@ -111,7 +111,7 @@ impl Outcome {
 }
 
 /// A hash of the current content of all files that git does not ignore.
-fn content() -> Result<String> {
+pub(crate) fn content() -> Result<String> {
     let checkout = checkout()?;
     let mut list = command(&["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
     let list = finish(list.current_dir(&checkout)).context("the long form needs a git checkout")?;

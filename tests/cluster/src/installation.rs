@@ -95,7 +95,8 @@ fn rust_image(root: &Root, toolchain: &Path, crates: &Path, optimisation: Optimi
     }
     let mut environment = vec!["CARGO_HOME=/usr/local/cargo", "CARGO_NET_OFFLINE=true"];
     if optimisation == Optimisation::None {
-        environment.push("CARGO_PROFILE_RELEASE_OPT_LEVEL=0");
+        // A variable of the profile would leave out the packages that have their own level.
+        environment.push("RUSTFLAGS=-Copt-level=0");
     }
     let archive = images::image(&Image {
         name: RUST_IMAGE,

@@ -207,7 +207,7 @@ enum Command {
     KindImage,
     /// Build that image, and run the demo and the main stories on a kind cluster with it.
     KindStories,
-    /// Run every fault on every kind of cluster, and write the results to faults.tsv in the cache.
+    /// Run every fault on every kind of cluster, and write the results to a file in the cache.
     Faults(faulty::Matrix),
     /// Cause random faults in clusters under load.
     Chaos(faulty::Chaos),

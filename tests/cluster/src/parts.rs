@@ -17,7 +17,7 @@ use crate::session::{self, Job};
 use crate::state::Kind;
 use crate::stories::{Plan, Stage};
 use crate::tally::Tally;
-use crate::{images, installation, kind, thorough, tiers, workspace};
+use crate::{images, installation, kind, process, thorough, tiers, workspace};
 
 /// The release check: the group of the parts that run every test once, in its short form.
 pub(crate) const THOROUGH: &str = "thorough";
@@ -114,6 +114,14 @@ pub(crate) const PARTS: &[Part] = &[
         ]),
         variables: &[],
         minutes: 30,
+    },
+    Part {
+        name: "mirror-waits",
+        shows: "on an idle machine, a mirror gives up a silent connection within 20 s, lags less than 200 ms beside busy \
+                clients, and keeps writers out only for seconds",
+        run: Run::Bench("mirror", "waits"),
+        variables: &[],
+        minutes: 60,
     },
     Part {
         name: "diagnosis",
@@ -326,6 +334,8 @@ enum Run {
     ManySeeds,
     /// The tests of these filters in a test target, without a cluster.
     Tests(&'static str, &'static [&'static str]),
+    /// A bench without a cluster, with an argument that makes it fail if it misses a budget.
+    Bench(&'static str, &'static str),
 }
 
 /// The parts that `--part` names.
@@ -352,7 +362,7 @@ impl Part {
     }
 
     pub(crate) fn needs_a_cluster(&self) -> bool {
-        !matches!(self.run, Run::ThoroughTests | Run::ManySeeds | Run::Tests(..))
+        !matches!(self.run, Run::ThoroughTests | Run::ManySeeds | Run::Tests(..) | Run::Bench(..))
     }
 
     pub(crate) fn run(
@@ -408,6 +418,12 @@ impl Part {
                     stop,
                     tests.arg("--show-output").env("QUORATE_THOROUGH", "1"),
                 );
+            }
+            Run::Bench(bench, argument) => {
+                let mut command = process::cargo();
+                command.args(["bench", "--locked", "--workspace", "--bench", bench, "--", argument]);
+                command.env("QUORATE_BIN", programs::for_tests()?);
+                return tally.step(self.name, deadline, stop, &mut command);
             }
             Run::Tests(target, filters) => {
                 let guard = workspace::build()?.guard;

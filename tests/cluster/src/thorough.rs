@@ -30,10 +30,11 @@ const STRICT: [&str; 8] = [
 
 /// Stories that disturb or observe a whole Kubernetes cluster, and so run alone in it. They go to the strict one as well. In the
 /// other one, no story could begin while one of these waits for the end of the longest.
-const EXCLUSIVE: [&str; 13] = [
+const EXCLUSIVE: [&str; 15] = [
     "alone::",
     "cloud::",
     "company::labels::",
+    "diagnosis::a_healthy_cluster",
     "edits::an_edit_that_harms",
     "handover::a_handover_is_called_off_while_operators_are_killed",
     "many::",
@@ -41,6 +42,7 @@ const EXCLUSIVE: [&str; 13] = [
     "nodes::",
     "quiet::",
     "scaling::from_3_to_5_to_3_to_5",
+    "slow_apiserver::",
     "users::many::are_added",
     "witnesses::a_member_that_has_diverged",
     "witnesses::no_change",
