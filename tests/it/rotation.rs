@@ -423,9 +423,12 @@ fn an_edit_that_waits_since_an_upgrade_does_not_keep_the_old_authorities() {
 fn no_member_is_restarted_while_the_cluster_is_unhealthy() {
     let secrets = in_retiring();
     let mut found = 0;
+    // Reading the certificates takes most of the time, and there are only eight healthy clusters.
+    let mut healthy = BTreeMap::new();
     for seed in 0..2000 {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut observed = retiring(&secrets, [random.random(), random.random(), random.random()]);
+        let members = [random.random(), random.random(), random.random()];
+        let mut observed = healthy.entry(members).or_insert_with(|| retiring(&secrets, members)).clone();
         let before = restarted(&secrets, &observed);
         let name = MEMBERS[random.random_range(0..3)].to_owned();
         let pod = observed.pods.get_mut(&name).unwrap();
