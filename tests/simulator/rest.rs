@@ -3,6 +3,8 @@
 //! first: until they are removed, the operator must do everything that does not need them, and report them in the
 //! status.
 
+use quorate_api::EtcdCluster;
+use quorate_operator::reconcile::Kind as _;
 use quorate_plan::names;
 use serde_json::{Value, json};
 
@@ -16,6 +18,22 @@ use super::{CLUSTER, World, kubelet, status, strangers};
 const PATIENCE: u64 = 240;
 /// The longest pause in seconds between two passes while nothing changes.
 const LONGEST: u64 = 5;
+/// An operator that writes in every pass of this many consecutive reconciles fights for something, and will not come to rest.
+const FIGHT_RECONCILES: u32 = 30;
+
+/// Counts the consecutive reconciles that have a write for each of their passes. Those are the costliest to simulate.
+#[derive(Default)]
+struct BusyReconciles(u32);
+
+impl BusyReconciles {
+    fn count(&mut self, writes: usize) {
+        self.0 = if writes >= EtcdCluster::PASSES { self.0 + 1 } else { 0 };
+    }
+
+    fn is_fight(&self) -> bool {
+        self.0 >= FIGHT_RECONCILES
+    }
+}
 
 /// Repairs all faults, then lets the operator work until it writes nothing more, and checks that the cluster is as it
 /// should be and stays so.
@@ -33,7 +51,8 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
     let mut probations = 0;
     // Every start of a large member takes more than a minute.
     let patience = PATIENCE * if lock(shared).sizes.is_large() { 10 } else { 1 };
-    while passed < patience {
+    let mut busy = BusyReconciles::default();
+    while passed < patience && !busy.is_fight() {
         let before = lock(shared).api.version();
         operators[0].passes(None).await;
         let wrote = operators[0].writes();
@@ -48,6 +67,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
         // If the cluster is beyond repair, removed members start and end again and again, and the operator
         // keeps reporting it.
         let calm = wrote == 0 || invariants::is_beyond_repair(world);
+        busy.count(if calm { 0 } else { wrote });
         quiet = if calm && at_rest(world).is_none() { quiet + 1 } else { 0 };
         end_probation(world, &mut probations);
         if quiet >= 3 {
@@ -63,7 +83,7 @@ pub(crate) async fn settle(shared: &Shared, operators: &mut [Operator; 2]) {
     }
     let world = &mut *lock(shared);
     let why = at_rest(world).unwrap_or_else(|| "it goes on writing".to_owned());
-    world.violate("ESR", &format!("not at rest after {patience} s: {why}"));
+    world.violate("ESR", &format!("not at rest after {passed} s: {why}"));
 }
 
 /// A pass that was held while the cluster slept may have woken it. Then its data are kept, and the user follows the message.
@@ -175,13 +195,18 @@ async fn endure(shared: &Shared, operator: &mut Operator) {
     const REPEATED: u64 = 35;
     lock(shared).refused.clear();
     let (mut quiet, mut not_before, mut probations) = (0, 0, 0);
+    let mut busy = BusyReconciles::default();
     for second in 0..PATIENCE {
+        if busy.is_fight() {
+            break;
+        }
         lock(shared).wrote = 0;
         operator.passes(None).await;
         let world = &mut *lock(shared);
         name_backup_again(world);
         choose_volumes(world);
         end_probation(world, &mut probations);
+        busy.count(world.wrote as usize);
         quiet = if world.wrote == 0 { quiet + 1 } else { 0 };
         // While a taken name holds the cluster up, an earlier write may no longer be needed. One that is needed is repeated.
         if second == PATIENCE / 2 && !world.foreign_objects.is_empty() {
