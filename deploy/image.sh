@@ -12,6 +12,13 @@ fail() {
     exit 1
 }
 
+# at_exit COMMAND: runs it when this shell or subshell ends. dash does that after a signal only if the signal has a trap.
+at_exit() {
+    # shellcheck disable=SC2064 # the argument is the command
+    trap "$1" EXIT
+    trap 'exit 130' HUP INT TERM
+}
+
 # need PROGRAM…
 need() {
     for program; do
@@ -63,7 +70,7 @@ machine_architecture() {
 # extract_program IMAGE FILE: copies the command line out of an image.
 extract_program() (
     container=$("$engine" create "$1") || exit
-    trap '"$engine" rm "$container" > /dev/null' EXIT
+    at_exit '"$engine" rm "$container" > /dev/null'
     "$engine" cp "$container:/usr/local/bin/quorate" "$2"
 )
 

@@ -26,8 +26,9 @@ const NOT_RUN: [&str; 10] = [
 ];
 
 /// Commands in `console` blocks: they need a registry, change this machine, or install or remove the operator of all stories.
-const SKIPPED: [&str; 9] = [
+const SKIPPED: [&str; 10] = [
     "cargo ",
+    "export PATH=~",
     "deploy/",
     "docker ",
     "kind ",

@@ -14,6 +14,8 @@ fn what_cannot_work_is_refused_before_the_build() {
         (&["--registry", "https://registry.example"][..], ("", ""), "is not a registry"),
         (&["--registry=a|b"], ("", ""), "is not a registry"),
         (&["--registry"], ("", ""), "needs a value"),
+        (&["--plugin", "--context=production"], ("", ""), "--plugin needs a value"),
+        (&["--plugin="], ("", ""), "--plugin needs a value"),
         (&["--namespace", "other"], ("", ""), "is not understood"),
         (&[], ("FAILS", "current-context"), "no current context"),
         (&[], ("FAILS", "/version"), "cannot be reached"),
