@@ -44,8 +44,8 @@ pub(crate) const KIND_NAME: &str = "quorate-demo";
 /// One more than there are members, so that a member can move.
 const NODES: u8 = 4;
 /// The parts of a first build that all processors share, and that only one can work on (docs/contributing/benchmarks.md).
-const PARALLEL_BUILD: Duration = Duration::from_mins(13);
-const SERIAL_BUILD: Duration = Duration::from_mins(2);
+const PARALLEL_BUILD: Duration = Duration::from_mins(7);
+const SERIAL_BUILD: Duration = Duration::from_mins(1);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let _lock = lock()?;
