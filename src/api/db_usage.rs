@@ -18,7 +18,8 @@ impl<'a> DbUsage<'a> {
 
     /// The used part of the quota, rounded; `None` if either is no quantity, or the quota is zero.
     pub fn percent(self) -> Option<u64> {
-        let (used, quota) = (parse_billionths(self.used)?, parse_billionths(self.quota)?);
+        let used = parse_billionths(self.used)?;
+        let quota = parse_billionths(self.quota)?;
         used.checked_mul(100)?.checked_add(quota / 2)?.checked_div(quota)?.try_into().ok()
     }
 }

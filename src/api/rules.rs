@@ -276,7 +276,8 @@ pub(crate) fn is_size(field: &str) -> Rule {
 }
 
 pub(crate) fn quota_fits_the_volume() -> Rule {
-    let (quota, size) = ("self.quotaBackend", "self.storage.size");
+    let quota = "self.quotaBackend";
+    let size = "self.storage.size";
     rule_with_message_expression(
         format!(
             "!{} || !{} || {}.compareTo({}) < 0",
@@ -295,7 +296,8 @@ pub(crate) fn quota_fits_the_volume() -> Rule {
 }
 
 pub(crate) fn quota_grows_upwards() -> Rule {
-    let (quota, most) = ("self.quotaBackend", "self.maintenance.growQuotaTo");
+    let quota = "self.quotaBackend";
+    let most = "self.maintenance.growQuotaTo";
     rule_with_message_expression(
         format!(
             "!has({most}) || !{} || !{} || {}.compareTo({}) < 0",
@@ -339,7 +341,8 @@ pub(crate) fn resource_is_a_quantity(name: &str) -> Rule {
 }
 
 pub(crate) fn request_fits_limit(name: &str) -> Rule {
-    let (request, limit) = (format!("self.requests['{name}']"), format!("self.limits['{name}']"));
+    let request = format!("self.requests['{name}']");
+    let limit = format!("self.limits['{name}']");
     let is_none = |amount: &str| format!("({} && !isQuantity({amount}))", is_text(amount));
     Rule::new(format!(
         "!has(self.requests) || !has(self.limits) || !('{name}' in self.requests) || !('{name}' in self.limits) || {} || {} || \

@@ -241,7 +241,8 @@ impl<P: Pages> Bucket<'_, P> {
     }
 
     pub fn get(&self, wanted: &[u8]) -> Result<Option<Vec<u8>>, Damage> {
-        let (mut page, mut number) = (self.page.clone(), self.number);
+        let mut page = self.page.clone();
+        let mut number = self.number;
         for _ in 0..MAX_TREE_DEPTH {
             let damaged = || Damage::Page(number);
             let (kind, rows) = page_rows(&page).ok_or_else(damaged)?;

@@ -65,7 +65,8 @@ impl Rows {
         // Where the data of a row begin, counted from the row.
         let mut data = self.all.len() * ROW;
         for (row, key, value) in &self.all {
-            let (begin, key_length) = (narrow_number::<u32>(data)?, narrow_number::<u32>(key.len())?);
+            let begin = narrow_number::<u32>(data)?;
+            let key_length = narrow_number::<u32>(key.len())?;
             if kind == LEAF {
                 let value_length = narrow_number::<u32>(value.len())?;
                 for number in [*row, begin, key_length, value_length] {
@@ -110,7 +111,8 @@ impl Writer {
     }
 
     pub fn bucket(&mut self, name: &[u8]) -> BucketWriter<'_> {
-        let (name, rows) = (name.to_vec(), Rows::default());
+        let name = name.to_vec();
+        let rows = Rows::default();
         BucketWriter { writer: self, name, rows, pages: Vec::new(), last: Vec::new() }
     }
 
@@ -203,7 +205,9 @@ impl BucketWriter<'_> {
 /// Divides at least two pages among the branch pages above them. Each gets at least two: bbolt panics when it rebalances
 /// the only child of a branch (`rebalance` in node.go).
 fn split_into_branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
-    let (mut all, mut children, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut children = Vec::new();
+    let mut bytes = 0;
     let mut left = pages.len();
     for child in pages {
         let size = ROW + child.0.len() + size_of::<u64>();
@@ -212,7 +216,8 @@ fn split_into_branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
             bytes = 0;
         }
         children.push(child);
-        (bytes, left) = (bytes + size, left - 1);
+        bytes = bytes + size;
+        left = left - 1;
     }
     all.push(children);
     all
@@ -250,7 +255,8 @@ mod tests {
         assert_eq!(length % PAGE as u64, 0);
         let database = Database::open(file, length).unwrap();
         assert_eq!(database.buckets().unwrap(), [b"many".to_vec(), b"none".to_vec()]);
-        let (many, mut next) = (database.bucket(b"many").unwrap().unwrap(), 0_u32);
+        let many = database.bucket(b"many").unwrap().unwrap();
+        let mut next = 0_u32;
         many.for_each(&mut |key, found| {
             assert_eq!((key, found), (&next.to_be_bytes()[..], value(next).as_slice()));
             next += 1;

@@ -152,7 +152,8 @@ impl Catalog {
 
     /// What the names say.
     pub fn of(files: &[Kept]) -> Self {
-        let (mut timelines, mut others) = (BTreeMap::new(), Vec::new());
+        let mut timelines = BTreeMap::new();
+        let mut others = Vec::new();
         for file in files {
             if add_to_timeline(&mut timelines, file).is_none() && !file.name.starts_with('.') {
                 others.push(file);

@@ -52,7 +52,9 @@ pub struct Piece {
 impl Piece {
     /// The name of a file with these revisions.
     pub fn new(series: &Series, revisions: RangeInclusive<i64>, begins: i64) -> Self {
-        let (first, last, time) = (revisions.start(), revisions.end(), stamp(begins));
+        let first = revisions.start();
+        let last = revisions.end();
+        let time = stamp(begins);
         let name =
             format!("{}-{first:0REVISION_DIGITS$}-{last:0REVISION_DIGITS$}-{time}{END}", series.begin());
         Self { name, revisions, begins }
@@ -63,7 +65,8 @@ impl Piece {
         let rest = name.strip_suffix(END)?.strip_prefix(cluster)?.strip_prefix('-')?;
         let (first, rest) = rest.split_once('-')?;
         let (last, time) = rest.split_once('-')?;
-        let (revisions, begins) = (first.parse().ok()?..=last.parse().ok()?, moment(time)?);
+        let revisions = first.parse().ok()?..=last.parse().ok()?;
+        let begins = moment(time)?;
         let fits = first.len() == REVISION_DIGITS && last.len() == REVISION_DIGITS;
         fits.then(|| Self { name: name.to_owned(), revisions, begins })
     }
@@ -117,7 +120,8 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<LogEntry>, Damaged> {
     while let Some((kind, after)) = rest.split_first() {
         let number = |from: usize| Some(i64::from_be_bytes(after.get(from..from + 8)?.try_into().ok()?));
         let length = || Some(u32::from_be_bytes(after.get(16..20)?.try_into().ok()?));
-        let (first, second) = (number(0).ok_or(Damaged)?, number(8).ok_or(Damaged)?);
+        let first = number(0).ok_or(Damaged)?;
+        let second = number(8).ok_or(Damaged)?;
         let end = length().and_then(|length| usize::try_from(length).ok()?.checked_add(20)).ok_or(Damaged)?;
         let record = after.get(20..end).ok_or(Damaged)?.to_vec();
         entries.push(match kind {

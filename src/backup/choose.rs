@@ -248,7 +248,8 @@ fn whole_snapshot<'a>(
 ) -> Choice {
     let stretch = stretches.find(|stretch| stretch.bases.iter().any(|(_, base)| base.file == backup.file));
     let later = stretch.zip(backup.revision()).map_or(0, |(stretch, own)| stretch.window.last - own);
-    let (file, cluster_id) = (backup.file.clone(), Some(timeline.id.clone()));
+    let file = backup.file.clone();
+    let cluster_id = Some(timeline.id.clone());
     Choice { file, cluster_id, time: Some(backup.made), later, ..Choice::default() }
 }
 
@@ -391,7 +392,8 @@ fn at_time<'a, 'b>(
 
 /// etcd's revision at a time. It reads the few files around that time.
 async fn revision_at(store: &Store, stretch: &Stretch<'_>, time: i64) -> Result<i64, Refusal> {
-    let (last, until) = (stretch.window.last, stretch.window.at);
+    let last = stretch.window.last;
+    let until = stretch.window.at;
     if time > until + PIECE_SPAN {
         return Err(Refusal::AfterEnd { revision: last, until });
     }

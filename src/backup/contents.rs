@@ -170,7 +170,8 @@ impl Contents {
         }
         contents.revision = contents.revision.max(contents.compacted);
         // The hash leaves out those that were compacted, which are usually not there any more.
-        let (mut hash, mut early) = (crc32c::crc32c(KEYS), 0);
+        let mut hash = crc32c::crc32c(KEYS);
+        let mut early = 0;
         for_each_record(database, |name, at, deleted, value| {
             let Leased { key, lease } = decode_record(value)?;
             if key.starts_with(OWN_KEYS) {
@@ -228,7 +229,8 @@ impl Contents {
     }
 
     pub(crate) fn summarize_keys<P: Pages>(&self, database: &Database<P>) -> Result<KeySummary, Damage> {
-        let (mut hash, mut largest) = (0, LargestEntries::default());
+        let mut hash = 0;
+        let mut largest = LargestEntries::default();
         self.for_each_key(database, |key, Record { value, lease, created, modified, version }| {
             hash = quorate_client::key_hash::add_to_hash(
                 hash,

@@ -126,7 +126,8 @@ struct Recorder<'a> {
 
 impl<'a> Recorder<'a> {
     fn of(snapshot: &Snapshot, prefix: &'a [u8], after: i64, values: &'a File) -> Result<Self, Damage> {
-        let (length, values) = (values.metadata()?.len(), BufWriter::with_capacity(1 << 20, values));
+        let length = values.metadata()?.len();
+        let values = BufWriter::with_capacity(1 << 20, values);
         let mut recorder =
             Self { prefix, after, values, length, present: HashMap::new(), deleted: Vec::new() };
         for_each_record(&snapshot.database, |_, (revision, _), deleted, record| {
@@ -178,7 +179,8 @@ pub struct Deletions {
 impl Deletions {
     /// Those that a snapshot of the running etcd has in its history.
     pub fn of(snapshot: &Snapshot, prefix: &[u8]) -> Result<Self, Damage> {
-        let (values, known_after) = (tempfile::tempfile()?, snapshot.contents.compacted);
+        let values = tempfile::tempfile()?;
+        let known_after = snapshot.contents.compacted;
         let Recorder { present, mut deleted, values: writer, .. } =
             Recorder::of(snapshot, prefix, known_after, &values)?;
         writer.into_inner().map_err(io::IntoInnerError::into_error)?;
@@ -210,7 +212,8 @@ impl Deletions {
         let mut recorder = Recorder::of(base, &self.prefix, after, &self.values)?;
         let mut replay =
             Replay::new(after, base.contents.last_records.clone(), Moment::Revision(self.known_after));
-        let (mut pieces, mut last_name) = (pin!(pieces), String::new());
+        let mut pieces = pin!(pieces);
+        let mut last_name = String::new();
         while let Some((name, bytes)) = pieces.try_next().await? {
             replay.add(&name, &bytes, |change| match change {
                 Change::Record { at: (revision, _), deleted, record } => {

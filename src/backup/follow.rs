@@ -121,11 +121,13 @@ impl Follower<'_> {
         if start.head > start.kept {
             note.add_unwatched(start.since, now_in_millis());
         }
-        let (pending, leases) = (Pending::after(start.kept), BTreeSet::new());
+        let pending = Pending::after(start.kept);
+        let leases = BTreeSet::new();
         let mut watch =
             Watch { follower: self, start, pending, leases, note, noted: None, note_due: Instant::now() };
         // Whether the last answer has ended with a whole revision.
-        let (mut whole, mut stop) = (true, pin!(stop));
+        let mut whole = true;
+        let mut stop = pin!(stop);
         let end = loop {
             let due = watch.pending.due.unwrap_or(watch.note_due);
             let answer = tokio::select! {
@@ -231,7 +233,8 @@ impl Watch<'_> {
             if self.pending.last >= self.start.head {
                 self.start.since = since;
             }
-            (self.start.head, self.noted) = (head, None);
+            self.start.head = head;
+            self.noted = None;
             self.note.add_unwatched(self.start.since, now_in_millis());
         }
         Ok(())
@@ -260,10 +263,12 @@ impl Watch<'_> {
     }
 
     async fn write_note(&mut self, until: i64) -> Result<(), StoreError> {
-        (self.note.revision, self.note.until) = (self.pending.kept, until);
+        self.note.revision = self.pending.kept;
+        self.note.until = until;
         let text = serde_json::to_vec(&self.note).unwrap_or_default();
         (self.follower.store)()?.write(&WatchNote::name(self.follower.series), &text).await?;
-        (self.noted, self.note_due) = (Some(Instant::now()), Instant::now() + NOTE_INTERVAL);
+        self.noted = Some(Instant::now());
+        self.note_due = Instant::now() + NOTE_INTERVAL;
         Ok(())
     }
 }
@@ -293,10 +298,12 @@ impl Pending {
     fn begin(&mut self, revision: i64, now: i64, since: i64) {
         self.last = revision;
         if self.due.is_none() {
-            (self.begins, self.due) = (now, Some(Instant::now() + FLUSH_DELAY));
+            self.begins = now;
+            self.due = Some(Instant::now() + FLUSH_DELAY);
         }
         if now != self.timed || since != self.since {
-            (self.timed, self.since) = (now, since);
+            self.timed = now;
+            self.since = since;
             self.entries.push(LogEntry::Time(now, since));
         }
     }

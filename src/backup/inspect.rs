@@ -50,7 +50,9 @@ impl RunningSum {
     pub(crate) fn of_file(file: File) -> io::Result<Self> {
         let (is_growing, end) = channel();
         let thread = std::thread::Builder::new().spawn(move || {
-            let (mut sum, mut buffer, mut is_complete) = (Sum::default(), vec![0; 1 << 20], false);
+            let mut sum = Sum::default();
+            let mut buffer = vec![0; 1 << 20];
+            let mut is_complete = false;
             loop {
                 match file.read_at(&mut buffer, sum.length)? {
                     0 if is_complete => return Ok(sum),
@@ -197,7 +199,8 @@ fn read_as_it_is(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
 
 fn read_snapshot(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
     let database = Database::open(File::open(path).map_err(Damage::Read)?, bytes)?;
-    let (contents, metadata) = (Contents::of(&database)?, Metadata::of(&database)?);
+    let contents = Contents::of(&database)?;
+    let metadata = Metadata::of(&database)?;
     Ok(Snapshot { database, contents, metadata, bytes })
 }
 
@@ -254,7 +257,8 @@ mod tests {
             (16, &[2], false),
             (16, &[900], false),
         ] {
-            let (mut bytes, count) = (whole.clone(), u16::try_from(numbers.len()).unwrap());
+            let mut bytes = whole.clone();
+            let count = u16::try_from(numbers.len()).unwrap();
             let list = [kind.to_le_bytes(), count.to_le_bytes(), [0; 2], [0; 2]]
                 .concat()
                 .into_iter()

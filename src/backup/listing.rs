@@ -25,7 +25,8 @@ impl Outline {
 
     /// All files, but of each timeline's changes at most the first page.
     pub(crate) async fn short(store: &Store) -> Result<Self, StoreError> {
-        let (mut outline, mut pages) = (Self::default(), store.pages(""));
+        let mut outline = Self::default();
+        let mut pages = store.pages("");
         while pages.has_more() {
             let page = match pages.next().await {
                 Ok(page) => page,
@@ -57,12 +58,13 @@ pub(crate) async fn list_change_files(
     listed: i64,
     (after, until): (i64, i64),
 ) -> Result<Vec<Piece>, StoreError> {
-    let (mut margin, end) =
-        (MARGIN_REVISIONS, Piece::before(begin, until.saturating_add(1)).min(Piece::after_all(begin)));
+    let mut margin = MARGIN_REVISIONS;
+    let end = Piece::before(begin, until.saturating_add(1)).min(Piece::after_all(begin));
     // It ends, because `from` falls to `listed`.
     'wider: loop {
         let from = after.saturating_sub(margin).max(listed);
-        let (mut found, mut pages) = (Vec::new(), store.pages(&Piece::before(begin, from)));
+        let mut found = Vec::new();
+        let mut pages = store.pages(&Piece::before(begin, from));
         loop {
             let page = pages.next().await?;
             found.extend(page.iter().filter_map(|file| Piece::parse(&file.name, begin)));

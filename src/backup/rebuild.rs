@@ -68,7 +68,9 @@ impl<'a> Rebuild<'a> {
         let contents = &base.contents;
         let start = Replay::new(contents.revision, contents.last_records.clone(), moment);
         let mut changed: HashMap<KeyHash, Option<(Living, i64)>> = HashMap::new();
-        let (mut replay, mut pieces, mut granted) = (start.clone(), pin!(pieces), HashMap::new());
+        let mut replay = start.clone();
+        let mut pieces = pin!(pieces);
+        let mut granted = HashMap::new();
         while let Some((name, bytes)) = pieces.try_next().await? {
             replay.add(&name, &bytes, |change| {
                 match change {
@@ -137,7 +139,8 @@ impl<'a> Rebuild<'a> {
         // A full disk is no damage of the older snapshot.
         written?;
         read?;
-        let (mut replay, mut pieces) = (self.start.clone(), pin!(pieces));
+        let mut replay = self.start.clone();
+        let mut pieces = pin!(pieces);
         while let Some((name, bytes)) = pieces.try_next().await? {
             replay.add(&name, &bytes, |change| match change {
                 Change::Record { at, deleted, record } => Ok(keys.add(at, deleted, record)?),

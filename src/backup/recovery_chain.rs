@@ -27,7 +27,9 @@ pub(crate) fn contiguous_files<'a>(
 ) -> Vec<&'a Piece> {
     let mut sorted: Vec<&Piece> = pieces.into_iter().filter(|piece| *piece.revisions.end() > after).collect();
     sorted.sort_unstable_by_key(|piece| *piece.revisions.start());
-    let (mut known, mut found, mut best) = (after, Vec::<&Piece>::new(), None::<&Piece>);
+    let mut known = after;
+    let mut found = Vec::<&Piece>::new();
+    let mut best = None::<&Piece>;
     for piece in sorted {
         // Of those that lead on from here, the one that goes furthest.
         if *piece.revisions.start() > known.saturating_add(1)

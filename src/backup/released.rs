@@ -126,7 +126,8 @@ impl Series {
         keep: u16,
         new: Option<&str>,
     ) -> Vec<String> {
-        let (mut proven, mut unproven) = (Vec::new(), Vec::new());
+        let mut proven = Vec::new();
+        let mut unproven = Vec::new();
         for name in names {
             match parse(&name).filter(|parsed| parsed.cluster == self.begin()) {
                 Some(Name { lasting: true, .. }) | None => {}
@@ -149,7 +150,8 @@ pub fn successors<'a>(names: impl Iterator<Item = &'a str>) -> Option<Vec<&'a st
     let mut times: BTreeMap<&str, (&str, &str)> = BTreeMap::new();
     for Name { cluster, time, .. } in names.filter_map(parse) {
         let (first, last) = times.entry(cluster).or_insert((time, time));
-        (*first, *last) = ((*first).min(time), (*last).max(time));
+        *first = (*first).min(time);
+        *last = (*last).max(time);
     }
     let called: BTreeSet<&str> =
         times.keys().filter_map(|cluster| Some(cluster.rsplit_once('-')?.0)).collect();

@@ -92,7 +92,9 @@ impl Replay {
             parse(bytes).map_err(|damaged| RebuildError::Log(name.to_owned(), damaged, self.revision))?;
         // Another follower may have written the first ones, too.
         let known = self.revision;
-        let (mut place, mut seen, mut is_forked) = (0, (0, 0), false);
+        let mut place = 0;
+        let mut seen = (0, 0);
+        let mut is_forked = false;
         for entry in entries {
             let (revision, deleted, record) = match entry {
                 LogEntry::Name(written) if written == name => continue,
@@ -123,7 +125,8 @@ impl Replay {
             if revision == self.revision {
                 place += 1;
             } else if Some(revision) == self.revision.checked_add(1) {
-                (place, self.revision) = (0, revision);
+                place = 0;
+                self.revision = revision;
                 self.last.clear();
             } else {
                 return Err(RebuildError::Skipped(name.to_owned(), self.revision));

@@ -121,8 +121,10 @@ pub async fn restore(
     value: impl Fn(&[u8]) -> Result<Vec<u8>, Damage>,
     mut progress: impl FnMut(usize),
 ) -> Result<usize, RestoreError> {
-    let (mut overtaken, mut done) = (0, 0);
-    let (mut group, mut bytes) = (Vec::new(), 0);
+    let mut overtaken = 0;
+    let mut done = 0;
+    let mut group = Vec::new();
+    let mut bytes = 0;
     let mut wanted = wanted.into_iter();
     loop {
         let next = match wanted.next() {
@@ -135,7 +137,8 @@ pub async fn restore(
             done += group.len();
             overtaken += write_in_parts(client, &group).await?;
             progress(done);
-            (group, bytes) = (Vec::new(), 0);
+            group = Vec::new();
+            bytes = 0;
         }
         let Some(next) = next else { return Ok(overtaken) };
         bytes += size;
@@ -145,7 +148,8 @@ pub async fn restore(
 
 /// Halves a group in which a key has changed, or that is too large for this etcd. Returns how many keys have changed.
 async fn write_in_parts(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<usize, Error> {
-    let (mut parts, mut overtaken) = (vec![group], 0);
+    let mut parts = vec![group];
+    let mut overtaken = 0;
     while let Some(part) = parts.pop() {
         match write_if_unchanged(client, part).await {
             Ok(true) => {}

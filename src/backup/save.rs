@@ -39,8 +39,10 @@ pub async fn save(
     let mut end = Instant::now() + IDLE_TIMEOUT;
     let late = |_| SaveError::Silent;
     let mut stream = timeout_at(end, client.snapshot()).await.map_err(late)??;
-    let (mut written, mut sum) = (0, Sum::default());
-    let (mut synced, mut sync) = (0, None);
+    let mut written = 0;
+    let mut sum = Sum::default();
+    let mut synced = 0;
+    let mut sync = None;
     while let Some(part) = timeout_at(end, stream.message()).await.map_err(late)?? {
         file.write_all(part.blob())?;
         sum.add(part.blob());
@@ -49,7 +51,8 @@ pub async fn save(
         if written - synced >= WRITE_CHUNK_BYTES {
             wait_for_sync(sync).await?;
             let file = file.try_clone()?;
-            (synced, sync) = (written, Some(spawn_blocking(move || file.sync_data())));
+            synced = written;
+            sync = Some(spawn_blocking(move || file.sync_data()));
         }
         // An etcd that cannot read its file sends empty parts without end.
         if !part.blob().is_empty() {

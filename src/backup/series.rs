@@ -48,7 +48,8 @@ impl Series {
 
     /// The name for a snapshot of now.
     pub fn next(&self, now: Timestamp, proven: bool, lasting: bool) -> String {
-        let (unproven, lasting) = (if proven { "" } else { UNPROVEN }, if lasting { LASTING } else { "" });
+        let unproven = if proven { "" } else { UNPROVEN };
+        let lasting = if lasting { LASTING } else { "" };
         let compressed = if self.compressed { COMPRESSED } else { "" };
         format!("{}-{}{}{lasting}{unproven}{END}{compressed}", self.begin, now.strftime(TIME), self.by())
     }
@@ -62,8 +63,8 @@ mod tests {
 
     #[test]
     fn a_name_says_who_has_written_the_file() {
-        let (series, at) =
-            (Series::new("a.by-b", ClusterId(7)), Timestamp::from_second(1_790_000_000).unwrap());
+        let series = Series::new("a.by-b", ClusterId(7));
+        let at = Timestamp::from_second(1_790_000_000).unwrap();
         let plain = Name {
             cluster: "a.by-b-7",
             time: "20260921T141320Z",

@@ -42,7 +42,8 @@ pub(crate) struct SortedKeys {
 impl SortedKeys {
     pub(crate) fn under(snapshot: &Snapshot, prefix: &[u8]) -> Result<Self, Damage> {
         let mut keys = Self { runs: Vec::new(), heads: BinaryHeap::new(), hasher: RandomState::new() };
-        let (mut run, mut bytes) = (Vec::new(), 0);
+        let mut run = Vec::new();
+        let mut bytes = 0;
         for_each_record(&snapshot.database, |name, at, _, record| {
             let KeyValue { key, value, lease } = decode_record(record)?;
             // `etcdutl` leaves a record without a key when it raises the revision.

@@ -67,7 +67,8 @@ impl<'a> StoredChanges<'a> {
         let after = after.max(stretch.window.first);
         let mut pieces = stretch.between(after, until);
         pieces.reverse();
-        let (mut files, mut newest) = (pin!(self.read(&pieces)), until);
+        let mut files = pin!(self.read(&pieces));
+        let mut newest = until;
         while let Some(changes) = files.try_next().await? {
             // Two followers may have stored the same revisions.
             let wanted = after + 1..=newest;
@@ -95,7 +96,8 @@ impl<'a> StoredChanges<'a> {
 /// The changes in a file, the oldest first.
 fn changes_in(piece: &Piece, bytes: &[u8]) -> Result<Vec<StoredChange>, RebuildError> {
     let damaged = || RebuildError::Log(piece.name.clone(), Damaged, piece.revisions.start() - 1);
-    let (mut changes, mut time) = (Vec::new(), None);
+    let mut changes = Vec::new();
+    let mut time = None;
     for entry in parse(bytes).map_err(|_| damaged())? {
         let (revision, is_deletion, record) = match entry {
             LogEntry::Name(name) if name != piece.name => {

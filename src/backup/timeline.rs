@@ -282,7 +282,8 @@ impl<'a> Stretch<'a> {
 
     /// The files that lead from one revision to another.
     pub fn between(&self, after: i64, revision: i64) -> Vec<Piece> {
-        let (mut known, mut needed) = (after, Vec::new());
+        let mut known = after;
+        let mut needed = Vec::new();
         for piece in self.pieces.iter().filter(|piece| *piece.revisions.end() > after) {
             if known >= revision {
                 break;

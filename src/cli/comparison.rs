@@ -95,7 +95,8 @@ pub(crate) fn how_to_request(cluster: &EtcdCluster, flags: &str) -> String {
     } else {
         String::new()
     };
-    let (name, now) = (cluster.name_any(), jiff::Timestamp::now());
+    let name = cluster.name_any();
+    let now = jiff::Timestamp::now();
     format!(
         "{paused}{warning}To have it compare now:\n  kubectl annotate --overwrite ec {name} {flags} {COMPARE}={now:.0}"
     )

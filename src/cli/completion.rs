@@ -45,7 +45,9 @@ pub(crate) async fn answer_kubectl(root: Command, words: &[String]) -> anyhow::R
 
 fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Candidates {
     root.build();
-    let (mut command, mut positionals, mut words) = (&root, 0, before.iter());
+    let mut command = &root;
+    let mut positionals = 0;
+    let mut words = before.iter();
     while let Some(word) = words.next() {
         let flag = command.get_arguments().find(|flag| flag_names(flag).any(|name| name == *word));
         if positionals == 0

@@ -29,7 +29,8 @@ pub(crate) async fn execute(Arguments { sides, between, output }: Arguments) -> 
     }
     let Some(from) = &sides.from else { return sides.in_a_pod("diff", output.arguments()).await };
     let mut keys = sides.compare(from, output).await?;
-    let (revision, mut separator) = (keys.snapshot.contents.revision, "");
+    let revision = keys.snapshot.contents.revision;
+    let mut separator = "";
     if output.is_json() {
         terminal::print(&format!(r#"{{"revision":{revision},"keys":["#))?;
     }

@@ -96,7 +96,8 @@ impl BetweenMembers {
             return Err(Problem::Other(what).into());
         }
         members.best()?;
-        let (compared, limit) = (participants(&members, survey), usize::from(self.limit));
+        let compared = participants(&members, survey);
+        let limit = usize::from(self.limit);
         // With a seed for this run, nobody can guess a short secret from its digest in a log.
         let hasher = RandomState::new();
         let held = |record: Record| Held {

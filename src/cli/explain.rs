@@ -112,7 +112,9 @@ fn unknown_word_message(runbook: &str, word: &str) -> String {
 
 /// Converts the runbook's Markdown. Commands are indented, and each row of a table becomes a line for each of its columns.
 fn to_plain_text(markdown: &str) -> String {
-    let (mut lines, mut is_code, mut columns) = (Vec::new(), false, Vec::new());
+    let mut lines = Vec::new();
+    let mut is_code = false;
+    let mut columns = Vec::new();
     for line in markdown.lines() {
         if line.starts_with("```") {
             is_code = !is_code;

@@ -53,7 +53,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let mut items = Vec::new();
     for cluster in listed {
         let (word, phrase) = status::state_and_phrase(cluster);
-        let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+        let namespace = cluster.namespace().unwrap_or_default();
+        let name = cluster.name_any();
         if arguments.output.is_json() {
             let reason = cluster.status.as_ref().and_then(|status| status.reason.as_ref());
             items.push(json!({"namespace": namespace, "name": name, "state": word, "reason": reason, "message": phrase}));

@@ -86,7 +86,8 @@ impl MetricsUrls {
             ))
             .into());
         }
-        let (given, needed) = (urls.len(), target.endpoints.urls.len());
+        let given = urls.len();
+        let needed = target.endpoints.urls.len();
         if given > 0 && given != needed {
             return Err(Problem::Usage(format!("--metrics has {given} URLs and --endpoints has {needed}: give one for each, in the same order")).into());
         }
@@ -152,7 +153,9 @@ pub(crate) async fn forward_to_members(host: &Host, name: &str) -> anyhow::Resul
         None => None,
     };
     let namespace = cluster.namespace().unwrap_or_default();
-    let (mut addresses, mut forwards, mut refused) = (BTreeMap::new(), Vec::new(), None);
+    let mut addresses = BTreeMap::new();
+    let mut forwards = Vec::new();
+    let mut refused = None;
     for member in cluster.status.iter().flat_map(|status| &status.members) {
         match Forward::open(host, &member.name).await {
             Ok(forward) => {
@@ -203,7 +206,8 @@ impl Endpoints {
                     Err(ConnectError::Deadline(_)) => continue,
                 };
                 if classify(&source) == Some(EtcdError::InvalidLogin) {
-                    let (file, why) = (file.display(), error_message(&source));
+                    let file = file.display();
+                    let why = error_message(&source);
                     let what = format!("etcd refuses the user {user} with the password in {file}: {why}");
                     return Err(Problem::Forbidden(what).into());
                 }
@@ -246,8 +250,8 @@ impl Endpoints {
                 format!("--cert {} has no certificate, but --key has one: swap them", certificate.display());
             return Err(Problem::Usage(what).into());
         }
-        let (certificate, key) =
-            (credential_file(certificate, certificates)?, credential_file(key_file, key)?);
+        let certificate = credential_file(certificate, certificates)?;
+        let key = credential_file(key_file, key)?;
         if !is_pair(&certificate, &key) {
             let what =
                 format!("{} is damaged, or is not the key of the certificate in --cert", key_file.display());

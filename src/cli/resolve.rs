@@ -55,8 +55,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     let Choice { annotation, consequences } =
         choose_data(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;
-    let (objects, parameters) =
-        (host.objects::<EtcdCluster>(), PatchParams { dry_run: *dry_run, ..PatchParams::default() });
+    let objects = host.objects::<EtcdCluster>();
+    let parameters = PatchParams { dry_run: *dry_run, ..PatchParams::default() };
     let patch = Patch::Merge(
         json!({"metadata": {"uid": cluster.uid(), "annotations": {names::KEEP_DATA_OF: annotation}}}),
     );
@@ -144,7 +144,8 @@ fn choose_data(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String>
 
 /// Prints every change of the cluster's state. Returns whether all members were back in time.
 async fn follow_resolution(host: &Host, name: &str, longest: Duration) -> anyhow::Result<bool> {
-    let (begun, mut last) = (Instant::now(), String::new());
+    let begun = Instant::now();
+    let mut last = String::new();
     while begun.elapsed() < longest {
         tokio::time::sleep(POLL_INTERVAL).await;
         let cluster = clusters::read_cluster(host, name).await?;

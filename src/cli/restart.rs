@@ -59,7 +59,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let all = meant.values().map(String::as_str).collect::<Vec<_>>().join(" ");
     for (name, uid) in &meant {
         let patch = json!({"metadata": {"uid": uid, "annotations": {names::RESTART: all}}});
-        let (parameters, patch) = (PatchParams::default(), Patch::Merge(patch));
+        let parameters = PatchParams::default();
+        let patch = Patch::Merge(patch);
         let mark = async {
             match objects.api.patch(name, &parameters, &patch).await {
                 // The operator has restarted it already, for the mark of another.
@@ -111,7 +112,8 @@ async fn follow_restarts(
     mut waiting: BTreeMap<String, String>,
     longest: Duration,
 ) -> anyhow::Result<Exit> {
-    let (begun, mut reported) = (Instant::now(), None);
+    let begun = Instant::now();
+    let mut reported = None;
     let mut work = Work::default();
     while begun.elapsed() < longest {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -176,7 +178,8 @@ mod tests {
 
     #[test]
     fn only_a_lasting_wait_is_printed_and_only_once() {
-        let (mut work, begun) = (Work::default(), Instant::now());
+        let mut work = Work::default();
+        let begun = Instant::now();
         let mut look = |message, seconds| {
             work.take_if_lasting(Some(message), begun + Duration::from_secs(seconds)).is_some()
         };

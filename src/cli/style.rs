@@ -113,7 +113,9 @@ impl Style {
     /// The age in kubectl's format: `3s`, `12m`, `5h`, `40d`.
     pub(crate) fn since(&self, then: Timestamp) -> String {
         let seconds = self.now.duration_since(then).as_secs().max(0);
-        let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+        let minutes = seconds / 60;
+        let hours = seconds / 3600;
+        let days = seconds / 86_400;
         // Small units are used up to 120 s, 120 min and 48 h, because 119 s tells more than 1 m.
         match () {
             () if seconds < 120 => format!("{seconds}s"),

@@ -118,7 +118,8 @@ impl Sessions {
             }
             self.lock().remove(&key);
         }
-        let (client, sessions) = (open.await?, self.clone());
+        let client = open.await?;
+        let sessions = self.clone();
         self.lock().insert(key.clone(), client.clone());
         tokio::spawn(async move {
             tokio::time::sleep(SESSION_LIFETIME).await;

@@ -141,7 +141,8 @@ impl Heartbeat {
         connection.requests = connection.requests.ready().await.ok()?;
         let (response, mut body) = connection.requests.send_request(request.body(()).ok()?, false).ok()?;
         body.send_data(Bytes::from_static(message), true).ok()?;
-        let (mut body, mut message) = (response.await.ok()?.into_body(), Vec::new());
+        let mut body = response.await.ok()?.into_body();
+        let mut message = Vec::new();
         while let Some(part) = body.data().await {
             let part = part.ok().filter(|part| message.len() + part.len() <= MAX_ANSWER_BYTES)?;
             body.flow_control().release_capacity(part.len()).ok()?;
@@ -156,7 +157,8 @@ impl Heartbeat {
             return Connection::over(connect_tcp(&self.address).await.ok()?).await;
         };
         let mut config = client_config(identity, rustls::DEFAULT_VERSIONS).ok()?;
-        (config.alpn_protocols, config.resumption) = (vec![b"h2".to_vec()], Resumption::disabled());
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        config.resumption = Resumption::disabled();
         Connection::over(connect_tls(&self.address, config).await.ok()?).await
     }
 }

@@ -124,7 +124,8 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move { axum::serve(listener, routes).await });
-        let (page, nothing) = (read(&host, "/page").await, read(&host, "/nothing").await);
+        let page = read(&host, "/page").await;
+        let nothing = read(&host, "/nothing").await;
         server.abort();
         assert_eq!(page, Ok(long.into_bytes()));
         assert_eq!(nothing, Err(format!("{host}: it answers 404 Not Found")));

@@ -66,7 +66,8 @@ pub(crate) async fn status_of(
 }
 
 async fn hash_pages(client: &mut Client, mut pages: KeyPages) -> Result<u32, etcd_client::Error> {
-    let (mut sum, mut pace) = (0, Pace::new());
+    let mut sum = 0;
+    let mut pace = Pace::new();
     while pages.next_key().is_some() {
         let begun = Instant::now();
         let keys = pages.next(client).await?.unwrap_or_default();

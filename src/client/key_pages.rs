@@ -99,6 +99,7 @@ fn fitting_keys(answer: &GetResponse) -> Option<u64> {
 }
 
 fn full_page(answer: &GetResponse) -> Option<FullPage<'_>> {
-    let (first, last) = (answer.kvs().first()?.key(), answer.kvs().last()?.key());
+    let first = answer.kvs().first()?.key();
+    let last = answer.kvs().last()?.key();
     answer.more().then_some(FullPage { first, last, counted: answer.count().unsigned_abs() })
 }

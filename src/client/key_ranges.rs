@@ -41,7 +41,8 @@ pub(crate) struct FullPage<'a> {
 
 impl KeyRanges {
     pub(crate) fn of(prefix: &[u8]) -> Self {
-        let (from, bits) = (if prefix.is_empty() { vec![0] } else { prefix.to_vec() }, prefix.len() * 8);
+        let from = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
+        let bits = prefix.len() * 8;
         Self { from: Some(from), bits, enclosing: vec![bits], step: 1, pages: 0 }
     }
 
@@ -61,12 +62,14 @@ impl KeyRanges {
 
     /// Goes on behind a page. Later pages will have up to `page_keys`.
     pub(crate) fn continue_after(&mut self, page: FullPage, page_keys: u64) {
-        (self.from, self.step) = (Some([page.last, &[0]].concat()), 1);
+        self.from = Some([page.last, &[0]].concat());
+        self.step = 1;
         self.pages += 1;
         if page.counted > FEW_KEYS.max(MANY_PAGES * page_keys) && self.bits < MAX_BITS {
             self.enclosing.push(self.bits);
             let shared = shared_bits(page.first, page.last);
-            (self.bits, self.pages) = (shared.saturating_sub(MARGIN_BITS).clamp(self.bits + 1, MAX_BITS), 0);
+            self.bits = shared.saturating_sub(MARGIN_BITS).clamp(self.bits + 1, MAX_BITS);
+            self.pages = 0;
         }
     }
 
@@ -81,7 +84,8 @@ impl KeyRanges {
             self.bits = self.bits.saturating_sub(self.step).max(self.bits.midpoint(*enclosing));
             self.step = self.step.saturating_mul(2);
         }
-        (self.from, self.pages) = (Some(next), 0);
+        self.from = Some(next);
+        self.pages = 0;
     }
 }
 
@@ -129,7 +133,8 @@ mod tests {
     /// Reads sorted keys as etcd would return them, and checks that each key of the prefix comes once.
     /// Counts are multiplied by `scale`, so that few keys narrow the ranges, too.
     fn read(all: &[Vec<u8>], prefix: &[u8], page: usize, scale: usize) -> Cost {
-        let (mut ranges, mut cost) = (KeyRanges::of(prefix), Cost::default());
+        let mut ranges = KeyRanges::of(prefix);
+        let mut cost = Cost::default();
         let mut wanted = all.iter().filter(|key| key.starts_with(prefix));
         while let Some((from, end)) = ranges.current() {
             let rest = &all[all.partition_point(|key| *key < from)..];

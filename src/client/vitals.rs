@@ -46,11 +46,16 @@ pub async fn sample(members: &BTreeMap<String, Address>, identity: Option<&Clien
 
 /// `None` if the port is closed.
 async fn sample_vitals(address: &Address) -> Option<Vitals> {
-    let (before, begun) = (metrics(address).await.ok(), Instant::now());
-    let (mut connect, mut answer, mut count) = (Duration::ZERO, Duration::ZERO, 0);
+    let before = metrics(address).await.ok();
+    let begun = Instant::now();
+    let mut connect = Duration::ZERO;
+    let mut answer = Duration::ZERO;
+    let mut count = 0;
     while begun.elapsed() < SAMPLE_DURATION {
         let times = measure_latency(&metrics_address(address)).await?;
-        (connect, answer, count) = (connect + times.0, answer + times.1, count + 1);
+        connect = connect + times.0;
+        answer = answer + times.1;
+        count = count + 1;
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
     let after = metrics(address).await.ok();

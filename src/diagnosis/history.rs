@@ -90,7 +90,9 @@ impl History {
     }
 
     pub fn add_answer(&mut self, pair: &etcd_client::KeyValue) {
-        let (revision, version, lease) = (pair.mod_revision(), pair.version(), pair.lease());
+        let revision = pair.mod_revision();
+        let version = pair.version();
+        let lease = pair.lease();
         self.add(&Record { revision, key: pair.key(), value: pair.value(), version, lease }, None);
     }
 

@@ -39,7 +39,8 @@ impl PrefixHistory {
         let continues =
             |row: &&mut Row| row.is_deletion == is_deletion && row.first_revision - revision <= MAX_PAUSE;
         if let Some(row) = self.rows.last_mut().filter(continues) {
-            (row.first_revision, row.changes) = (revision, row.changes + 1);
+            row.first_revision = revision;
+            row.changes = row.changes + 1;
             key.clone_into(&mut row.key);
         } else if self.rows.len() < self.limit {
             let key = key.to_vec();

@@ -29,7 +29,8 @@ impl<'a> Record<'a> {
     pub(crate) fn parse(revision: i64, mut bytes: &'a [u8]) -> Option<Self> {
         let mut record = Self { revision, ..Self::default() };
         while !bytes.is_empty() {
-            let (tag, number) = (decode_varint(&mut bytes).ok()?, decode_varint(&mut bytes).ok()?);
+            let tag = decode_varint(&mut bytes).ok()?;
+            let number = decode_varint(&mut bytes).ok()?;
             let mut field: &[u8] = &[];
             match tag & 7 {
                 0 => {}

@@ -32,7 +32,8 @@ fn value_as_lines(value: &[u8]) -> Vec<String> {
 
 /// Lines that begin with `-`, `+` or a space, and `...` where unchanged ones are left out.
 pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
-    let (old_lines, new_lines) = (value_as_lines(old), value_as_lines(new));
+    let old_lines = value_as_lines(old);
+    let new_lines = value_as_lines(new);
     if old_lines == new_lines {
         return vec![
             if old == new { "  (the same value)" } else { "  (only binary data or formatting differ)" }

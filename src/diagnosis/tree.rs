@@ -37,7 +37,8 @@ pub struct Grouping {
 impl Grouping {
     /// The parts of a key after the prefix that end with the separator; `None` if it lacks the prefix.
     pub(crate) fn parts<'a>(&self, key: &'a [u8]) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
-        let (mut rest, separator) = (key.strip_prefix(self.prefix.as_slice())?, self.separator);
+        let mut rest = key.strip_prefix(self.prefix.as_slice())?;
+        let separator = self.separator;
         let end = move |text: &[u8], from: usize| {
             let text = text.get(from..text.len().min(MAX_PART))?;
             Some(from + 1 + text.iter().position(|byte| *byte == separator)?)
@@ -175,9 +176,11 @@ impl<T: Amount> Node<T> {
         let mut shown: Vec<_> = self.children.iter().filter(|(_, child)| rank(child.sum) >= least).collect();
         shown.sort_by_key(|(part, child)| (std::cmp::Reverse(rank(child.sum)), *part));
         shown.truncate(most);
-        let (mut rest, inherited) = (self.sum, if level == 0 { 0 } else { prefix.len() });
+        let mut rest = self.sum;
+        let inherited = if level == 0 { 0 } else { prefix.len() };
         for (part, child) in &shown {
-            let (mut prefix, mut child) = ([prefix, part].concat(), *child);
+            let mut prefix = [prefix, part].concat();
+            let mut child = *child;
             while let Some((part, only)) = child.only_child() {
                 prefix.extend(part);
                 child = only;
@@ -247,7 +250,8 @@ mod tests {
 
     #[test]
     fn a_million_prefixes_are_folded_and_the_large_ones_stay_exact() {
-        let (mut tree, grouping) = (Tree::<u64>::default(), grouping(""));
+        let mut tree = Tree::<u64>::default();
+        let grouping = grouping("");
         let mut add = |key: &str, amount| {
             tree.add(grouping.parts(key.as_bytes()).unwrap(), amount);
             assert!(tree.prefixes <= MAX_PREFIXES);

@@ -175,14 +175,17 @@ mod tests {
     fn database(seed: u64) -> (File, Size) {
         let random = &mut StdRng::seed_from_u64(seed);
         let mut writer = Writer::new(tempfile::tempfile().unwrap()).unwrap();
-        let (mut bucket, mut live, mut all) = (writer.bucket(b"key"), BTreeMap::new(), 0);
+        let mut bucket = writer.bucket(b"key");
+        let mut live = BTreeMap::new();
+        let mut all = 0;
         for revision in 2..3000_i64 {
             let key = format!("/{}/{}", random.random_range(0..5), random.random_range(0..60)).into_bytes();
             let (version, _) = live.remove(&key).unwrap_or((0, 0));
             let mut record = etcd_client::proto::PbKeyValue { key: key.clone(), ..Default::default() };
             let deletes = version > 0 && random.random_bool(0.3);
             if !deletes {
-                (record.version, record.value) = (version + 1, vec![7; random.random_range(0..900)]);
+                record.version = version + 1;
+                record.value = vec![7; random.random_range(0..900)];
                 live.insert(key, (record.version, (record.key.len() + record.value.len()) as u64));
             }
             all += (record.key.len() + record.value.len()) as u64;
@@ -212,13 +215,14 @@ mod tests {
 
     #[test]
     fn damage_is_an_error_and_never_a_panic() {
-        let (random, mut errors) = (&mut StdRng::seed_from_u64(1), 0);
+        let random = &mut StdRng::seed_from_u64(1);
+        let mut errors = 0;
         let (file, _) = database(1);
         let length = file.metadata().unwrap().len();
         let usage = || Usage::of(&DatabaseFile::open(file.try_clone().unwrap())?, &GROUPING);
         for _ in 0..300 {
-            let (offset, mut kept) =
-                (random.random_range(0..length / 4096) * 4096 + random.random_range(0..90), [0; 4]);
+            let offset = random.random_range(0..length / 4096) * 4096 + random.random_range(0..90);
+            let mut kept = [0; 4];
             file.read_exact_at(&mut kept, offset).unwrap();
             file.write_all_at(&random.random::<[u8; 4]>(), offset).unwrap();
             errors += usize::from(usage().is_err());

@@ -294,7 +294,8 @@ pub fn heartbeat(extra: &BTreeMap<String, String>) -> std::time::Duration {
 
 /// Flags that make a member a cluster of its own, which nothing outside its Pod can reach.
 pub fn alone(tls: bool, name: &str) -> Vec<String> {
-    let (client, peer) = (url(tls, "localhost", CLIENT_PORT), url(tls, "localhost", PEER_PORT));
+    let client = url(tls, "localhost", CLIENT_PORT);
+    let peer = url(tls, "localhost", PEER_PORT);
     vec![
         format!("--initial-cluster={name}={peer}"),
         "--initial-cluster-state=new".to_owned(),

@@ -213,7 +213,8 @@ grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",
 
     #[test]
     fn an_interval_has_only_its_own_observations() {
-        let (before, after) = (sample(1, [1000, 1000, 1000]), sample(1, [1001, 1009, 1010]));
+        let before = sample(1, [1000, 1000, 1000]);
+        let after = sample(1, [1001, 1009, 1010]);
         let interval = after.since(&before).histogram("d", "");
         assert_eq!((interval.quantile(0.5), interval.quantile(0.99)), (Some(0.128), Some(f64::INFINITY)));
         assert_eq!([interval.above(0.001), interval.above(0.1)].map(Some), [Some(9.0), Some(1.0)]);

@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn known_sizes_decide_in_place_of_the_largest_permitted_one() {
         let keys = |count: usize, bytes: u64| {
-            let (mut largest, small) = (LargestEntries::default(), [1000; 1000]);
+            let mut largest = LargestEntries::default();
+            let small = [1000; 1000];
             for size in small.into_iter().chain(vec![bytes; count]).chain(small) {
                 largest.add(size);
             }

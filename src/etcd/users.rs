@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn ranges_overlap_if_they_share_a_key() {
-        let (prefix, key) = (Range::prefix, Range::key);
+        let prefix = Range::prefix;
+        let key = Range::key;
         for (one, other, expected) in [
             (prefix("/a/"), prefix("/a/b"), true),
             (prefix("/a/"), key("/a/"), true),

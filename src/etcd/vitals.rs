@@ -179,7 +179,8 @@ pub fn find_slow_member(sample: &Sample, limits: &MemberLimits) -> Option<Slow> 
     let outlier = |least: Duration, time: fn(&Vitals) -> Option<Duration>| {
         let (member, vitals) = sample.iter().max_by_key(|(_, vitals)| time(vitals))?;
         let others = sample.iter().filter(|(name, _)| *name != member).map(|(_, other)| time(other));
-        let (own, others) = (time(vitals)?, others.collect::<Option<Vec<_>>>()?.into_iter().max()?);
+        let own = time(vitals)?;
+        let others = others.collect::<Option<Vec<_>>>()?.into_iter().max()?;
         (own >= least.max(others * SLOWNESS_FACTOR)).then_some((member, vitals, own, others))
     };
     let of = |bottleneck, (member, vitals, own, others): (&String, &Vitals, _, _)| {

@@ -95,7 +95,8 @@ impl Orders {
     }
 
     fn stays_ill(&self, order: Order) -> bool {
-        let (end, before) = (Instant::now() + order.check_time(), self.disk_activity());
+        let end = Instant::now() + order.check_time();
+        let before = self.disk_activity();
         while let Some(left) = end.checked_duration_since(Instant::now()) {
             if is_ready(self.metrics, left.max(POLL_INTERVAL)) {
                 return false;

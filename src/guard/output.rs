@@ -98,11 +98,13 @@ mod tests {
     #[test]
     fn a_stream_that_is_not_read_holds_nobody_up_and_the_loss_is_logged() {
         let (reader, writer) = io::pipe().unwrap();
-        let (queue, sent) = (Queue::before(writer), 3 * BUFFER_BYTES / 1024);
+        let queue = Queue::before(writer);
+        let sent = 3 * BUFFER_BYTES / 1024;
         for _ in 0..sent {
             queue.push(format!("{}\n", "x".repeat(1023)).as_bytes());
         }
-        let (mut lines, mut counted) = (BufReader::new(reader).lines().map(Result::unwrap), (0, 0));
+        let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
+        let mut counted = (0, 0);
         while counted.0 + counted.1 < sent {
             let line = lines.next().unwrap();
             match line.split_once("\"msg\":\"") {

@@ -66,7 +66,8 @@ where
 {
     let begun = Instant::now();
     let end = begun + patience.limit;
-    let (asked, answers) = (name.clone(), sender.clone());
+    let asked = name.clone();
+    let answers = sender.clone();
     thread::spawn(move || look_up_name(&asked, begun, patience, &answers, look_up));
     let mut last = "no answer yet".to_owned();
     loop {

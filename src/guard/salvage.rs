@@ -138,7 +138,8 @@ fn stop_etcd_when_serving(etcd: &mut Child, last: u64) -> io::Result<()> {
     thread::spawn(move || {
         BufReader::new(output).split(b'\n').map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
-    let (end, mut lines) = (Instant::now() + RUN_TIMEOUT, Lines::default());
+    let end = Instant::now() + RUN_TIMEOUT;
+    let mut lines = Lines::default();
     while let Some(left) = end.checked_duration_since(Instant::now())
         && let Ok(line) = output_lines.recv_timeout(left)
     {

@@ -96,7 +96,8 @@ fn keeps_old_data(config: &Config, volume: &Volume) -> bool {
 }
 
 pub fn perform_step(step: &Step, config: &Config) -> Result<(), Refusal> {
-    let (volume, state) = (config.volume.as_path(), config.state.as_path());
+    let volume = config.volume.as_path();
+    let state = config.state.as_path();
     let result = match step {
         Step::Note(note) => durable::replace_atomically(state, NOTE, note),
         Step::RemoveMark => remove_mark(state),

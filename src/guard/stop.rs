@@ -58,7 +58,8 @@ impl Stopper {
     fn send_when_due(&self) {
         let mut state = self.state();
         loop {
-            let (now, runs) = (Instant::now(), state.etcd.is_some());
+            let now = Instant::now();
+            let runs = state.etcd.is_some();
             if state.stop_at.take_if(|at| runs && *at <= now).is_some() {
                 state.send(Signal::TERM);
             }

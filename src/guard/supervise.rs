@@ -230,14 +230,16 @@ impl<'a> Supervisor<'a> {
 
     fn copy_log(&self, child: &mut Child) {
         if let Some(source) = child.stdout.take() {
-            let (lines, sender) = (Arc::clone(&self.lines), self.sender.clone());
+            let lines = Arc::clone(&self.lines);
+            let sender = self.sender.clone();
             thread::spawn(move || {
                 lines::copy_lines(source, |line| output::STDOUT.push(line), &lines);
                 drop(sender.send(Event::LogClosed));
             });
         }
         if let Some(source) = child.stderr.take() {
-            let (lines, sender) = (Arc::clone(&self.lines), self.sender.clone());
+            let lines = Arc::clone(&self.lines);
+            let sender = self.sender.clone();
             thread::spawn(move || {
                 lines::copy_lines(source, |line| output::STDERR.push(line), &lines);
                 drop(sender.send(Event::LogClosed));

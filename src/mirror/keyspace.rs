@@ -174,7 +174,8 @@ impl Keyspace {
     /// The corresponding span on the other side, for a span inside the mapping with index `place`.
     pub fn opposite(&self, place: usize, span: &Span, side: Side) -> Option<Span> {
         let mapping = self.mappings.get(place)?;
-        let (own, other) = (Span::of_prefix(mapping.prefix(side).as_bytes()), mapping.prefix(side.other()));
+        let own = Span::of_prefix(mapping.prefix(side).as_bytes());
+        let other = mapping.prefix(side.other());
         let other = Span::of_prefix(other.as_bytes());
         let start = if span.start <= own.start { other.start } else { map_key(&span.start, mapping, side)? };
         let end =

@@ -98,7 +98,8 @@ impl Report {
     pub fn history_margin(&self) -> Option<f64> {
         let view = self.view.as_ref().filter(|view| view.phase == Phase::Stream)?;
         let discarded = self.discarded?;
-        let (left, kept) = ((view.revision - discarded).max(0), view.head - discarded);
+        let left = (view.revision - discarded).max(0);
+        let kept = view.head - discarded;
         let all = view.revision >= view.head;
         Some(if all { 1.0 } else { (left as f64 / kept.max(1) as f64).min(1.0) })
     }
@@ -135,7 +136,8 @@ impl SharedReport {
 
     /// Lets the lag grow while no machine runs, until this is dropped.
     pub(crate) async fn grow_older(&self) -> Infallible {
-        let (before, begun) = (self.read().lag_seconds, Instant::now());
+        let before = self.read().lag_seconds;
+        let begun = Instant::now();
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.read().lag_seconds = before + begun.elapsed().as_secs_f64();
@@ -175,7 +177,9 @@ fn run_mirror(
 async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Result<Ended, InvalidKeyspace> {
     let keyspace = request.settings.config.keyspace()?;
     let mut settings = request.settings.clone();
-    let (begun, mut wait, mut before) = (Instant::now(), RETRY_AFTER_STOP, None);
+    let begun = Instant::now();
+    let mut wait = RETRY_AFTER_STOP;
+    let mut before = None;
     let mut read_at: Option<Heads> = None;
     let sift = async || remove_stray_endpoints(&request.source, &request.target, &request.settings.id).await;
     loop {
@@ -203,7 +207,8 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
         let is_as_before =
             |[source, target]: [Access; 2]| (&source, &target) == (&request.source, &request.target);
         if !matches!(stop, Stop::Done | Stop::Counted { .. }) && !sift().await.is_ok_and(is_as_before) {
-            (settings.resync, settings.ran) = (false, settings.ran || ran);
+            settings.resync = false;
+            settings.ran = settings.ran || ran;
             tokio::time::sleep(BACKOFF_RANGE.0).await;
             continue;
         }
@@ -256,14 +261,16 @@ async fn wait_for_change(
 async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &SharedReport) -> Infallible {
     let mut clock = tokio::time::interval(HISTORY_AGAIN);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut connection, mut attempt) = (Connection::default(), 0);
+    let mut connection = Connection::default();
+    let mut attempt = 0;
     loop {
         clock.tick().await;
         match discarded(source, (&connection, attempt), keyspace).await {
             Ok(revision) => shared_report.read().discarded = Some(revision),
             Err(error) => {
                 tracing::debug!("cannot find out how much history the source has: {error}");
-                (connection, attempt) = (Connection::default(), attempt + 1);
+                connection = Connection::default();
+                attempt = attempt + 1;
             }
         }
     }
@@ -315,7 +322,9 @@ impl<'a> Session<'a> {
         let patience = (settings.mode != Mode::Follow).then_some(MAX_DENIAL_DURATION);
         let (machine, first) = Machine::start(settings, keyspace.clone());
         let lag = Lag::default();
-        let (source_failures, target_failures, refusals) = (0, 0, 0);
+        let source_failures = 0;
+        let target_failures = 0;
+        let refusals = 0;
         let pacer = Pacer::new(request.pace);
         Self {
             machine,
@@ -372,7 +381,8 @@ impl<'a> Session<'a> {
 
     /// What one side has denied for too long.
     fn denied(&mut self) -> Option<Stop> {
-        let (patience, report) = (self.patience?, self.shared_report.read());
+        let patience = self.patience?;
+        let report = self.shared_report.read();
         let troubles = [
             ("source", &report.source_problem),
             ("target", &report.target_problem),
@@ -447,7 +457,8 @@ impl<'a> Session<'a> {
                 self.set_source_problem(None);
             }
             Event::Committed(_) | Event::Parked => {
-                (self.target_failures, self.refusals) = (0, 0);
+                self.target_failures = 0;
+                self.refusals = 0;
                 self.set_target_problem(None);
                 self.set_refusal(None);
             }
@@ -535,7 +546,8 @@ impl<'a> Session<'a> {
 
     /// Counts the source's keys for the progress display; a scan does not need the number.
     fn count_source(&mut self) {
-        let (count, shared_report) = (self.source.count(), self.shared_report.clone());
+        let count = self.source.count();
+        let shared_report = self.shared_report.clone();
         let task = tokio::spawn(async move {
             let counted = count.await;
             shared_report.read().source_keys = counted;
@@ -617,7 +629,8 @@ fn log_phase(view: &View) {
 fn log_gap_check(gap: &GapCheck) {
     if gap.writes > 0 {
         let keys: Vec<String> = gap.keys.iter().map(|key| shown(key)).collect();
-        let (writes, keys) = (gap.writes, keys.join(", "));
+        let writes = gap.writes;
+        let keys = keys.join(", ");
         tracing::warn!(
             writes,
             "another client has written to mirrored keys of the target, among them {keys}"

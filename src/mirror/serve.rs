@@ -21,7 +21,10 @@ pub async fn serve(
 ) -> std::io::Result<()> {
     let asked = agent.clone();
     let report = move || asked.as_ref().map_or_else(|| shared_report.read().clone(), Agent::report);
-    let (scraped, ready, lagging, idle) = (report.clone(), report.clone(), report, agent.clone());
+    let scraped = report.clone();
+    let ready = report.clone();
+    let lagging = report;
+    let idle = agent.clone();
     let measured = agent.clone();
     let scrape = move || metrics::with_agent(&scraped(), measured.as_ref().map(Agent::status).as_ref());
     let mut routes = Router::new()

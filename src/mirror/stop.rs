@@ -298,7 +298,8 @@ mod tests {
 
     #[test]
     fn only_the_full_message_names_the_flags() {
-        let (counts, plan) = (Counts::default(), "ab".to_owned());
+        let counts = Counts::default();
+        let plan = "ab".to_owned();
         for (stop, remedy) in [
             (
                 Stop::Site(SiteConflict::TargetIsActive(2)),

@@ -113,14 +113,16 @@ pub async fn verify_changed(
     let upto = changes.iter().filter(|event| event.revision <= stand.revision);
     let newest: BTreeMap<&[u8], &WatchEvent> =
         upto.map(|event| (event.change.key.as_slice(), event)).collect();
-    let (newest, leases) = (newest.into_values().collect::<Vec<_>>(), (stand.config.leases, id.parking()));
+    let newest = newest.into_values().collect::<Vec<_>>();
+    let leases = (stand.config.leases, id.parking());
     let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| stand.entries(batch));
     let read: Vec<_> = read
         .buffered(MAX_CONCURRENT_BATCHES)
         .try_collect()
         .await
         .map_err(|error| VerifyError(describe_error(target, &error)))?;
-    let (revision, target_revision) = (stand.revision, stand.target_revision);
+    let revision = stand.revision;
+    let target_revision = stand.target_revision;
     let mut verdict =
         VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
     for (event, there) in newest.into_iter().zip(read.into_iter().flatten()) {
@@ -134,12 +136,15 @@ pub async fn verify_changed(
 
 /// Divides changes into batches of limited size.
 fn split_into_batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEvent]> {
-    let (mut batches, mut from, mut bytes) = (Vec::new(), 0, 0);
+    let mut batches = Vec::new();
+    let mut from = 0;
+    let mut bytes = 0;
     for (at, event) in changes.iter().enumerate() {
         bytes += event.change.bytes();
         if at + 1 - from == KEYS_PER_BATCH || bytes > TARGET_PAGE_BYTES || at + 1 == changes.len() {
             batches.extend(changes.get(from..=at));
-            (from, bytes) = (at + 1, 0);
+            from = at + 1;
+            bytes = 0;
         }
     }
     batches
@@ -236,7 +241,8 @@ impl Both {
         keyspace: Keyspace,
         id: &MirrorId,
     ) -> Self {
-        let (holding, keys) = (id.parking(), AtomicUsize::new(FIRST_PAGE_KEYS));
+        let holding = id.parking();
+        let keys = AtomicUsize::new(FIRST_PAGE_KEYS);
         Self { source, target, revision, target_revision, keyspace, config, holding, keys }
     }
 

@@ -48,8 +48,8 @@ impl ApiserverClock {
     /// The clock as a function.
     pub fn clock(self) -> Clock {
         Arc::new(move || {
-            let (own, ahead) =
-                ((self.own)(), SignedDuration::from_millis(self.ahead.load(Ordering::Relaxed)));
+            let own = (self.own)();
+            let ahead = SignedDuration::from_millis(self.ahead.load(Ordering::Relaxed));
             own.checked_add(ahead).unwrap_or(own)
         })
     }
@@ -69,7 +69,8 @@ mod tests {
         let at = |text: &str| text.parse::<jiff::Timestamp>().unwrap();
         let own = at("2026-01-02T03:04:05.5Z");
         let clock = ApiserverClock::new(Arc::new(move || own));
-        let (heard, now) = (clock.clone(), clock.clock());
+        let heard = clock.clone();
+        let now = clock.clock();
         assert_eq!(now(), own);
         let hear = |date: &str| {
             drop(heard.hear(Response::builder().header(DATE, date).body(()).unwrap()));

@@ -116,7 +116,9 @@ pub(crate) async fn reconcile_changes<C: Controller>(
     shared: &Arc<Shared>,
 ) {
     let (objects, mut new) = Objects::new(&C::kind());
-    let (controller, objects, mut tasks) = (Arc::new(controller), Arc::new(objects), JoinSet::new());
+    let controller = Arc::new(controller);
+    let objects = Arc::new(objects);
+    let mut tasks = JoinSet::new();
     loop {
         tokio::select! {
             Some(change) = changes.next() => objects.apply(change),
@@ -134,7 +136,8 @@ pub(crate) async fn wait_for_crd<K>(scope: &Scope, context: &Context)
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + std::fmt::Debug,
 {
-    let (objects, one) = (scope.metadata::<K>(&context.client), ListParams::default().limit(1));
+    let objects = scope.metadata::<K>(&context.client);
+    let one = ListParams::default().limit(1);
     let plural = K::plural(&());
     while let Err(error) = read(&plural, objects.list(&one)).await
         && (error.is_missing() || error.is_forbidden())
@@ -163,7 +166,8 @@ impl<C: Controller> Task<C> {
     }
 
     async fn run_reconciles(&self) {
-        let (mut failures, mut read_anew) = (0, None::<Instant>);
+        let mut failures = 0;
+        let mut read_anew = None::<Instant>;
         let mut secrets_read = Instant::now();
         // Objects that were read at the same time are not read at the same time again.
         let spread = rand::random_range(0.75..1.25);
@@ -175,7 +179,8 @@ impl<C: Controller> Task<C> {
             let age = if C::IS_CACHED { read_anew.map(|at| at.elapsed().div_f64(spread)) } else { None };
             let reads = age.map_or(Reads::Anew, |age| choose_read_mode(cause, place.has_waited, age, pace));
             if reads == Reads::Anew {
-                (read_anew, secrets_read) = (Some(Instant::now()), Instant::now());
+                read_anew = Some(Instant::now());
+                secrets_read = Instant::now();
             } else if secrets_read.elapsed().div_f64(spread) >= pace.oldest_secret() {
                 self.object.cache.forget("Secret");
                 secrets_read = Instant::now();
@@ -246,8 +251,10 @@ impl<C: Controller> Task<C> {
         cause: Cause,
         uid: Option<String>,
     ) -> Result<Action, ReconcileError> {
-        let (context, begun) = (Arc::new(self.shared.context.with(view)), Instant::now());
-        let (namespace, name) = (Some(self.key.namespace.clone()), Some(self.key.name.clone()));
+        let context = Arc::new(self.shared.context.with(view));
+        let begun = Instant::now();
+        let namespace = Some(self.key.namespace.clone());
+        let name = Some(self.key.name.clone());
         let object = Arc::new(
             ObjectMeta { namespace, name, uid, ..ObjectMeta::default() }.into_response_partial::<C::Object>(),
         );
@@ -258,8 +265,8 @@ impl<C: Controller> Task<C> {
         if let Err(ReconcileError::Panic(what)) = &result {
             publish_mistake(&context, &*object, what).await;
         }
-        let (word, took) =
-            (result.as_ref().map_or_else(ReconcileError::word, |_| "success"), begun.elapsed());
+        let word = result.as_ref().map_or_else(ReconcileError::word, |_| "success");
+        let took = begun.elapsed();
         tracing::debug!(result = word, ?took, "reconciled");
         context.metrics.duration.observe(took.as_secs_f64());
         let labels = ReconcileLabels { kind: C::kind(), result: word };
@@ -316,7 +323,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_cluster_that_loses_a_member_gets_a_place_although_no_reconcile_ends() {
         const MINUTE: Duration = Duration::from_mins(1);
-        let (queue, repair_queue, object) = (Queue::new(1), Queue::new(1), Arc::<Tracked>::default());
+        let queue = Queue::new(1);
+        let repair_queue = Queue::new(1);
+        let object = Arc::<Tracked>::default();
         object.repair_priority.note_members(3, Reason::Healthy);
         let _taken = queue.enter(|| Urgency::Edited).await;
         let mut waiting = Box::pin(wait_for_place(&object, &queue, &repair_queue));

@@ -349,7 +349,8 @@ mod tests {
     #[tokio::test]
     async fn a_replica_waits_for_the_holders_duration_and_not_for_its_own() {
         let is_free_after_20_seconds = |holder: [u64; 3], other: [u64; 3]| {
-            let (lease, mut other) = (candidate("a", holder).renewed(None), candidate("b", other));
+            let lease = candidate("a", holder).renewed(None);
+            let mut other = candidate("b", other);
             assert!(!other.is_free(&lease));
             other.seen.as_mut().unwrap().1 -= Duration::from_secs(20);
             other.is_free(&lease)

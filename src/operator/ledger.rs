@@ -24,10 +24,8 @@ pub(crate) async fn update_ledger(
     cluster: &Desired,
     change: impl Fn(&mut Ledger),
 ) -> Result<Option<Ledger>, String> {
-    let (api, name) = (
-        Api::<ConfigMap>::namespaced(context.client.clone(), &cluster.namespace),
-        names::revocations_config_map(&cluster.name),
-    );
+    let api = Api::<ConfigMap>::namespaced(context.client.clone(), &cluster.namespace);
+    let name = names::revocations_config_map(&cluster.name);
     let what = format!("ConfigMap {name}");
     for _ in 0..MAX_ATTEMPTS {
         let found = read(&what, api.get_opt(&name)).await.map_err(|error| chain(&error))?;

@@ -223,7 +223,8 @@ impl Memory {
 
     /// Takes or renews a temporary slot for a roll-out (`quorate_plan::facts::slot`). If none is free, returns the clusters that have one.
     pub(crate) fn take_temporary_slot(&self, uid: &str) -> Result<(), Vec<String>> {
-        let (now, mut objects) = ((self.clock)(), lock(&self.objects));
+        let now = (self.clock)();
+        let mut objects = lock(&self.objects);
         let Objects { uids, states } = &mut *objects;
         for state in states.values_mut() {
             state.temporary_slot.take_if(|since| now.duration_since(*since) >= TEMPORARY_SLOT_LIFE);
@@ -346,7 +347,8 @@ impl Memory {
 
     /// The taints that a node has had for at least `pause`: network plugins, for example, set some for a moment.
     pub(crate) fn lasting_taints(&self, node: &str, taints: Vec<Taint>, pause: SignedDuration) -> Vec<Taint> {
-        let (now, mut nodes) = ((self.clock)(), lock(&self.nodes));
+        let now = (self.clock)();
+        let mut nodes = lock(&self.nodes);
         let before = nodes.taints.remove(node).unwrap_or_default();
         let since = |taint: Taint| {
             let since = before.iter().find(|(known, _)| *known == taint).map_or(now, |(_, since)| *since);

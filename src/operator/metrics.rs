@@ -154,7 +154,8 @@ impl Metrics {
         );
         let leader = Gauge::default();
         registry.register("leader", "1 while this replica holds the lease", leader.clone());
-        let (queue_length, queue_oldest) = (Gauge::default(), Gauge::default());
+        let queue_length = Gauge::default();
+        let queue_oldest = Gauge::default();
         registry.register(
             "queue_length",
             "Objects of all kinds that wait for a reconcile; each counts once",

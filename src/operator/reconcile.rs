@@ -144,7 +144,8 @@ pub async fn reconcile<K: Kind>(
     if context.authority.check().is_err() {
         return Ok(Action::Wait(RETRY_INTERVAL));
     }
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     let resource = ApiResource::erase::<K>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &namespace, &resource);
     for _ in 0..K::PASSES {
@@ -227,7 +228,8 @@ async fn report_unreadable<K: Kind>(
     found: &DynamicObject,
 ) -> Result<Action, ReconcileError> {
     let with = |field: Option<(&String, &Value)>| {
-        let (mut object, mut spec) = (found.clone(), K::smallest_spec());
+        let mut object = found.clone();
+        let mut spec = K::smallest_spec();
         if let (Some(fields), Some((field, value))) = (spec.as_object_mut(), field) {
             fields.insert(field.clone(), value.clone());
         }
@@ -290,7 +292,8 @@ pub(crate) async fn write_status<K: Kind>(
     let mut notes = condition_events(K::conditions(&before), K::conditions(&after), K::TOLD);
     notes.extend(K::events(&before, &after));
     publish_events(context, object, notes).await;
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     let version = object.resource_version();
     context.cache().inspect(|cache| cache.forget(&K::kind(&())));
     let version =

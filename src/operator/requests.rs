@@ -159,7 +159,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_read_that_waits_goes_on_when_its_cluster_loses_a_member() {
-        let (requests, priority) = (Requests::default(), RepairPriority::default());
+        let requests = Requests::default();
+        let priority = RepairPriority::default();
         priority.note_members(3, Reason::Healthy);
         let _taken = immediate(&requests, false, None);
         let mut turn = pin!(requests.wait_for_turn(false, Some(&priority)));

@@ -100,7 +100,8 @@ async fn run_operator(config: OperatorConfig, further: FurtherConfig) -> Result<
     }
     tracing::info!(identity = config.identity, "holding the lease");
     metrics.leader.set(1);
-    let (clock, installation) = (clock.clock(), config.installation.clone());
+    let clock = clock.clock();
+    let installation = config.installation.clone();
     let mut context =
         Context::new(client, Arc::new(Dialled::default()), clock, installation, metrics.clone(), authority);
     if !config.namespaces.is_empty() {

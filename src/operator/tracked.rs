@@ -66,7 +66,8 @@ impl State {
 
 impl Tracked {
     pub(crate) fn wake(&self, cause: Cause) {
-        let (mut state, now) = (lock(&self.state), Some(Instant::now()));
+        let mut state = lock(&self.state);
+        let now = Some(Instant::now());
         state.cause = state.cause.max(Some(cause));
         match cause {
             Cause::Edit => (state.edited, state.changed) = (now, now),
@@ -87,7 +88,8 @@ impl Tracked {
 
     /// Checks it after this time at the latest.
     pub(crate) fn check_in(&self, pause: Duration) {
-        let (mut state, due) = (lock(&self.state), Instant::now() + pause);
+        let mut state = lock(&self.state);
+        let due = Instant::now() + pause;
         state.due = Some(state.due.map_or(due, |earlier| earlier.min(due)));
         self.woken.notify_one();
     }
@@ -155,7 +157,8 @@ impl Tracked {
     /// A reconcile begins, and covers all causes so far. Returns the greatest, and the object's UID.
     pub(crate) fn begin(&self) -> (Cause, Option<String>) {
         let mut state = lock(&self.state);
-        (state.due, state.has_new_heartbeat) = (None, false);
+        state.due = None;
+        state.has_new_heartbeat = false;
         (state.cause.take().unwrap_or(Cause::Check), state.version.as_ref().map(|seen| seen.uid.clone()))
     }
 
@@ -245,7 +248,8 @@ impl Objects {
             state.waits || state.time_since_change() < SETTLING_PERIOD
         };
         let all = lock(&self.all);
-        let (objects, waiting) = (count(all.len()), count(all.values().filter(waits).count()));
+        let objects = count(all.len());
+        let waiting = count(all.values().filter(waits).count());
         let state = lock(&object.state);
         Pace { is_quiet: !state.waits, unchanged: state.time_since_change(), objects, waiting }
     }

@@ -36,8 +36,8 @@ const OBJECTS_PER_PAGE: u32 = 200;
 
 /// Makes a client's configuration one for watches: a failure must show at once, because the cache is trusted until then.
 pub(crate) fn config_for_watches(mut config: kube::Config) -> kube::Config {
-    (config.default_retry, config.read_timeout) =
-        (false, Some(Duration::from_secs(u64::from(WATCH_RENEWAL_SECONDS) + 15)));
+    config.default_retry = false;
+    config.read_timeout = Some(Duration::from_secs(u64::from(WATCH_RENEWAL_SECONDS) + 15));
     config
 }
 
@@ -60,7 +60,8 @@ pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
     Watches::none().and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
         let key = Key { namespace: object.namespace()?, name: object.name_any() };
-        let (uid, resource_version) = (object.uid()?, object.resource_version()?);
+        let uid = object.uid()?;
+        let resource_version = object.resource_version()?;
         let annotations =
             BuildHasherDefault::<DefaultHasher>::new().hash_one((object.labels(), object.annotations()));
         let version = Revision { uid, generation: object.metadata.generation, annotations, resource_version };
@@ -118,7 +119,8 @@ fn watch_changes<T>(
 where
     T: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let (kind, mut was_refused) = (kind.to_owned(), false);
+    let kind = kind.to_owned();
+    let mut was_refused = false;
     let changes = watcher(api, config.page_size(OBJECTS_PER_PAGE).timeout(WATCH_RENEWAL_SECONDS)).map(move |event| {
             let mut pause = None;
             let change: Vec<Change> = match event {
@@ -175,7 +177,9 @@ impl<K: Kind> Watches<K> {
         T: Resource<DynamicType = ()> + Clone + Debug + Send + 'static,
     {
         self.and((&T::kind(&()), scope.metadata::<T>(client)), watcher::Config::default(), |object, sight| {
-            let (kind, namespace, name) = (T::kind(&()).into_owned(), object.namespace(), object.name_any());
+            let kind = T::kind(&()).into_owned();
+            let namespace = object.namespace();
+            let name = object.name_any();
             (sight != Sight::Listed).then_some(Change::Shared { kind, namespace, name })
         })
     }

@@ -77,7 +77,8 @@ pub(crate) async fn server_side_apply(
     before: Option<&str>,
 ) -> Result<bool, ApplyError> {
     let name = name_of(manifest);
-    let (object, applied) = ((kind, name.clone()), fingerprint(manifest));
+    let object = (kind, name.clone());
+    let applied = fingerprint(manifest);
     if before
         .is_some_and(|before| context.memory.reverted_manifest_hash(of, &object, before) == Some(applied))
     {
@@ -89,7 +90,9 @@ pub(crate) async fn server_side_apply(
         if let Some(patch) = context.inheritance.take_patch(&object) {
             patch_inherited(context, api, &object, &patch).await?;
         }
-        let (parameters, name, what) = (&PatchParams::apply(names::MANAGER).force(), &name, &what);
+        let parameters = &PatchParams::apply(names::MANAGER).force();
+        let name = &name;
+        let what = &what;
         let apply = |manifest| async move {
             write(context, "apply", what.clone(), api.patch(name, parameters, &Patch::Apply(manifest))).await
         };
@@ -112,7 +115,8 @@ pub(crate) async fn create_with_inherited(
     manifest: &Value,
 ) -> Result<(), ApplyError> {
     let parameters = &PostParams { field_manager: Some(names::MANAGER.to_owned()), ..PostParams::default() };
-    let (api, what) = (&dynamic_api(context, namespace, kind), &format!("{kind} {}", name_of(manifest)));
+    let api = &dynamic_api(context, namespace, kind);
+    let what = &format!("{kind} {}", name_of(manifest));
     let create = |manifest| {
         write(context, "create", what.clone(), async move {
             api.create(parameters, &serde_json::from_value(manifest).map_err(kube::Error::SerdeError)?).await
@@ -179,11 +183,13 @@ async fn patch_inherited(
 ) -> Result<Option<String>, ApplyError> {
     let owner = context.inheritance.owner.as_deref().unwrap_or_default();
     let version = patch.pointer("/metadata/resourceVersion").and_then(Value::as_str).unwrap_or_default();
-    let (key, applied) = ((*kind, format!("{name}/inherited")), fingerprint(patch));
+    let key = (*kind, format!("{name}/inherited"));
+    let applied = fingerprint(patch);
     if context.memory.reverted_manifest_hash(owner, &key, version) == Some(applied) {
         return Ok(None);
     }
-    let (parameters, patch) = (merge_parameters(), Patch::Merge(patch));
+    let parameters = merge_parameters();
+    let patch = Patch::Merge(patch);
     let refused =
         match write(context, "label", format!("{kind} {name}"), api.patch(name, &parameters, &patch)).await {
             Ok(after) if after.resource_version().as_deref() == Some(version) => None,
@@ -215,7 +221,8 @@ where
     let patch = Patch::Merge(
         json!({"metadata": {"resourceVersion": object.resource_version(), "finalizers": finalizers}}),
     );
-    let (name, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
+    let name = object.name_any();
+    let namespace = object.namespace().unwrap_or_default();
     let api: Api<DynamicObject> =
         Api::namespaced_with(context.client.clone(), &namespace, &ApiResource::erase::<K>(&()));
     let parameters = merge_parameters();

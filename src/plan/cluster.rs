@@ -63,7 +63,8 @@ impl<'a> Cluster<'a> {
 
     fn requested_work(&self, work: Work) -> Option<(Option<Reason>, &'static str)> {
         let Inputs { desired, observed } = self.inputs;
-        let (record, credentials) = (&observed.record, &observed.credentials);
+        let record = &observed.record;
+        let credentials = &observed.credentials;
         let mut members = record.members.keys();
         match work {
             Work::Scaling => (record.cluster_id.is_some()

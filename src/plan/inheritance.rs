@@ -239,7 +239,8 @@ fn compare_with_record(
     recorded: &BTreeMap<String, String>,
     present: Option<&BTreeMap<String, String>>,
 ) -> (BTreeMap<String, String>, Changes) {
-    let (mut record, mut changes) = (BTreeMap::new(), Changes::new());
+    let mut record = BTreeMap::new();
+    let mut changes = Changes::new();
     for key in wanted.keys().chain(recorded.keys()) {
         let value = present.and_then(|present| present.get(key));
         let is_set_by_another = value.is_some() && value != recorded.get(key);

@@ -235,7 +235,8 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
 
 /// I-1 and I-8: a voter is stopped for its removal only while all serve, one too many vote, and it neither leads nor is needed.
 fn check_drain(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
-    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy_member_ids(observed));
+    let listed = observed.listed().unwrap_or_default();
+    let healthy = healthy_member_ids(observed);
     let voters: Vec<&ListedMember> = listed.iter().filter(|member| !member.learner).collect();
     let member = voters.iter().copied().find(|member| member.name == precondition.name);
     let leaves = voters.len() > desired.replicas
@@ -250,7 +251,8 @@ fn check_drain(desired: &Desired, observed: &Observed, precondition: &Preconditi
 
 /// I-14: only the recorded member is defragmented, while all serve, and unless it is alone not while it leads or is in the Service.
 fn check_defragmentation(observed: &Observed, name: &str) -> Option<Violation> {
-    let (listed, healthy) = (observed.listed().unwrap_or_default(), healthy_member_ids(observed));
+    let listed = observed.listed().unwrap_or_default();
+    let healthy = healthy_member_ids(observed);
     let is_recorded = observed.record.defragmentation.as_ref().is_some_and(|record| record.member == name);
     let all_serve = !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id));
     let has_clients = observed.pods.get(name).is_none_or(|pod| pod.voter_label);

@@ -144,7 +144,8 @@ impl FetchJob<'_> {
         has_checksum: bool,
         choice: &Choice,
     ) -> Result<Option<(NamedTempFile, Snapshot)>, JobError> {
-        let (has, revision) = (base.contents.revision, choice.revision.unwrap_or(base.contents.revision));
+        let has = base.contents.revision;
+        let revision = choice.revision.unwrap_or(base.contents.revision);
         if choice.pieces.is_empty() && revision != has {
             let what = format!("{} has revision {has}, but its manifest says {revision}", choice.file);
             return Err(JobError::Refused(what));
@@ -208,7 +209,8 @@ impl FetchJob<'_> {
 impl RestoredMember {
     /// Its volume holds the result together with the snapshot from the store, and then with the copy of `etcdutl`.
     fn check_size(&self, base: u64, bytes: u64) -> Result<(), JobError> {
-        let (quota, needed) = (self.quota, bytes + base.max(bytes) + LOG_BYTES);
+        let quota = self.quota;
+        let needed = bytes + base.max(bytes) + LOG_BYTES;
         if bytes > quota - quota / 50 {
             return Err(JobError::OverQuota { bytes, quota });
         }

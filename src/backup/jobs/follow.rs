@@ -43,9 +43,13 @@ impl FollowJob<'_> {
         on_failure: impl Fn(&E),
         stop: &(impl Future<Output = ()> + Clone),
     ) -> Result<(), E> {
-        let (mut gap, mut failures, has_kept) = (false, 0, Cell::new(false));
+        let mut gap = false;
+        let mut failures = 0;
+        let has_kept = Cell::new(false);
         loop {
-            let (begun, is_after_gap, mut has_watched) = (Instant::now(), std::mem::take(&mut gap), false);
+            let begun = Instant::now();
+            let is_after_gap = std::mem::take(&mut gap);
+            let mut has_watched = false;
             let error = match reach().await {
                 Ok(members) => {
                     let Err(error) = self.follow(&members, is_after_gap, &has_kept, stop.clone()).await

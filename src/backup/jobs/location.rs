@@ -186,7 +186,8 @@ impl Location {
         let base = self.open(before).await?;
         let wanted = self.open(after).await?;
         let compacted = base.contents.compacted.max(wanted.contents.compacted);
-        let (revision, keys) = (wanted.contents.revision, wanted.contents.keys());
+        let revision = wanted.contents.revision;
+        let keys = wanted.contents.keys();
         let theirs = wanted.contents.hash(&wanted.database, compacted)?;
         drop(wanted);
         let file = self.store.scratch()?;

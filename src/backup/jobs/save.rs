@@ -300,7 +300,8 @@ impl SaveJob<'_> {
         retention: Retention,
         new: Option<&str>,
     ) -> Result<(), JobError> {
-        let (store, mut result) = (&self.place.store, Ok(()));
+        let store = &self.place.store;
+        let mut result = Ok(());
         let until = retention.outdated(catalog, series, new).changes_until;
         catalog.add_changes(store, |timeline| Some((0, *until.get(&timeline.id)?))).await?;
         let Outdated { snapshots, others, .. } = retention.outdated(catalog, series, new);
@@ -349,7 +350,9 @@ async fn download_snapshot(
     member: &str,
     place: &Location,
 ) -> Result<(NamedTempFile, Sum, Option<i64>), JobError> {
-    let (mut part, progress, first) = (place.store.begin()?, (place.progress)("saved"), Cell::new(None));
+    let mut part = place.store.begin()?;
+    let progress = (place.progress)("saved");
+    let first = Cell::new(None);
     let on_progress = |written, missing| {
         first.set(first.get().or_else(|| Some(Timestamp::now().as_millisecond())));
         progress(written, written + missing);

@@ -46,7 +46,8 @@ impl<'a> Search<'a> {
                 break;
             }
         }
-        let (found, known_after) = (found?, self.deletions.known_after());
+        let found = found?;
+        let known_after = self.deletions.known_after();
         let last_unknown = self.time_of(known_after).await;
         Some((found, known_after <= found.begins_after() || !found.is_soon_after(last_unknown)))
     }
@@ -129,12 +130,14 @@ impl<'a> Search<'a> {
         };
         let base = stretch.base_for(needed).filter(|(_, backup)| !backup.is_from_tie());
         let Some((revision, backup)) = base else { return Ok(false) };
-        let (snapshot, pieces) = (place.open(&backup.file).await?, stretch.between(revision, until));
+        let snapshot = place.open(&backup.file).await?;
+        let pieces = stretch.between(revision, until);
         self.deletions.add_earlier(&snapshot, place.store.pieces(&pieces)).await?;
         Ok(self.deletions.known_after() < until)
     }
 
     fn give_store_up(&mut self, error: &JobError) {
-        (self.store, self.store_error) = (None, Some(chain(error)));
+        self.store = None;
+        self.store_error = Some(chain(error));
     }
 }

@@ -63,7 +63,8 @@ pub(super) async fn verify_snapshot(
     };
     let is_large = snapshot.bytes > SMALL_DATABASE;
     let keys = if is_large { Some(snapshot.contents.summarize_keys(&snapshot.database)?) } else { None };
-    let (mut unclear, method) = (Vec::new(), if is_large { "hash of all keys" } else { "HashKV" });
+    let mut unclear = Vec::new();
+    let method = if is_large { "hash of all keys" } else { "HashKV" };
     for attempt in 0..MAX_ATTEMPTS {
         if attempt > 0 {
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -163,7 +164,8 @@ async fn list_other_voters(members: &Reached, client: &mut Client, source: &str)
     let mut listed: Vec<_> =
         list.members().iter().filter(|member| member.id() != own && !member.is_learner()).collect();
     listed.sort_by_key(|member| member.id() == leader);
-    let (mut others, has_listed) = (Vec::new(), !listed.is_empty());
+    let mut others = Vec::new();
+    let has_listed = !listed.is_empty();
     // With fewer, some are Services, and the next connection may lead to another member.
     let each_has_one = members.addresses.len() >= list.members().len();
     for member in listed {

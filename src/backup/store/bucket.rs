@@ -210,7 +210,8 @@ impl Bucket {
         let client = |silence| {
             cloud.client(bucket, &settings, silence).map_err(|error| unusable(&store_message(&error)))
         };
-        let (objects, uploads) = (client(IDLE_TIMEOUT)?, client(UPLOAD_SILENCE)?);
+        let objects = client(IDLE_TIMEOUT)?;
+        let uploads = client(UPLOAD_SILENCE)?;
         Ok(Self { objects, uploads, prefix, url })
     }
 
@@ -233,7 +234,8 @@ impl Bucket {
         progress: impl Fn(u64, u64),
     ) -> Result<(), Error> {
         let mut file = File::open(file).map_err(to_io_error)?;
-        let (all, mut sent) = (file.metadata().map_err(to_io_error)?.len(), 0);
+        let all = file.metadata().map_err(to_io_error)?.len();
+        let mut sent = 0;
         let key = self.key(name);
         if all <= PART_BYTES as u64 {
             let mut bytes = Vec::new();
@@ -279,14 +281,16 @@ impl Bucket {
         into: &mut File,
         progress: impl Fn(u64, u64),
     ) -> Result<(), Error> {
-        let (key, part) = (self.key(name), PART_BYTES as u64);
+        let key = self.key(name);
+        let part = PART_BYTES as u64;
         let object = self.objects.head(&key).await?;
         let parts = stream::iter((0..object.size).step_by(PART_BYTES)).map(async |begin| {
             let range = Some((begin..object.size.min(begin + part)).into());
             let options = GetOptions { range, ..GetOptions::default() };
             self.objects.get_opts(&key, options).await?.bytes().await
         });
-        let (mut parts, mut got) = (std::pin::pin!(parts.buffered(MAX_CONCURRENT_PARTS)), 0);
+        let mut parts = std::pin::pin!(parts.buffered(MAX_CONCURRENT_PARTS));
+        let mut got = 0;
         while let Some(part) = parts.try_next().await? {
             into.write_all(&part).map_err(to_io_error)?;
             got += part.len() as u64;

@@ -45,7 +45,8 @@ impl<'a> Pages<'a> {
                 let page = bucket.page(&self.after, self.token.take()).await;
                 let (files, token) =
                     page.map_err(|error| to_store_error(format!("could not list {}", bucket.url), &error))?;
-                (self.has_more, self.token) = (token.is_some(), token);
+                self.has_more = token.is_some();
+                self.token = token;
                 files
             }
         };

@@ -34,7 +34,8 @@ pub(super) fn present_fields<const N: usize>(all: [(&str, Value); N]) -> Map<Str
 }
 
 pub(super) fn carried_over_settings(source: &Source, quota: u64, report: &mut Report) -> Map<String, Value> {
-    let (flags, pod) = (source.settings.flags(), &source.pod);
+    let flags = source.settings.flags();
+    let pod = &source.pod;
     let mut warn = |line: String| report.push((Verdict::Warn, line));
     let compaction = compaction_spec(&flags);
     if compaction.get("mode").is_some_and(|mode| mode == "Disabled") {
@@ -60,8 +61,8 @@ pub(super) fn carried_over_settings(source: &Source, quota: u64, report: &mut Re
     }
     let size =
         source.claim.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage"));
-    let (old, needed) =
-        (size.and_then(|size| parse_bytes(&size.0).ok()).unwrap_or_default(), volume_for(quota));
+    let old = size.and_then(|size| parse_bytes(&size.0).ok()).unwrap_or_default();
+    let needed = volume_for(quota);
     if old > 0 && needed > old {
         warn(format!(
             "The new volumes have {}, not {}: the quota of {} needs room for the database, its copy during a defragmentation, a snapshot from the leader, and the log.",

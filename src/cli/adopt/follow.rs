@@ -29,7 +29,9 @@ const CONFLICT: u16 = 409;
 
 pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyhow::Result<Exit> {
     let kubectl = format!("kubectl {}", arguments.connection.for_kubectl(host));
-    let (mut shown, mut since, mut claims) = (<(String, Vec<Step>)>::default(), Instant::now(), Vec::new());
+    let mut shown = <(String, Vec<Step>)>::default();
+    let mut since = Instant::now();
+    let mut claims = Vec::new();
     while since.elapsed() < arguments.patience {
         let cluster = host.objects::<EtcdCluster>().find(&arguments.name).await?.ok_or_else(|| {
             Problem::Other(format!(
@@ -278,7 +280,8 @@ fn has_pods(set: &StatefulSet) -> bool {
 /// The start scripts of some charts neither discard the data of a removed member, nor join while the cluster state is `new`. Without
 /// `OnDelete` the new variable would restart the remaining guests.
 fn return_of_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
-    let (name, ordinal) = (set.name_any(), replica_count(set));
+    let name = set.name_any();
+    let ordinal = replica_count(set);
     let state = [
         Step::HoldUpdates(name.clone()).command(kubectl, ""),
         format!("{kubectl} set env sts {name} ETCD_INITIAL_CLUSTER_STATE=existing"),

@@ -27,9 +27,11 @@ pub(super) fn propose_manifest(
     guests: &Guests,
     report: &mut Report,
 ) -> Result<Proposal, Problem> {
-    let (name, access, namespace) = (&arguments.name, &guests.access, &host.namespace);
-    let (flags, kubectl) =
-        (source.settings.flags(), format!("kubectl {}", arguments.connection.for_kubectl(host)));
+    let name = &arguments.name;
+    let access = &guests.access;
+    let namespace = &host.namespace;
+    let flags = source.settings.flags();
+    let kubectl = format!("kubectl {}", arguments.connection.for_kubectl(host));
     let entry = guests.entry.as_ref().and_then(|entry| entry.as_ref().ok());
     let Some((entry, quorum)) = entry.and_then(|entry| Some((entry, entry.quorum.as_ref()?))) else {
         return Err(Problem::Other("the etcd refuses a read with quorum. If it has auth, give --password-file or root's certificate; otherwise repair it first".to_owned()));
@@ -52,7 +54,8 @@ pub(super) fn propose_manifest(
             "The members' keys were not compared. The operator does that before it adds a member.".to_owned(),
         ));
     }
-    let (mut next, secrets) = (Vec::new(), Secrets { kubectl: &kubectl, cluster: name });
+    let mut next = Vec::new();
+    let secrets = Secrets { kubectl: &kubectl, cluster: name };
 
     let peers: BTreeSet<String> = quorum
         .members

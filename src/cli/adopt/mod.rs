@@ -48,7 +48,8 @@ use crate::terminal;
 const INVALID: u16 = 422;
 
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
-    let (host, mut report) = (arguments.connection.open().await?, Report::new());
+    let host = arguments.connection.open().await?;
+    let mut report = Report::new();
     if arguments.follow {
         return follow::follow_handover(&host, &arguments).await;
     }
@@ -57,7 +58,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if existing.is_some_and(|cluster| {
         cluster.spec.handover.is_some() && cluster.status.is_some_and(|status| !status.members.is_empty())
     }) {
-        let (name, flags) = (&arguments.name, arguments.connection.arguments(&host));
+        let name = &arguments.name;
+        let flags = arguments.connection.arguments(&host);
         terminal::print_error(&format!(
             "REFUSED  The handover of the EtcdCluster {name} has begun. To go on: kubectl quorate adopt {name} {flags} --follow"
         ));
@@ -124,8 +126,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 
 /// What the apiserver says about the manifest in a dry run. Without Quorate, or without the permission, there is no answer.
 async fn dry_run_manifest(host: &Host, cluster: &EtcdCluster) -> Option<(Verdict, String)> {
-    let (clusters, dry_run) =
-        (host.objects::<EtcdCluster>(), PostParams { dry_run: true, ..PostParams::default() });
+    let clusters = host.objects::<EtcdCluster>();
+    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
     let answer = clusters.send("create", None, clusters.api.create(&dry_run, cluster)).await;
     let Err(Problem::Refused { code: INVALID, message, .. }) = answer else { return None };
     Some((Verdict::Refused, format!("Kubernetes would refuse the manifest: {message}")))
@@ -139,7 +141,8 @@ async fn inspect_guests(
     login: Option<Login>,
 ) -> anyhow::Result<Guests> {
     let mut access = Access { prefers_tls: identity.is_some(), identity, login, ..Access::default() };
-    let (etcd, mut forwards) = (Dialled::default(), BTreeMap::new());
+    let etcd = Dialled::default();
+    let mut forwards = BTreeMap::new();
     let port = source
         .advertised
         .as_ref()
@@ -172,7 +175,8 @@ async fn inspect_guests(
     let mut entry = ask(&etcd, first.clone()).await;
     // A chart may have root's password although auth is off.
     if entry.as_ref().is_err_and(|why| EtcdError::of(why) == Some(EtcdError::AuthNotEnabled)) {
-        (access.login, first.login) = (None, None);
+        access.login = None;
+        first.login = None;
         entry = ask(&etcd, first.clone()).await;
     }
     let entry = entry.map_err(|why| {
@@ -194,7 +198,8 @@ async fn inspect_guests(
     );
     let inspection = etcd.logged_in(first.login).inspect(first.address, first.identity, object).await;
 
-    let (mut asked, mut routes) = (BTreeMap::new(), BTreeMap::new());
+    let mut asked = BTreeMap::new();
+    let mut routes = BTreeMap::new();
     for member in entry.quorum.iter().flat_map(|quorum| &quorum.members) {
         let Some(url) = client_url(member) else { continue };
         let forward = PodName::of_url(&url, &host.namespace)

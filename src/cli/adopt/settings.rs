@@ -47,7 +47,8 @@ pub(super) fn etcd_container(pod: &PodSpec) -> Option<&Container> {
 
 impl Settings {
     pub(super) async fn read(host: &Host, pod: &Pod) -> Self {
-        let (mut settings, spec) = (Self::default(), pod.spec.clone().unwrap_or_default());
+        let mut settings = Self::default();
+        let spec = pod.spec.clone().unwrap_or_default();
         let Some(container) = etcd_container(&spec) else { return settings };
         for from in container.env_from.iter().flatten() {
             let name = |key: &str| format!("{}{key}", from.prefix.as_deref().unwrap_or_default());
@@ -162,7 +163,8 @@ impl Settings {
 
     /// Takes the arguments of the running process in place of the container's.
     pub(super) fn ran_with(&mut self, words: &[String]) {
-        (self.arguments, self.is_script) = (parse_arguments(words), false);
+        self.arguments = parse_arguments(words);
+        self.is_script = false;
     }
 
     fn prefixed(&self, prefix: &str) -> Flags {
@@ -233,7 +235,8 @@ fn flag_for_variable(variable: &str) -> String {
 fn parse_arguments(words: &[String]) -> Flags {
     let is_flag =
         |word: &str| word.starts_with('-') && word.trim_start_matches('-').starts_with(char::is_alphabetic);
-    let (mut words, mut flags) = (words.iter().peekable(), Flags::new());
+    let mut words = words.iter().peekable();
+    let mut flags = Flags::new();
     while let Some(word) = words.find(|word| is_flag(word)) {
         let word = word.trim_start_matches('-');
         let next = || (word, words.next_if(|next| !is_flag(next)).map_or("true", String::as_str));

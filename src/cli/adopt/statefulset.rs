@@ -74,7 +74,8 @@ async fn find_stateful_set(host: &Host, arguments: &Arguments) -> Result<Statefu
                     .map(|release| format!(" (release {release})"))
                     .unwrap_or_default()
         };
-        let (names, namespace) = (all.iter().map(name).collect::<Vec<_>>().join(", "), &host.namespace);
+        let names = all.iter().map(name).collect::<Vec<_>>().join(", ");
+        let namespace = &host.namespace;
         let wanted =
             arguments.release.as_ref().or(arguments.statefulset.as_ref()).cloned().unwrap_or_default();
         return Err(Problem::Other(if all.is_empty() {
@@ -94,7 +95,8 @@ pub(super) async fn read_source(
     report: &mut Report,
 ) -> anyhow::Result<Source> {
     let set = find_stateful_set(host, arguments).await?;
-    let (name, spec) = (set.name_any(), set.spec.clone().unwrap_or_default());
+    let name = set.name_any();
+    let spec = set.spec.clone().unwrap_or_default();
     let pods: Vec<String> =
         (0..spec.replicas.unwrap_or(1).min(9)).map(|ordinal| format!("{name}-{ordinal}")).collect();
     let first = host.objects::<Pod>().find(&format!("{name}-0")).await?;

@@ -55,7 +55,8 @@ pub(super) async fn removal_steps(
         _ => None,
     });
     let pod = Pod { spec: set.spec.as_ref().and_then(|spec| spec.template.spec.clone()), ..Pod::default() };
-    let (settings, address) = (Settings::read(host, &pod).await, client_address(host, set).await?);
+    let settings = Settings::read(host, &pod).await;
+    let address = client_address(host, set).await?;
     let external = match release.chart.name.as_str() {
         "milvus" => format!(",externalEtcd.enabled=true,externalEtcd.endpoints={{{address}}}"),
         "apisix" => {
@@ -190,6 +191,7 @@ async fn delete_object<K: Resource + Clone + std::fmt::Debug + DeserializeOwned>
     object: &K,
 ) -> Result<(), Problem> {
     let preconditions = Some(Preconditions { uid: object.uid(), resource_version: None });
-    let (name, parameters) = (object.name_any(), DeleteParams { preconditions, ..DeleteParams::default() });
+    let name = object.name_any();
+    let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
     objects.send("delete", Some(&name), objects.api.delete(&name, &parameters)).await.map(drop)
 }

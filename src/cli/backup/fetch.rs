@@ -116,7 +116,8 @@ impl Fetch {
     /// Returns what was fetched, as a message and as a report.
     async fn run(&self) -> anyhow::Result<(String, FetchReport)> {
         self.when.echo();
-        let (from, request) = (&self.from.open()?, &self.when.request(&self.for_cluster));
+        let from = &self.from.open()?;
+        let request = &self.when.request(&self.for_cluster);
         let Member { quota, volume, auth_user, above, raise_to, or_empty, new_cluster, await_revision } =
             self.member.clone();
         let member = quota.map(|quota| RestoredMember { quota, volume, auth_user, above, raise_to });
@@ -153,7 +154,8 @@ impl Fetch {
         let also = before.map(|before| format!(", also made from {before} and the changes"));
         let what = describe_choice(from, &choice, request) + &also.unwrap_or_default();
         let written = job.write(&catalog, &choice, &what).await.map_err(with_remedy)?;
-        let (snapshot, mut notes) = (written.snapshot(), describe_origin(&catalog, &choice, request));
+        let snapshot = written.snapshot();
+        let mut notes = describe_origin(&catalog, &choice, request);
         let unchecked = "It has no checksum, and may lack its member's last writes.";
         notes.extend((!written.has_checksum).then(|| unchecked.to_owned()));
         notes.extend(self.differences(&written.base, snapshot));
@@ -185,7 +187,8 @@ impl Fetch {
 
     /// What the state has besides plain keys, and what is changed of that.
     fn differences(&self, base: &Snapshot, result: &Snapshot) -> Vec<String> {
-        let (before, after) = (&base.metadata, &result.metadata);
+        let before = &base.metadata;
+        let after = &result.metadata;
         let leased = result.contents.leased_keys();
         let leases = if self.drop_leases {
             Some("Leases and their keys are left out.".to_owned())
@@ -233,13 +236,16 @@ impl Fetch {
 fn with_remedy(error: JobError) -> anyhow::Error {
     let mebibytes = |bytes: u64| format!("{}Mi", bytes.div_ceil(1 << 20));
     if let JobError::OverQuota { bytes, quota } = error {
-        let (size, quota, least) = (format_bytes(bytes), format_bytes(quota), mebibytes(bytes + bytes / 4));
+        let size = format_bytes(bytes);
+        let quota = format_bytes(quota);
+        let least = mebibytes(bytes + bytes / 4);
         return anyhow::anyhow!(
             "its data take {size}, so with a quota of {quota} etcd would refuse writes: raise spec.quotaBackend to at least {least}"
         );
     }
     let JobError::OverVolume { needed, volume } = error else { return error.into() };
-    let (volume, least) = (format_bytes(volume), mebibytes(needed + needed / 10));
+    let volume = format_bytes(volume);
+    let least = mebibytes(needed + needed / 10);
     anyhow::anyhow!(
         "it does not fit a volume of {volume} while it is restored: raise spec.storage.size to at least {least}"
     )

@@ -86,7 +86,8 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
 }
 
 fn routes(kept_until: &Arc<AtomicI64>) -> Router {
-    let (probed, scraped) = (Arc::clone(kept_until), Arc::clone(kept_until));
+    let probed = Arc::clone(kept_until);
+    let scraped = Arc::clone(kept_until);
     let readiness = async move || {
         let lag = Timestamp::now().as_millisecond() - probed.load(Ordering::Relaxed);
         if i128::from(lag) < LONGEST_LAG.as_millis() {

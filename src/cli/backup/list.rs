@@ -70,7 +70,8 @@ pub(super) async fn check_backups(place: &Location) -> anyhow::Result<Exit> {
         terminal::print(&format!("{}: whole. {}\n", place.store.place(name), describe_state(&snapshot)))?;
         return Ok(Exit::Done);
     }
-    let (catalog, mut results) = (read_catalog(place).await?, Vec::new());
+    let catalog = read_catalog(place).await?;
+    let mut results = Vec::new();
     let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups).map(|backup| &backup.file);
     for name in catalog.foreign.iter().map(|file| &file.name).chain(backups).rev() {
         let found = place.open(name).await;

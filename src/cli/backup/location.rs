@@ -31,7 +31,8 @@ pub(crate) struct StoreOptions {
 impl StoreOptions {
     /// Finds out what kind of place it is. A directory must exist.
     pub(crate) fn open(&self, place: &Path) -> anyhow::Result<Location> {
-        let (text, settings) = (place.to_string_lossy(), self.settings()?);
+        let text = place.to_string_lossy();
+        let settings = self.settings()?;
         let (store, name) = if let Some((_, path)) = text.split_once("://") {
             match text.rsplit_once('/').filter(|(_, name)| path.contains('/') && looks_like_snapshot(name)) {
                 Some((bucket, name)) => (Store::open(bucket, &settings)?, Some(name.to_owned())),

@@ -104,7 +104,8 @@ impl Keep {
 impl Writer {
     /// `name` is that of the EtcdCluster.
     pub(super) fn settings(&self, name: Option<&String>) -> Settings {
-        let (schedule, restored) = (self.schedule.clone(), self.restored.clone());
+        let schedule = self.schedule.clone();
+        let restored = self.restored.clone();
         let cluster = name.unwrap_or(&self.series).clone();
         let namespace = self.for_namespace.clone();
         Settings {
@@ -173,7 +174,8 @@ pub(crate) async fn save_verified(
 pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
     let Save { what, keep, lasting, report, writer, target } = arguments;
     let (name, path) = cluster_and_place(what, &target)?;
-    let (mut place, retention) = (writer.access.open(&path)?, keep.retention());
+    let mut place = writer.access.open(&path)?;
+    let retention = keep.retention();
     place.store = place.store.compressing(writer.compress);
     if retention.is_some() && place.name.is_some() {
         return Err(Problem::Usage(format!(

@@ -76,7 +76,8 @@ impl ClusterName {
         let all = status::backups::list_schedules(&host, &self.name).await?;
         // A missing permission to list them hides no schedule.
         let single = status::backups::single_backups(&host, &self.name).await.unwrap_or_default();
-        let (mut exit, mut listed) = (Exit::Done, String::new());
+        let mut exit = Exit::Done;
+        let mut listed = String::new();
         if single.is_empty() || !all.is_empty() {
             let task = self.choice.among(&all, &host, &self.name)?.task();
             let keep = |line: &str| {
@@ -276,10 +277,8 @@ impl Schedule {
         pod.wait(POD_START_TIMEOUT, |pod| (pod_phase(pod)? != "Pending").then_some(()))
             .await?
             .map_err(|why| late("start", why))?;
-        let (logs, all) = (
-            self.host.objects::<Pod>().subresource("log"),
-            LogParams { follow: true, ..LogParams::default() },
-        );
+        let logs = self.host.objects::<Pod>().subresource("log");
+        let all = LogParams { follow: true, ..LogParams::default() };
         let log = logs.send("get", Some(name), logs.api.log_stream(name, &all)).await?;
         let mut lines = log.lines();
         while let Some(line) = lines.try_next().await.context("the output of the Pod was cut")? {

@@ -58,7 +58,8 @@ pub(crate) fn explain_refusal(
         let shown: Vec<String> = stretches.iter().skip(earlier).map(described).collect();
         format!("{KEPT}: {}{}.", if earlier > 0 { "…, " } else { "" }, shown.join(", "))
     };
-    let (here, kept) = (place.here(), kept());
+    let here = place.here();
+    let kept = kept();
     match refusal {
         Refusal::Empty => empty_store_error(place),
         Refusal::Changes(error @ RebuildError::Unwatched(_)) => Problem::Other(error.to_string()).into(),

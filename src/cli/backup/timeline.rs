@@ -28,7 +28,8 @@ pub(super) fn describe_timeline(timeline: &Timeline, style: &Style) -> String {
     let parent = timeline
         .parent()
         .map(|parent| format!(", restored from revision {} of {}", parent.revision, parent.cluster_id));
-    let (cluster, id) = (&timeline.cluster, strip_control_characters(&timeline.describe()));
+    let cluster = &timeline.cluster;
+    let id = strip_control_characters(&timeline.describe());
     let mut text = format!(
         "\n{KEPT}, of {cluster}-{id}{}:\n{}",
         parent.unwrap_or_default(),

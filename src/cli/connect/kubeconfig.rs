@@ -119,7 +119,8 @@ fn read_file(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
 
 /// To kubectl they mean that a field is not set.
 fn without_empty_values(mut kubeconfig: Kubeconfig) -> Kubeconfig {
-    let (mut texts, mut paths) = (vec![&mut kubeconfig.current_context], Vec::new());
+    let mut texts = vec![&mut kubeconfig.current_context];
+    let mut paths = Vec::new();
     for context in kubeconfig.contexts.iter_mut().filter_map(|one| one.context.as_mut()) {
         texts.push(&mut context.namespace);
     }

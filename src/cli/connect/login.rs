@@ -115,7 +115,8 @@ impl Source {
             Problem::Late(format!("the login to Kubernetes did not end within {} s", DEADLINE.as_secs()))
         })??;
         let mut config = config.clone();
-        let (user, encode) = (&mut config.auth_info, |pem: String| STANDARD.encode(pem));
+        let user = &mut config.auth_info;
+        let encode = |pem: String| STANDARD.encode(pem);
         user.token = credentials.token.map(Into::into);
         if let Some((certificate, key)) = credentials.client_certificate_data.zip(credentials.client_key_data)
         {

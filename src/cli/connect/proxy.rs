@@ -90,7 +90,8 @@ fn parse(url: &str, origin: &str) -> Result<Uri, Problem> {
         None => (String::new(), rest),
     };
     let address: Uri = format!("{scheme}://{address}").parse().map_err(|_| invalid())?;
-    let (host, port) = (address.host().ok_or_else(invalid)?, address.port_u16().unwrap_or(port));
+    let host = address.host().ok_or_else(invalid)?;
+    let port = address.port_u16().unwrap_or(port);
     format!("{scheme}://{login}{host}:{port}").parse().map_err(|_| invalid())
 }
 

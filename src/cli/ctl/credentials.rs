@@ -192,7 +192,8 @@ mod tests {
     async fn chosen(names: &[&str]) -> anyhow::Result<&'static str> {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let made = rcgen::generate_simple_self_signed(names)?;
-        let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+        let certificate = made.cert.pem();
+        let key = made.signing_key.serialize_pem();
         let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_protocol_versions(&[&rustls::version::TLS12])?
             .with_no_client_auth()

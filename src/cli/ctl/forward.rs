@@ -74,7 +74,10 @@ async fn forward_connections(
             terminal::print_error("The local port was closed.");
             return;
         };
-        let (ready, host, pod, reported) = (ready.take(), host.clone(), pod.clone(), Arc::clone(&reported));
+        let ready = ready.take();
+        let host = host.clone();
+        let pod = pod.clone();
+        let reported = Arc::clone(&reported);
         connections.spawn(async move {
             let opened = match ready {
                 Some(ready) => Ok(ready),

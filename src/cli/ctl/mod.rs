@@ -364,7 +364,8 @@ mod tests {
     #[test]
     fn root_comes_with_the_operators_certificate() {
         let of = |tls: &Value, root| client_secret_name(&cluster(tls), "main", root).unwrap();
-        let (own, plain) = (json!({}), json!({"mode": "Disabled"}));
+        let own = json!({});
+        let plain = json!({"mode": "Disabled"});
         assert_eq!(of(&own, false).as_deref(), Some("main-client"));
         assert_eq!(of(&own, true).as_deref(), Some("main-operator"));
         assert_eq!((of(&plain, false), of(&plain, true)), (None, None));

@@ -89,8 +89,8 @@ impl Bundle {
         // The events come last, and are those of the objects before them.
         let (mut uids, mut schedules): (Vec<Value>, _) = (Vec::new(), Vec::new());
         for kind in kinds {
-            let (is_own, mut all) =
-                (kind.group == quorate_api::GROUP, ListParams::default().limit(MAX_OBJECTS));
+            let is_own = kind.group == quorate_api::GROUP;
+            let mut all = ListParams::default().limit(MAX_OBJECTS);
             all.label_selector =
                 (!is_own && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
             // Users and mirrors may be in any namespace.
@@ -155,7 +155,8 @@ impl Bundle {
         parameters: LogParams,
         keep: impl Fn(&str) -> Option<String>,
     ) -> anyhow::Result<()> {
-        let (name, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
+        let name = pod.name_any();
+        let namespace = pod.namespace().unwrap_or_default();
         let parameters =
             LogParams { tail_lines: Some(MAX_LOG_LINES), limit_bytes: Some(MAX_LOG_BYTES), ..parameters };
         let pods = host.objects_in::<Pod>(Some(&namespace)).subresource("log");

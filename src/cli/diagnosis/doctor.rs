@@ -67,7 +67,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         cluster: None,
         schedules: None,
     };
-    let (mut unchecked, mut pods, mut kubernetes) = (Vec::new(), Vec::new(), None);
+    let mut unchecked = Vec::new();
+    let mut pods = Vec::new();
+    let mut kubernetes = None;
     if let Some(name) = name {
         let host = target.connection.open().await?;
         let cluster = status::freshness::read_one(&host, name).await?;
@@ -78,9 +80,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             unchecked.push(format!("the members' memory: {problem}"));
             Vec::new()
         });
-        (facts.cluster, kubernetes) = (Some(cluster), Some((host, name)));
+        facts.cluster = Some(cluster);
+        kubernetes = Some((host, name));
     }
-    let (mut unreached, mut fences, mut advice) = (None, Vec::new(), None);
+    let mut unreached = None;
+    let mut fences = Vec::new();
+    let mut advice = None;
     let mut abandoned = Vec::new();
     match arguments.metrics.open(target, name.as_deref()).await {
         Ok(members) => {
@@ -223,10 +228,8 @@ async fn observe_members(
                 bundle.add(&format!("metrics/{}-{when}.txt", name.replace(['/', ':'], "_")), page)?;
             }
         }
-        let (metrics, pod) = (
-            parse_metrics(before).and_then(|before| Ok((before, parse_metrics(after)?))),
-            pods.iter().find(|pod| pod.name_any() == *name),
-        );
+        let metrics = parse_metrics(before).and_then(|before| Ok((before, parse_metrics(after)?)));
+        let pod = pods.iter().find(|pod| pod.name_any() == *name);
         all.push(Member {
             name: name.clone(),
             answer: answer.clone(),

@@ -235,9 +235,10 @@ async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Resu
 /// Reads the key at the revision before each of its changes, back to its creation or to the last compaction.
 async fn ask_etcd(members: &Members, history: &mut History) -> anyhow::Result<Present> {
     let asked = at_any(members, NEEDS_KEY, async |client| {
-        let (mut keys, mut options) =
-            (client.kv_client().max_decoding_message_size(64 << 20), GetOptions::new());
-        let (mut present, mut before) = (Present { cluster_id: 0, modified: None }, i64::MAX);
+        let mut keys = client.kv_client().max_decoding_message_size(64 << 20);
+        let mut options = GetOptions::new();
+        let mut present = Present { cluster_id: 0, modified: None };
+        let mut before = i64::MAX;
         while let Some(found) = wait_for_answer(keys.get(history.key(), Some(options))).await? {
             present.cluster_id = found.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
             let Some(pair) = found.kvs().first().filter(|pair| (2..before).contains(&pair.mod_revision()))
@@ -362,7 +363,8 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
         &[head].into_iter().chain(changes.iter().map(row)).collect::<Vec<_>>(),
         &Style { width: None, ..*style },
     );
-    let (mut table, mut text) = (table.into_iter(), Vec::new());
+    let mut table = table.into_iter();
+    let mut text = Vec::new();
     text.extend(table.next());
     for ((change, earlier), line) in changes.iter().zip(table) {
         text.push(line);

@@ -245,7 +245,8 @@ impl Source {
     }
 
     pub(super) async fn backup(place: &Location, name: &str) -> anyhow::Result<Self> {
-        let (local, name) = (place.fetch(name).await?, strip_control_characters(&place.store.place(name)));
+        let local = place.fetch(name).await?;
+        let name = strip_control_characters(&place.store.place(name));
         let file = File::open(&local.path).with_context(|| format!("could not read {name}"))?;
         Self::open(name, file)
     }

@@ -231,8 +231,8 @@ async fn take_first_sample(
 async fn show_until_interrupted(arguments: &Arguments) -> anyhow::Result<Exit> {
     let Arguments { interval, prefixes, output, .. } = arguments;
     let grouping = prefixes.grouping();
-    let (mut running, mut begun) =
-        (Some(take_first_sample(arguments, &grouping.prefix).await?), Instant::now());
+    let mut running = Some(take_first_sample(arguments, &grouping.prefix).await?);
+    let mut begun = Instant::now();
     for number in 0..arguments.count.unwrap_or(u64::MAX) {
         let (members, before, mut watch) = match running.take() {
             Some(running) => running,
@@ -249,14 +249,15 @@ async fn show_until_interrupted(arguments: &Arguments) -> anyhow::Result<Exit> {
                 }
             },
         };
-        let (mut activity, mut now) = (Activity::default(), Vec::new());
+        let mut activity = Activity::default();
+        let mut now = Vec::new();
         let end = async {
             sleep_until(begun + *interval).await;
             now = read_metrics(&members).await.iter().map(parse_metrics).collect();
         };
         let gap = watch.count(&mut activity, &grouping, end).await.err();
-        let (length, all) =
-            (std::mem::replace(&mut begun, Instant::now()).elapsed(), activity.prefixes.sum());
+        let length = std::mem::replace(&mut begun, Instant::now()).elapsed();
+        let all = activity.prefixes.sum();
         let loads = now.iter().zip(&before).map(|(now, before)| {
             now.as_ref().map(|now| Load::of(now, before.as_ref().unwrap_or(now))).map_err(Clone::clone)
         });

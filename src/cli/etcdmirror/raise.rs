@@ -42,7 +42,8 @@ pub(crate) struct RaiseArguments {
 }
 
 pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> {
-    let (name, host) = (&arguments.named.name, arguments.named.connection.open().await?);
+    let name = &arguments.named.name;
+    let host = arguments.named.connection.open().await?;
     let mirror = read_mirror(&host, name).await?;
     if let Some((target, begun)) = arguments.begun(&host, &mirror).await {
         return restore_at_revision(&target, EtcdRestore::new("", begun.spec.clone()), Some(begun)).await;
@@ -152,7 +153,8 @@ async fn find_target_revision(
     mirror: &EtcdMirror,
     site: &str,
 ) -> anyhow::Result<Option<i64>> {
-    let (name, cluster) = (mirror.name_any(), target.found.name_any());
+    let name = mirror.name_any();
+    let cluster = target.found.name_any();
     let members = reach::forward_to_members(&target.host, &cluster).await?;
     let client = members.dialer.connect(members.best()?.1).await?;
     let read = read_needed_revision(&client, &MirrorId::new(&mirror.spec.id)?).await;

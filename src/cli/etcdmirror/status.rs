@@ -232,7 +232,8 @@ fn asks_sites(object: &EtcdMirror, status: &EtcdMirrorStatus) -> bool {
 }
 
 fn site_line(site: &SiteStatus, is_asked: bool) -> String {
-    let (name, id) = (&site.name, site.cluster_id.as_deref().unwrap_or("unknown"));
+    let name = &site.name;
+    let id = site.cluster_id.as_deref().unwrap_or("unknown");
     // A request that has failed leaves a message.
     if !is_asked || (!site.reachable && site.message.is_none()) {
         return format!("{name}  not asked  cluster {id}");

@@ -259,7 +259,8 @@ fn with_confirmation(object: &EtcdMirror, to: &str) -> Result<Value, String> {
 
 /// The message and exit code if the site is already set as active: whether the switch has been done.
 fn asked_already(object: &EtcdMirror) -> (String, Exit) {
-    let (active, status) = (&object.spec.active, object.status.clone().unwrap_or_default());
+    let active = &object.spec.active;
+    let status = object.status.clone().unwrap_or_default();
     match status.source.filter(|source| source != active) {
         None => (format!("spec.active is already {active}"), Exit::Done),
         Some(source) => {
@@ -341,8 +342,8 @@ mod tests {
 
     #[test]
     fn a_switch_without_a_fence_needs_a_person_who_stopped_the_writers() {
-        let (bare, fenced) =
-            (mirror(&json!({}), json!({})), mirror(&json!({"fence": {"mode": "Manual"}}), json!({})));
+        let bare = mirror(&json!({}), json!({}));
+        let fenced = mirror(&json!({"fence": {"mode": "Manual"}}), json!({}));
         assert!(site_to_activate(&bare, &switch("dc")).unwrap_err().contains("--writers-stopped"));
         assert_eq!(site_to_activate(&bare, &switch("dc --writers-stopped")), Ok(Some("north".to_owned())));
         assert_eq!(site_to_activate(&fenced, &switch("dc --to north")), Ok(Some("north".to_owned())));

@@ -62,7 +62,8 @@ pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<E
 /// Resolves when the mirror has been stopped for so long by something that only a user can solve.
 async fn given_up(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -> Stop {
     let Some(after) = after else { return std::future::pending().await };
-    let (mut clock, mut since) = (tokio::time::interval(Duration::from_secs(1)), None);
+    let mut clock = tokio::time::interval(Duration::from_secs(1));
+    let mut since = None;
     loop {
         clock.tick().await;
         match stopped() {
@@ -75,17 +76,22 @@ async fn given_up(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -
 
 /// Resolves when the mirror has not come any further for so long, whatever the reason.
 async fn wait_until_stuck(shared_report: &SharedReport, after: Duration) -> Stop {
-    let (mut clock, mut since) = (tokio::time::interval(Duration::from_secs(1)), Instant::now());
-    let (mut before, mut why, mut denial) = (None, String::new(), None);
+    let mut clock = tokio::time::interval(Duration::from_secs(1));
+    let mut since = Instant::now();
+    let mut before = None;
+    let mut why = String::new();
+    let mut denial = None;
     loop {
         clock.tick().await;
         let report = shared_report.read();
         let at = report.view.as_ref().map(|view| (view.revision, view.counts, view.stats.transactions));
         if at != before {
-            (before, since) = (at, Instant::now());
+            before = at;
+            since = Instant::now();
         }
         if let Some(trouble) = report.trouble() {
-            (why, denial) = (format!(": {}", trouble.text), trouble.denial);
+            why = format!(": {}", trouble.text);
+            denial = trouble.denial;
         }
         if since.elapsed() >= after {
             return Stop::Denied(format!("nothing has come through for {} s{why}", after.as_secs()), denial);
@@ -103,7 +109,8 @@ async fn serve_status(
 }
 
 pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
-    let (process, compare) = (arguments.process(), arguments.verify);
+    let process = arguments.process();
+    let compare = arguments.verify;
     let Resolved { settings, source, target, pace } = arguments.resolved()?;
     if compare {
         return print_result(&verify(&source, &target, &settings.id).await?);
@@ -117,7 +124,8 @@ async fn run_engine(
     process: &Process,
     message: impl Fn(&Stop) -> String,
 ) -> anyhow::Result<Exit> {
-    let (mode, patience) = (request.settings.mode, process.give_up_after);
+    let mode = request.settings.mode;
+    let patience = process.give_up_after;
     let ends = mode != Mode::Follow;
     // Only a service waits for better files.
     if ends {

@@ -14,7 +14,8 @@ use crate::problem::Problem;
 use crate::terminal;
 
 pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
-    let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
+    let id = mirror_id(&of.id)?;
+    let access = of.target.access()?;
     let done = promote::promote(&access, &id).await?;
     let had = done.checkpoint.as_ref().map_or("an unknown revision".to_owned(), |checkpoint| {
         format!("revision {} of the cluster {}", checkpoint.position.revision(), checkpoint.source.cluster)
@@ -50,7 +51,8 @@ pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
 }
 
 pub(super) async fn release_target(of: OfTarget) -> anyhow::Result<Exit> {
-    let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
+    let id = mirror_id(&of.id)?;
+    let access = of.target.access()?;
     let text = match release::release(&access, &id).await? {
         Some(claim) => format!(
             "the claim of the mirror {:?} from {} on {:?} was removed, and its agent no longer writes there\n",
@@ -80,7 +82,8 @@ pub(super) async fn expire_copies(target: &Access, id: &MirrorId) -> anyhow::Res
 }
 
 pub(super) async fn show_lost_writes(of: OfTarget) -> anyhow::Result<Exit> {
-    let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
+    let id = mirror_id(&of.id)?;
+    let access = of.target.access()?;
     let client = reach(&access).await?;
     let answer = client.kv_client().get(id.key("lost"), None).await.map_err(|error| {
         Problem::Other(format!(
@@ -117,7 +120,8 @@ fn format_keys(lost: &Lost) -> String {
 }
 
 pub(super) async fn show_checkpoint(of: OfTarget) -> anyhow::Result<Exit> {
-    let (id, access) = (mirror_id(&of.id)?, of.target.access()?);
+    let id = mirror_id(&of.id)?;
+    let access = of.target.access()?;
     let client = reach(&access).await?;
     let own = read_own(&client, &id).await.map_err(|error| {
         Problem::Other(format!(

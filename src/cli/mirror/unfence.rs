@@ -16,7 +16,8 @@ use crate::problem::Problem;
 use crate::{reach, terminal};
 
 pub(super) async fn execute(Unfence { cluster, id, connection }: Unfence) -> anyhow::Result<Exit> {
-    let (id, host) = (mirror_id(&id)?, connection.open().await?);
+    let id = mirror_id(&id)?;
+    let host = connection.open().await?;
     let mirrors = list_mirrors_with_id(&host, &cluster, id.as_str()).await?;
     if !mirrors.is_empty() {
         return Err(Problem::Usage(format!(

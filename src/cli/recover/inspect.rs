@@ -100,7 +100,8 @@ impl Inspection<'_> {
         let late = || format!("it was not mounted in {} s (--patience)", self.patience.as_secs());
         match pod.wait(self.patience, ended).await? {
             Ok((Some(0), _)) => {
-                let (logs, name) = (self.host.objects::<Pod>().subresource("log"), &pod.name);
+                let logs = self.host.objects::<Pod>().subresource("log");
+                let name = &pod.name;
                 let answer = logs.send("get", Some(name), logs.api.logs(name, &LogParams::default())).await?;
                 let data: Data = serde_json::from_str(&answer)
                     .with_context(|| format!("the answer of the Pod {name} cannot be read"))?;

@@ -143,7 +143,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     output.sentences(&plan.message(name, backup.as_ref()))?;
     output.text(&describe_consequences(found, "", &target.mirrors().await))?;
     output.text("\n")?;
-    let (source, names) = (&plan.source.status.name, plan.lost.join(","));
+    let source = &plan.source.status.name;
+    let names = plan.lost.join(",");
     if gives_up.is_none() {
         let image =
             image.as_ref().map(|image| format!(" --image={}", shell_quote(image))).unwrap_or_default();

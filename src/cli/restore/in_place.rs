@@ -113,7 +113,8 @@ impl InPlace {
         gives_up: &str,
         raise_revision_to: Option<i64>,
     ) -> EtcdRestore {
-        let (cluster_ref, gives_up) = (ClusterRef { name: self.name.clone() }, gives_up.to_owned());
+        let cluster_ref = ClusterRef { name: self.name.clone() };
+        let gives_up = gives_up.to_owned();
         let spec = EtcdRestoreSpec { cluster_ref, from, gives_up, raise_revision_to };
         EtcdRestore { metadata: kube::api::ObjectMeta::default(), spec, status: None }
     }
@@ -140,7 +141,8 @@ impl InPlace {
         earlier: Option<EtcdRestore>,
     ) -> anyhow::Result<RestoreStatus> {
         let given = wanted.spec.gives_up.clone();
-        let (object, is_present) = (self.object_name(&given), self.found.cluster_id() == Some(&given));
+        let object = self.object_name(&given);
+        let is_present = self.found.cluster_id() == Some(&given);
         wanted.metadata.name = Some(object.clone());
         match earlier {
             Some(found) if has_ended(&found) && is_present && found.spec.gives_up == given => {
@@ -185,7 +187,8 @@ impl InPlace {
 
     /// Waits for a restore that `spec.startFrom` asks for, as the commands of earlier releases have written it.
     pub(crate) async fn follow_spec(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
-        let (name, backup) = (&self.name, describe_backup(from));
+        let name = &self.name;
+        let backup = describe_backup(from);
         self.output.text(&format!("The restore of {given} was started already, from {backup}.\n"))?;
         let observe = async || {
             let cluster = self.cluster().await?;
@@ -208,7 +211,8 @@ impl InPlace {
         observe: impl AsyncFn() -> anyhow::Result<ControlFlow<T, Option<String>>>,
     ) -> anyhow::Result<T> {
         until_interrupted(async {
-            let (begun, mut shown) = (Instant::now(), String::new());
+            let begun = Instant::now();
+            let mut shown = String::new();
             while begun.elapsed() < self.wait {
                 match observe().await? {
                     Break(result) => return Ok(result),
@@ -310,7 +314,8 @@ fn describe_backup(from: &StartFrom) -> String {
 
 /// The lines of a plan that are the same for every source. `discards` is the line about the writes that are lost, if there is one.
 pub(crate) fn describe_consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str) -> String {
-    let (name, present) = (cluster.name_any(), cluster.cluster_id().unwrap_or_default());
+    let name = cluster.name_any();
+    let present = cluster.cluster_id().unwrap_or_default();
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
     terminal::wrap_to_terminal(&format!(
         "Replaces  the data of {name}: cluster ID {present}\n\

@@ -81,7 +81,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
 
 impl Restore {
     async fn plan(&self) -> anyhow::Result<Exit> {
-        let (name, present) = (&self.arguments.name, self.target.present()?);
+        let name = &self.arguments.name;
+        let present = self.target.present()?;
         let from = self.from().await?;
         let mut check = self.object(from.clone(), "").await;
         check.metadata.generate_name = Some(format!("{name}-check-"));
@@ -139,7 +140,8 @@ impl Restore {
         let wanted = self.object(self.from().await?, given).await;
         let backup = backup_of(self.target.restore(wanted, earlier).await?)?;
         let cluster = self.target.cluster().await?;
-        let (id, mirrors) = (cluster.cluster_id().unwrap_or_default(), self.target.mirrors().await);
+        let id = cluster.cluster_id().unwrap_or_default();
+        let mirrors = self.target.mirrors().await;
         self.target.output.sentences(&format!(
             "\n{}Mirrors   {mirrors}\n\n{name} serves, restored from {}. Its cluster ID is {id}.\n",
             describe_state(&backup),

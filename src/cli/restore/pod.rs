@@ -56,8 +56,11 @@ impl<'a> CommandPod<'a> {
         patience: Duration,
         shown: impl Fn(&Pod) -> Option<T>,
     ) -> Result<Result<T, Option<String>>, Problem> {
-        let (begun, mut obstacle) = (Instant::now(), None);
-        let (mut warning, mut events_read, mut has_printed) = (None, begun, false);
+        let begun = Instant::now();
+        let mut obstacle = None;
+        let mut warning = None;
+        let mut events_read = begun;
+        let mut has_printed = false;
         while begun.elapsed() < patience {
             let pod = self.host.objects::<Pod>().get(&self.name).await?;
             if let Some(shown) = shown(&pod) {
@@ -70,7 +73,8 @@ impl<'a> CommandPod<'a> {
             }
             let is_pending = pod_phase(&pod) == Some("Pending");
             if is_pending && events_read.elapsed() >= EVENTS_PAUSE {
-                (warning, events_read) = (self.last_warning(&pod).await, Instant::now());
+                warning = self.last_warning(&pod).await;
+                events_read = Instant::now();
             }
             let before = std::mem::replace(&mut obstacle, stuck(&pod).or_else(|| warning.clone()));
             let name = &self.name;

@@ -66,7 +66,8 @@ impl Source {
             }
             (_, Some(file), _) => {
                 let (claim, file) = upload_file(host, cluster, Path::new(file), output).await?;
-                (store.claim_name, from.file) = (Some(claim), Some(file));
+                store.claim_name = Some(claim);
+                from.file = Some(file);
             }
             (_, _, Some(claim)) => store.claim_name = Some(claim.clone()),
             (None, None, None) => {

@@ -119,8 +119,9 @@ pub(crate) async fn upload_file(
 
 /// A hash of the file's content, and its size.
 fn hash_and_size(path: &Path) -> io::Result<(u64, u64)> {
-    let (mut file, mut hasher, mut bytes) =
-        (BufReader::with_capacity(1 << 20, File::open(path)?), DefaultHasher::new(), 0);
+    let mut file = BufReader::with_capacity(1 << 20, File::open(path)?);
+    let mut hasher = DefaultHasher::new();
+    let mut bytes = 0;
     loop {
         let part = file.fill_buf()?;
         if part.is_empty() {
@@ -165,10 +166,12 @@ async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -
     // The Pod runs a moment before it listens.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let forward = Forward::open(host, name).await?;
-    let (port, mut file) = (forward.port, BufReader::with_capacity(1 << 20, File::open(path)?.take(bytes)));
+    let port = forward.port;
+    let mut file = BufReader::with_capacity(1 << 20, File::open(path)?.take(bytes));
     let copy = move || {
-        let (mut stream, progress, mut sent) =
-            (TcpStream::connect((Ipv4Addr::LOCALHOST, port))?, Progress::new("copied"), 0);
+        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+        let progress = Progress::new("copied");
+        let mut sent = 0;
         stream.set_write_timeout(Some(IDLE_TIMEOUT))?;
         stream.set_read_timeout(Some(IDLE_TIMEOUT))?;
         while let part @ [_, ..] = file.fill_buf()? {

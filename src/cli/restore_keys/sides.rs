@@ -133,7 +133,8 @@ impl Sides {
 
     /// Begins to compare them.
     pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
-        let (place, request) = (self.access.open(from)?, self.request());
+        let place = self.access.open(from)?;
+        let request = self.request();
         if request.target == StateTarget::Latest {
             let (id, revision) = self.members().await?.head()?;
             place.wait_for_revision(&request, &id.to_string(), revision).await?;

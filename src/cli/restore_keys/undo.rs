@@ -68,7 +68,8 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     };
     terminal::print(&heading)?;
     let Undo { states, created_later } = search.deletions.undo(after, until)?;
-    let (mut counts, mut report) = (Counts::default(), Report::new(arguments.yes, arguments.overwrite));
+    let mut counts = Counts::default();
+    let mut report = Report::new(arguments.yes, arguments.overwrite);
     counts.add(&states);
     let mut client = members.dialer.connect(members.best()?.1).await?;
     report.add(states, &mut client, |record| search.deletions.value(record)).await?;

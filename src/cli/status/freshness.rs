@@ -124,7 +124,8 @@ impl Freshness {
             }
         }
         let has_changed = doubts != self.outdated;
-        (self.outdated, self.leases) = (doubts, Some(evidence.leases.clone()));
+        self.outdated = doubts;
+        self.leases = Some(evidence.leases.clone());
         has_changed
     }
 
@@ -149,7 +150,8 @@ impl Freshness {
             member.message = Some(state.clone());
             "unknown".clone_into(&mut member.role);
             if status.leader.as_ref() == Some(&member.name) {
-                (status.leader, status.raft_term) = (Some("unknown".to_owned()), None);
+                status.leader = Some("unknown".to_owned());
+                status.raft_term = None;
             }
         }
         if let Some(Voters { total, healthy }) = Voters::of(status) {
@@ -344,7 +346,8 @@ mod tests {
     }
 
     fn after(looks: &[&Evidence]) -> EtcdCluster {
-        let (mut freshness, mut cluster) = (Freshness::default(), samples::healthy());
+        let mut freshness = Freshness::default();
+        let mut cluster = samples::healthy();
         for evidence in looks {
             freshness.judge(std::slice::from_ref(&cluster), evidence);
         }
@@ -400,7 +403,8 @@ mod tests {
         let pods = [running(900, true), running(900, true), running(900, true)];
         for (watched, state) in [("a,b", "OUTDATED"), ("a,default", "HEALTHY")] {
             let [first, second] = ["7", "8"].map(|version| {
-                let (mut seen, mut other) = (evidence(&pods, ("1", 60)), evidence(&[], (version, 1)).leases);
+                let mut seen = evidence(&pods, ("1", 60));
+                let mut other = evidence(&[], (version, 1)).leases;
                 other[0].annotations_mut().insert(names::WATCHED_NAMESPACES.to_owned(), watched.to_owned());
                 seen.leases.append(&mut other);
                 seen

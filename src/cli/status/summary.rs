@@ -104,8 +104,8 @@ impl Voters {
     /// `None` while no member is known.
     pub(super) fn of(status: &EtcdClusterStatus) -> Option<Self> {
         let voters: Vec<_> = all_members(status).into_iter().filter(is_voter).collect();
-        let (total, healthy) =
-            (voters.len(), voters.iter().filter(|member| member.health == HEALTHY).count());
+        let total = voters.len();
+        let healthy = voters.iter().filter(|member| member.health == HEALTHY).count();
         (total > 0).then_some(Self { total, healthy })
     }
 

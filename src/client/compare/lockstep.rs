@@ -45,7 +45,8 @@ pub(crate) struct Lockstep<'a> {
 
 impl<'a> Lockstep<'a> {
     pub(crate) fn new(members: &'a Connected, ranges: KeyRanges, revision: Option<i64>) -> Self {
-        let (mut first, mut others) = (members.learners.clone(), members.voters.clone());
+        let mut first = members.learners.clone();
+        let mut others = members.voters.clone();
         others.sort_by_key(|member| !member.is_leader);
         if others.len() > 2 || first.is_empty() {
             first.extend(others.pop());
@@ -60,13 +61,15 @@ impl<'a> Lockstep<'a> {
 
     /// What differs in the next page, in two readings of it; `None` at the end.
     pub(super) async fn next_differences(&mut self) -> Result<Option<Unequal>, NotCompared> {
-        let (position, mut seen) = (self.pages.clone(), Unequal::new());
+        let position = self.pages.clone();
+        let mut seen = Unequal::new();
         for _ in 0..MAX_PAGE_ATTEMPTS {
             let Some(found) = self.next_page().await?.map(find_unequal) else { return Ok(None) };
             if found == seen || self.revision.is_none() {
                 return Ok(Some(found));
             }
-            (self.pages, seen) = (position.clone(), found);
+            self.pages = position.clone();
+            seen = found;
         }
         Err(NotCompared::because("the same request for keys gets different answers"))
     }
@@ -96,7 +99,8 @@ impl<'a> Lockstep<'a> {
     async fn ask(&mut self) -> Result<BTreeMap<MemberId, GetResponse>, NotCompared> {
         let Some((from, options, largest)) = self.pages.request() else { return Ok(BTreeMap::new()) };
         let options = options.with_revision(self.revision.unwrap_or_default());
-        let (mut answers, mut longest) = (BTreeMap::new(), Duration::ZERO);
+        let mut answers = BTreeMap::new();
+        let mut longest = Duration::ZERO;
         for members in &self.order {
             let begun = Instant::now();
             answers.extend(ask_each(members, |member| member.range(&from, options.clone(), largest)).await?);
@@ -111,7 +115,8 @@ impl<'a> Lockstep<'a> {
 }
 
 fn find_unequal(page: Page) -> Unequal {
-    let (mut keys, members) = (Unequal::new(), page.len());
+    let mut keys = Unequal::new();
+    let members = page.len();
     let are_equal = |(one, other): (&Vec<KeyValue>, &Vec<KeyValue>)| {
         one.len() == other.len() && one.iter().zip(other).all(|(one, other)| one.0 == other.0)
     };

@@ -38,7 +38,8 @@ impl NotCompared {
 
     /// The transport's messages vary from one attempt to the next, so they are left out.
     fn of(member: MemberId, error: &Error) -> Self {
-        let (kind, message) = (classify(error), error_message(error));
+        let kind = classify(error);
+        let message = error_message(error);
         let cause = match kind {
             Some(EtcdError::ResponseTooLarge) => "sends an answer that is too large".to_owned(),
             Some(EtcdError::Certificate) => "fails the TLS handshake".to_owned(),
@@ -70,8 +71,10 @@ pub struct Record {
 impl Record {
     /// Also returns the key.
     pub(super) fn of(pair: KeyValue) -> (Vec<u8>, Self) {
-        let (lease, created, modified, version) =
-            (pair.lease(), pair.create_revision(), pair.mod_revision(), pair.version());
+        let lease = pair.lease();
+        let created = pair.create_revision();
+        let modified = pair.mod_revision();
+        let version = pair.version();
         let (key, value) = pair.into_key_value();
         (key, Self { value, lease, created, modified, version })
     }
@@ -96,7 +99,8 @@ impl Connected {
     pub(crate) async fn with_dialers(
         members: BTreeMap<MemberId, (Participant, Dialer)>,
     ) -> Result<Self, NotCompared> {
-        let (mut voters, mut learners) = (Vec::new(), Vec::new());
+        let mut voters = Vec::new();
+        let mut learners = Vec::new();
         for (id, (member, dialer)) in &members {
             let client = dialer.connect(&member.address).await.map_err(|error| match error {
                 ConnectError::Deadline(_) => NotCompared::at(*id, "cannot be reached"),
@@ -144,7 +148,8 @@ impl Member {
         request: impl Fn(&Client) -> F,
         header: fn(&T) -> Option<&ResponseHeader>,
     ) -> Result<T, NotCompared> {
-        let (end, mut retries) = (tokio::time::Instant::now() + DEADLINE, 0..MAX_RETRIES);
+        let end = tokio::time::Instant::now() + DEADLINE;
+        let mut retries = 0..MAX_RETRIES;
         loop {
             let error = match tokio::time::timeout_at(end, Box::pin(request(&self.client))).await {
                 Err(_) => return Err(NotCompared::at(self.id, "does not answer in time")),
@@ -170,8 +175,9 @@ impl Member {
         largest: usize,
     ) -> Result<GetResponse, NotCompared> {
         let request = |client: &Client| {
-            let (mut keys, key, options) =
-                (client.kv_client().max_decoding_message_size(largest), key.to_vec(), options.clone());
+            let mut keys = client.kv_client().max_decoding_message_size(largest);
+            let key = key.to_vec();
+            let options = options.clone();
             async move { keys.get(key, Some(options)).await }
         };
         self.ask(request, GetResponse::header).await

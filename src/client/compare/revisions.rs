@@ -50,7 +50,8 @@ async fn by_writes(
     voters: &[Member],
     revisions: &BTreeMap<MemberId, i64>,
 ) -> Result<Option<Groups>, NotCompared> {
-    let (mut groups, mut rest) = (Groups::of(voters), voters.to_vec());
+    let mut groups = Groups::of(voters);
+    let mut rest = voters.to_vec();
     // The others may have compacted the revisions of a member that is far behind.
     rest.sort_by_key(|member| revisions.get(&member.id));
     while let [_, .., highest] = rest.as_slice() {

@@ -36,7 +36,8 @@ const WATCHES_OF_ONE_CLIENT: u64 = 1_000;
 /// A member's metrics are read also if it does not answer its status.
 pub(super) fn check_clients(facts: &Facts, member: &Member, report: &mut Report) {
     let Ok((before, now)) = &member.metrics else { return };
-    let (interval, seconds) = (now.since(before), facts.interval.as_secs().max(1));
+    let interval = now.since(before);
+    let seconds = facts.interval.as_secs().max(1);
     let mut add = |check, evidence: String| report.add(check, format!("{}: {evidence}.", member.name));
     for evidence in describe_failures(&interval, seconds) {
         add(Check::FailedRequests, evidence);
@@ -80,8 +81,8 @@ fn describe_failures(interval: &Metrics, seconds: u64) -> Vec<String> {
 /// A slow leak does not show in one interval, but its watches share the stream of one client.
 fn describe_watch_leak(before: &Metrics, now: &Metrics, seconds: u64) -> Option<String> {
     describe_growth("watcher", WATCHERS, before, now, seconds).or_else(|| {
-        let (watchers, streams) =
-            (now.whole(WATCHERS)?, now.whole("etcd_debugging_mvcc_watch_stream_total")?);
+        let watchers = now.whole(WATCHERS)?;
+        let streams = now.whole("etcd_debugging_mvcc_watch_stream_total")?;
         (watchers >= MIN_NOTABLE_COUNT && watchers >= streams.saturating_mul(WATCHES_OF_ONE_CLIENT)).then(
             || format!("it has {} on only {}", counted(watchers, "watcher"), counted(streams, "stream")),
         )
@@ -96,14 +97,16 @@ fn describe_growth(
     now: &Metrics,
     seconds: u64,
 ) -> Option<String> {
-    let (earlier, count) = (before.whole(metric)?, now.whole(metric)?);
+    let earlier = before.whole(metric)?;
+    let count = now.whole(metric)?;
     let more = count.saturating_sub(earlier);
     (earlier >= MIN_NOTABLE_COUNT && more >= earlier / 100)
         .then(|| format!("it has {}, {} more than {seconds} s ago", counted(count, noun), grouped(more)))
 }
 
 fn open_files(now: &Metrics) -> Option<String> {
-    let (open, limit) = (now.whole("process_open_fds")?, now.whole("process_max_fds")?);
+    let open = now.whole("process_open_fds")?;
+    let limit = now.whole("process_max_fds")?;
     (limit > 0 && open >= limit / 5 * 4).then(|| {
         format!("it has {} open files and connections, of at most {}", grouped(open), grouped(limit))
     })

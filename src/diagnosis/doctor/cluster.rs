@@ -42,7 +42,8 @@ pub(super) fn check_cluster(facts: &Facts, report: &mut Report) {
 /// Most checks need the metrics, so without them no result is no good news.
 fn report_missing_metrics(facts: &Facts, report: &mut Report) {
     let answering = || facts.members.iter().filter(|member| member.answer.is_ok());
-    let (blind, all) = (answering().filter(|member| member.metrics.is_err()).count(), answering().count());
+    let blind = answering().filter(|member| member.metrics.is_err()).count();
+    let all = answering().count();
     if 2 * blind > all {
         report.add(
             Check::NoMetrics,
@@ -66,8 +67,8 @@ fn check_leases(facts: &Facts, report: &mut Report) {
 }
 
 fn check_placement(facts: &Facts, report: &mut Report) {
-    let (survey, status) =
-        (facts.survey(), facts.cluster.as_ref().and_then(|cluster| cluster.status.as_ref()));
+    let survey = facts.survey();
+    let status = facts.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
     let split = describe_split(&survey).map(|split| (Check::SplitCluster, split));
     if let Some((check, mut evidence)) = split.or_else(|| facts.data.problem(&survey, status)) {
         if let Some(first) = evidence.get_mut(..1) {
@@ -134,7 +135,8 @@ fn check_auth(cluster: &EtcdCluster, report: &mut Report) {
 }
 
 fn schedule_problem(schedule: &EtcdBackupSchedule, now: Timestamp) -> Option<String> {
-    let (name, status) = (schedule.metadata.name.as_deref().unwrap_or_default(), schedule.status.as_ref());
+    let name = schedule.metadata.name.as_deref().unwrap_or_default();
+    let status = schedule.status.as_ref();
     let due = status.and_then(|status| status.due.as_ref()?.parse::<Timestamp>().ok());
     let problem = if schedule.spec.paused {
         "is paused".to_owned()

@@ -131,7 +131,8 @@ impl Checks<'_> {
             self.report.add(Check::OldRelease, "EtcdUsers can read each other's keys.".to_owned());
         }
         if !defects.is_empty() {
-            let (effects, newest) = (describe(&defects), version.minor.newest());
+            let effects = describe(&defects);
+            let newest = version.minor.newest();
             self.report
                 .add(Check::OldRelease, format!("In etcd {version}, {effects}. That is fixed in {newest}."));
         }
@@ -175,7 +176,8 @@ impl Checks<'_> {
             let is_exceeded =
                 |(bound, share): &(f64, f64)| times.above(*bound) >= MIN_SLOW.max(share * times.count());
             if let Some((bound, _)) = [(rare, 0.01), (usual, 0.5)].into_iter().find(is_exceeded) {
-                let (slow, all) = (times.above(bound), times.count());
+                let slow = times.above(bound);
+                let all = times.count();
                 self.add(
                     Check::SlowDisk,
                     &format!("{slow} of {all} {what} {period} took over {:.0} ms", bound * 1000.0),
@@ -191,7 +193,9 @@ impl Checks<'_> {
             let (times, period) =
                 self.recent(now.histogram(ROUND_TRIP, &label), interval.histogram(ROUND_TRIP, &label), 2.0);
             if times.above(SLOW_ROUND_TRIP) >= 2.0_f64.max(times.count() / 2.0) {
-                let (slow, all, to) = (times.above(SLOW_ROUND_TRIP), times.count(), &peer.name);
+                let slow = times.above(SLOW_ROUND_TRIP);
+                let all = times.count();
+                let to = &peer.name;
                 self.add(
                     Check::SlowPeer,
                     &format!("{slow} of {all} round trips to {to} {period} took over 51 ms"),
@@ -209,7 +213,8 @@ impl Checks<'_> {
         let (seconds, of) =
             (self.facts.interval.as_secs(), |metrics: &Metrics, name| metrics.get(name).unwrap_or_default());
         // The first leader of a process counts as a change, and a roll-out causes up to three more.
-        let (changes, uptime) = (of(now, LEADERS) - 1.0, self.uptime(now));
+        let changes = of(now, LEADERS) - 1.0;
+        let uptime = self.uptime(now);
         let recent = of(interval, LEADERS).min(changes);
         if recent >= 3.0 {
             self.add(Check::LeaderChanges, &format!("the leader changed {recent} times in {seconds} s"));
@@ -244,17 +249,16 @@ impl Checks<'_> {
         let of = |name, status: i64| {
             now.and_then(|now| now.whole(name)).unwrap_or(u64::try_from(status).unwrap_or_default())
         };
-        let (size, used) = (
-            of(SIZE, self.answer.db_size_bytes),
-            of("etcd_mvcc_db_total_size_in_use_in_bytes", self.answer.db_used_bytes),
-        );
+        let size = of(SIZE, self.answer.db_size_bytes);
+        let used = of("etcd_mvcc_db_total_size_in_use_in_bytes", self.answer.db_used_bytes);
         let Some(quota @ 1..) = now.and_then(|now| now.whole(QUOTA)).or(member.quota) else {
             return self
                 .report
                 .unchecked
                 .push(format!("the quota of {}, which etcd 3.5 tells only in its metrics", self.name));
         };
-        let (bytes, free) = (format_bytes, size.saturating_sub(used));
+        let bytes = format_bytes;
+        let free = size.saturating_sub(used);
         if size >= quota / 5 * 4 {
             self.add(Check::NearQuota, &format!("its database has {} of {}", bytes(size), bytes(quota)));
         }
@@ -264,10 +268,8 @@ impl Checks<'_> {
                 &format!("{} of its database's {} are free pages", bytes(free), bytes(size)),
             );
         }
-        let (grown, seconds) = (
-            size.saturating_sub(before.and_then(|before| before.whole(SIZE)).unwrap_or(size)),
-            self.facts.interval.as_secs(),
-        );
+        let grown = size.saturating_sub(before.and_then(|before| before.whole(SIZE)).unwrap_or(size));
+        let seconds = self.facts.interval.as_secs();
         let minutes = quota
             .saturating_sub(size)
             .saturating_mul(seconds)

@@ -45,7 +45,8 @@ fn has_started(member: &ListedMember) -> bool {
 
 fn check_unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Report) {
     let voters = || listed.iter().filter(|member| !member.learner);
-    let (all, started) = (voters().count(), voters().filter(|member| has_started(member)).count());
+    let all = voters().count();
+    let started = voters().filter(|member| has_started(member)).count();
     // The operator's own members are such learners for a moment.
     for member in listed.iter().filter(|member| !has_started(member) && (is_foreign || !member.learner)) {
         let (role, effect) = if member.learner {
@@ -79,7 +80,8 @@ fn check_connections(facts: &Facts, listed: &[ListedMember], report: &mut Report
         for peer in listed.iter().filter(|peer| has_started(peer)) {
             let is_connected = active.get(&peer.id).is_some_and(|active| *active > 0.0);
             if let Some(lost) = lost.get(&peer.id).filter(|lost| **lost >= LOST_MESSAGES && !is_connected) {
-                let (name, urls) = (&peer.name, peer.peer_urls.join(", "));
+                let name = &peer.name;
+                let urls = peer.peer_urls.join(", ");
                 report.add(
                     Check::PeerUnreachable,
                     format!(
@@ -122,7 +124,8 @@ fn check_addresses(listed: &[ListedMember], report: &mut Report) {
     for member in listed.iter().filter(|member| has_started(member)) {
         let others = || listed.iter().filter(|other| other.id != member.id);
         let is_shared = |url: &String| others().any(|other| other.client_urls.contains(url));
-        let (name, clients) = (&member.name, member.client_urls.join(", "));
+        let name = &member.name;
+        let clients = member.client_urls.join(", ");
         let mut add = |evidence: String| report.add(Check::WrongAddress, evidence);
         if !is_on_one_host && member.peer_urls.iter().all(is_local) {
             add(format!(

@@ -94,8 +94,9 @@ impl Check {
             None => format!("`quorate {verb}` with the same flags"),
         };
         let setting = |field: &str, flag: &str| if cluster.is_some() { field } else { flag }.to_owned();
-        let (du, top, quota) =
-            (command("du"), command("top"), setting("spec.quotaBackend", "--quota-backend-bytes"));
+        let du = command("du");
+        let top = command("top");
+        let quota = setting("spec.quotaBackend", "--quota-backend-bytes");
         match self {
             Self::NoLeader | Self::SilentMember | Self::SplitCluster if cluster.is_some() => format!("{} names the next step.", command("status")),
             Self::NoLeader | Self::SilentMember => "Check that the members run and reach each other, and read their logs. One that has started without quorum answers only at its --listen-metrics-urls: give those with --metrics.".to_owned(),

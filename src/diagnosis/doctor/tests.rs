@@ -125,7 +125,8 @@ fn answers_are_judged_without_metrics_and_the_gap_is_reported() {
     let mut facts = facts("", "");
     facts.members[0].metrics = Err("refused".to_owned());
     let answer = facts.members[0].answer.as_mut().unwrap();
-    (answer.version, answer.errors) = ("3.4.3".to_owned(), vec!["memberID:1 alarm:NOSPACE ".to_owned()]);
+    answer.version = "3.4.3".to_owned();
+    answer.errors = vec!["memberID:1 alarm:NOSPACE ".to_owned()];
     assert_eq!(found(&facts), "NoSpaceAlarm OldRelease NoMetrics");
     assert!(Report::of(&facts).unchecked[1].contains("metrics cannot be read: refused"));
     facts.members[0].answer.as_mut().unwrap().version = "3.6.16".to_owned();
@@ -212,7 +213,8 @@ fn only_a_majority_of_the_witnesses_calls_a_member_wrong() {
 #[test]
 fn member_lists_differ_by_their_members_and_not_by_their_order() {
     for (length, expected) in [(3, ""), (1, "SplitCluster")] {
-        let (mut both, mut other) = (facts("", ""), facts("", "").members.remove(0));
+        let mut both = facts("", "");
+        let mut other = facts("", "").members.remove(0);
         let listed = &mut other.answer.as_mut().unwrap().quorum.as_mut().unwrap().members;
         listed.reverse();
         listed.truncate(length);
@@ -310,7 +312,8 @@ fn each_anomaly_of_the_member_list_is_found() {
 #[test]
 fn a_member_that_cannot_read_or_runs_another_minor_is_found() {
     let beside = |change: fn(&mut Answer)| {
-        let (mut all, mut other) = (facts("", ""), facts("", ""));
+        let mut all = facts("", "");
+        let mut other = facts("", "");
         change(other.members[0].answer.as_mut().unwrap());
         all.members.append(&mut other.members);
         found(&all)

@@ -57,12 +57,14 @@ impl Agent {
             | NextAction::NotAsked(_)
             | NextAction::TakeBack { .. }
             | NextAction::Switch { .. } => {
-                (known.problem, known.plan) = (unknown(config, &records, known.switch.as_ref()), None);
+                known.problem = unknown(config, &records, known.switch.as_ref());
+                known.plan = None;
             }
         }
         match &next_action {
             NextAction::Follow(config) => {
-                (known.recorded, known.notice) = (None, None);
+                known.recorded = None;
+                known.notice = None;
                 if !unread {
                     close_finished_switchover(known, &config.active);
                 }
@@ -108,7 +110,9 @@ impl Agent {
 
 /// The file requests a switch, but has no fence for it.
 fn no_fence(config: &AgentConfig, old: &AgentConfig) -> Problem {
-    let (from, to, name) = (&old.active, &config.active, &config.name);
+    let from = &old.active;
+    let to = &config.active;
+    let name = &config.name;
     let remedy = if config.is_in_kubernetes() {
         format!(
             "Stop them, and confirm it for this switch: kubectl quorate mirror switch {name} --to {to} \

@@ -26,7 +26,8 @@ impl Agent {
         let every = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
         let first =
             if self.is_new(config, |requests| &requests.verify) { Some(Duration::ZERO) } else { every };
-        let (source, target) = (request.source.clone(), request.target.clone());
+        let source = request.source.clone();
+        let target = request.target.clone();
         let id = request.settings.id.clone();
         let compare = self.compare(&source, &target, id.clone(), first, every);
         tokio::select! {

@@ -59,7 +59,8 @@ impl Agent {
                     equal = self.equal(request).await?.revision;
                     continue;
                 };
-                (equal, rounds) = (verdict.revision, rounds + 1);
+                equal = verdict.revision;
+                rounds = rounds + 1;
                 // With the fence it will take no longer, because clients write nothing more then.
                 let Ok(copied) =
                     tokio::time::timeout(NEAR_WITHIN, self.copied(last_revision(&changes))).await
@@ -104,7 +105,8 @@ impl Agent {
         copied: Option<&Copied>,
     ) -> Result<VerifyResult, Problem> {
         let Some(Copied { equal, last, changes }) = copied else { return self.equal(request).await };
-        let (target, id) = (&request.target, &request.settings.id);
+        let target = &request.target;
+        let id = &request.settings.id;
         let stand = stand(target, id).await?;
         let verdict = verify_changed(&stand, target, id, &changes.events).await?;
         let verdict = match no_difference(verdict) {
@@ -172,7 +174,8 @@ async fn newly_equal(
     writers: Option<&Writers>,
     since: i64,
 ) -> Result<Option<(VerifyResult, Changes)>, Problem> {
-    let (target, id) = (&request.target, &request.settings.id);
+    let target = &request.target;
+    let id = &request.settings.id;
     let stand = stand(target, id).await?;
     let Some(changes) = read_source_changes(request, writers, since).await else { return Ok(None) };
     let verdict = verify_changed(&stand, target, id, &changes.events).await?;
@@ -190,7 +193,8 @@ pub(super) async fn read_source_changes(
     writers: Option<&Writers>,
     since: i64,
 ) -> Option<Changes> {
-    let (side, settings) = (writers.map_or(&request.source, |writers| &writers.root), &request.settings);
+    let side = writers.map_or(&request.source, |writers| &writers.root);
+    let settings = &request.settings;
     let keyspace = settings.config.keyspace().ok()?;
     let changes = changes::changes(side, &settings.id, &keyspace, since).await;
     changes.inspect_err(|error| tracing::info!("the newest changes are not known: {error}")).ok()?

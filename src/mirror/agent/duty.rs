@@ -225,7 +225,8 @@ impl<'a> Situation<'a> {
     /// The `givesUp` that would make this site the only active one. That is possible if the other site is lost, or if both are
     /// active and this one is not in the later term.
     pub fn failover(&self, remaining: &str) -> Option<GivesUp> {
-        let (own, site) = (self.sight(remaining).records()?, self.other(remaining));
+        let own = self.sight(remaining).records()?;
+        let site = self.other(remaining);
         let competes = |other: &Records| own.is_active() && other.is_active() && other.term() >= own.term();
         if !self.sight(site).is_lost() && !self.sight(site).records().is_some_and(competes) {
             return None;
@@ -294,7 +295,8 @@ impl<'a> Situation<'a> {
 
     /// What one of the agent's own sites needs before anything is copied.
     fn duty_at(&self, name: &str) -> Option<Duty> {
-        let (own, other) = (self.sight(name).records()?, self.sight(self.other(name)).records());
+        let own = self.sight(name).records()?;
+        let other = self.sight(self.other(name)).records();
         let site = name.to_owned();
         if !own.is_active() {
             let term = other.filter(|other| own.follows(other))?.term();

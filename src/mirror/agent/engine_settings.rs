@@ -119,7 +119,8 @@ pub(super) fn strongest_access(config: &AgentConfig, name: &str) -> Access {
 
 /// Checks the fields `site`, `givesUp` and `revisions`.
 pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
-    let (active, follower) = (&config.active, config.other(&config.active));
+    let active = &config.active;
+    let follower = config.other(&config.active);
     if let Some(site) = config.site.as_ref().filter(|site| *site != active && *site != follower) {
         let text = format!("site: {site:?} names no site; write {active:?} or {follower:?}");
         return Err(new_problem(ProblemReason::UnknownSite, text));
@@ -279,7 +280,8 @@ mod tests {
         }
         let of = |site: &str| writers(&config, site).unwrap().unwrap();
         let certificate = |name: &str| (format!("{name}.crt").into(), format!("{name}.key").into());
-        let (a, b) = (of("a"), of("b"));
+        let a = of("a");
+        let b = of("b");
         assert_eq!((a.root.certificate, a.root.user), (Some(certificate("r")), None));
         assert_eq!((b.root.certificate, b.root.user.is_some()), (Some(certificate("m")), true));
         assert_eq!((a.root.authority, a.own.certificate), (Some("ca".into()), Some(certificate("m"))));

@@ -68,8 +68,10 @@ impl Agent {
     async fn end_leases_of_term(&self, config: &AgentConfig, active: &ActiveSite) -> Result<(), Problem> {
         let old = config.with_active(config.other(&active.site));
         let pair = access_to_both_sites(&old, &active.site)?;
-        let (begun, mut answered_at) = (Instant::now(), Instant::now());
-        let (mut are_sessions_ended, mut are_copies_expiring) = (false, false);
+        let begun = Instant::now();
+        let mut answered_at = Instant::now();
+        let mut are_sessions_ended = false;
+        let mut are_copies_expiring = false;
         loop {
             let is_late = begun.elapsed() > MAX_WAIT;
             let reading = self.reading(&old.active);

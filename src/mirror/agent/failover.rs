@@ -45,7 +45,8 @@ impl Agent {
     ) -> Result<(), Problem> {
         let lost = config.other(site);
         let pair = access_to_both_sites(&config.with_active(lost), site)?;
-        let (own, other) = (self.reading(site), self.reading(lost));
+        let own = self.reading(site);
+        let other = self.reading(lost);
         let Some(seen) = own.sight.records() else { return Ok(()) };
         let mut reader = Reader::new(&pair.old, &pair.id);
         while other.sight.is_lost() && asked.elapsed() < LOST_AFTER_SILENCE {

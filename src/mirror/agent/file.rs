@@ -68,7 +68,8 @@ pub async fn dry_run(config: &AgentConfig) -> Result<(RunRequest, Vec<String>), 
         // With the name of the active site, the engine would first write the source's key `site`.
         (None, _) => request.settings.active = None,
         (Some(source), Some(target)) if !source.is_active() && target.is_active() => {
-            let (named, recorded) = (&config.active, config.other(&config.active));
+            let named = &config.active;
+            let recorded = config.other(&config.active);
             notes.push(format!(
                 "{recorded} is active, although the file says {named}: this counts what would be written to {named} \
                  before any switchover"
@@ -311,7 +312,8 @@ impl TryFrom<MappingFields> for MappingEntry {
     type Error = &'static str;
 
     fn try_from(fields: MappingFields) -> Result<Self, Self::Error> {
-        let (is_alone, mut prefixes) = (fields.len() == 1, Prefixes::new());
+        let is_alone = fields.len() == 1;
+        let mut prefixes = Prefixes::new();
         for (name, value) in fields {
             match value {
                 Shape::Word(prefix) => prefixes.extend([(name, prefix)]),

@@ -184,12 +184,14 @@ impl Agent {
         let (LeasePolicy::Recreate, Ok(sites)) = (config.leases, sites) else {
             return std::future::pending().await;
         };
-        let (mut last, mut recorded_at) = (None, None::<Instant>);
+        let mut last = None;
+        let mut recorded_at = None::<Instant>;
         loop {
             tokio::time::sleep(SCAN_CHECK_INTERVAL).await;
             if !self.shared_report.read().view.as_ref().is_some_and(|view| view.exact) {
                 // The keys that a scan creates are newer than the record, so that would not count for them.
-                (last, recorded_at) = (None, None);
+                last = None;
+                recorded_at = None;
             } else if recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
                 let recorded = sites.record_order(last.take()).await;
                 last = recorded

@@ -192,7 +192,8 @@ struct IgnoredAtFollower {
 impl FollowerCounter {
     /// Returns the number of mirrored keys.
     async fn count(known: Option<Self>, request: &RunRequest, revision: i64) -> Result<(Self, u64), String> {
-        let (config, failed) = (&request.settings.config, |error| describe_error(&request.target, &error));
+        let config = &request.settings.config;
+        let failed = |error| describe_error(&request.target, &error);
         let mut counter = match known {
             Some(known) => Self { revision, ..known },
             None => Self {
@@ -220,7 +221,8 @@ impl FollowerCounter {
     }
 
     async fn read_names(&self) -> Result<IgnoredAtFollower, Error> {
-        let (begun, mut keys) = (Instant::now(), 0);
+        let begun = Instant::now();
+        let mut keys = 0;
         let visit = |key: &[u8]| keys += u64::from(self.keyspace.of_target(key) == Fate::Ignored);
         visit_names(&self.client, self.keyspace.spans(Side::Target), visit).await?;
         let pause = (begun.elapsed() * NAMES_PAUSE_FACTOR).min(COUNT_AGAIN);
@@ -229,7 +231,8 @@ impl FollowerCounter {
 
     /// The keys in the mapped ranges, without the mirrors' own.
     async fn count_ranges(&self) -> Result<u64, Error> {
-        let (own, mut keys) = (Span::of_prefix(OWN_KEYS), 0);
+        let own = Span::of_prefix(OWN_KEYS);
+        let mut keys = 0;
         for span in self.keyspace.spans(Side::Target) {
             // A mapping contains all of them or none.
             let own = if span.contains(OWN_KEYS) { count_keys(&self.client, own.clone()).await? } else { 0 };

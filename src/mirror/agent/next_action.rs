@@ -241,7 +241,8 @@ mod tests {
     #[test]
     fn the_records_decide_the_direction_and_the_file_requests_a_switch() {
         let old = || Box::new(config("a", MANUAL));
-        let (active, follower) = (record(SiteRole::Active, 1, "a"), record(SiteRole::Follower, 1, "a"));
+        let active = record(SiteRole::Active, 1, "a");
+        let follower = record(SiteRole::Follower, 1, "a");
         let records = [Some(active.clone()), Some(follower)];
         assert_eq!(next_action(&config("a", MANUAL), &records, Some(1)), NextAction::Follow(old()));
         assert_eq!(
@@ -260,7 +261,8 @@ mod tests {
 
     #[test]
     fn an_unchanged_file_requests_no_switch() {
-        let (active, follower) = (record(SiteRole::Active, 2, "b"), record(SiteRole::Follower, 2, "b"));
+        let active = record(SiteRole::Active, 2, "b");
+        let follower = record(SiteRole::Follower, 2, "b");
         let records = [Some(follower.clone()), Some(active.clone())];
         let as_before = |fence| NextAction::NotAsked(Box::new(config("b", fence)));
         for agreed in [None, Some(1)] {

@@ -67,7 +67,8 @@ impl Agent {
         let known = &mut state.known;
         let situation = known.situation(config);
         let active = situation.latest().map_or_else(|| config.active.clone(), |latest| latest.site);
-        let (source, target) = (known.reading(config, &active), known.reading(config, config.other(&active)));
+        let source = known.reading(config, &active);
+        let target = known.reading(config, config.other(&active));
         if source.trouble.is_none() && source.at > *sampled {
             *sampled = source.at;
             lag.look(
@@ -121,7 +122,8 @@ impl Agent {
         known.notice = if is_due { problem } else { None };
         known.observes = Some(if switches && !is_due { Observation::Switch } else { Observation::Copy });
         // Requests are for the agent that copies. This one must not carry them out when that is its turn.
-        (known.done, known.plan) = (config.requests.clone(), None);
+        known.done = config.requests.clone();
+        known.plan = None;
         if follows {
             close_finished_switchover(known, &active);
         }

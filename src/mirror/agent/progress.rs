@@ -21,7 +21,8 @@ impl Agent {
 
     pub(super) fn begin_anew(&self, from: &str, to: &str) {
         let mut state = self.state();
-        (state.known.switching, state.known.notice) = (true, None);
+        state.known.switching = true;
+        state.known.notice = None;
         let switch = Switch { from: from.to_owned(), to: to.to_owned(), ..Switch::default() };
         state.known.switch = Some(switch);
     }

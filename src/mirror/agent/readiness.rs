@@ -81,7 +81,8 @@ impl Agent {
 
     /// Fails if a switch or the switch back would be refused, or would leave applications without a site to write to.
     async fn find_obstacle(&self, old: &AgentConfig) -> Result<(), Problem> {
-        let (from, to) = (&old.active, old.other(&old.active));
+        let from = &old.active;
+        let to = old.other(&old.active);
         let back = async {
             list_writable(old, to).await.map_err(|Problem { reason, message }| Problem {
                 reason,
@@ -154,14 +155,18 @@ impl Agent {
             return std::future::pending().await;
         }
         let follower = config.other(&config.active);
-        let (access, mut connection, mut padded) = (site_access(config, follower), None, 0);
+        let access = site_access(config, follower);
+        let mut connection = None;
+        let mut padded = 0;
         loop {
             tokio::time::sleep(PAD_AGAIN).await;
             let has_readers =
                 |(term, since): (u64, Instant)| term > FIRST_TERM && since.elapsed() < READERS_LEAVE;
             let waits = !switches && self.state().term_seen.is_none_or(has_readers);
-            let (source, own) = (self.reading(&config.active), self.reading(follower));
-            let (head, goal) = (own.revision.max(padded), source.revision.saturating_add(MARGIN));
+            let source = self.reading(&config.active);
+            let own = self.reading(follower);
+            let head = own.revision.max(padded);
+            let goal = source.revision.saturating_add(MARGIN);
             let follows = own.sight.records().is_some_and(|own| !own.is_active() && own.is_exact);
             if waits || !follows || !(1..=LARGEST_GAP).contains(&(goal - head)) {
                 continue;
@@ -197,7 +202,8 @@ async fn read_alarm(config: &AgentConfig, site: &str) -> Option<Alarm> {
 
 /// What a switch would do to the active site's leased keys and locks.
 async fn lease_warnings(config: &AgentConfig) -> Vec<String> {
-    let (site, access) = (&config.active, strongest_access(config, &config.active));
+    let site = &config.active;
+    let access = strongest_access(config, &config.active);
     let Ok(pair) = access_to_both_sites(config, config.other(site)) else { return Vec::new() };
     let (Ok(keyspace), Ok(client)) = (pair.back.reversed().keyspace(), reach(&access).await) else {
         return Vec::new();

@@ -75,9 +75,12 @@ impl Agent {
         site: &str,
         term: u64,
     ) -> Result<Option<Unapproved>, Problem> {
-        let (pair, other) = (access_to_both_sites(old, site)?, &old.active);
-        let (own, others) = (self.reading(site), self.reading(other));
-        let (own_records, other_records) = (own.sight.records(), others.sight.records());
+        let pair = access_to_both_sites(old, site)?;
+        let other = &old.active;
+        let own = self.reading(site);
+        let others = self.reading(other);
+        let own_records = own.sight.records();
+        let other_records = others.sight.records();
         let above = others.revision.saturating_add(revisions::MARGIN);
         let rises = old.revisions == Revisions::Rising;
         if rises && let Some(why) = revisions::too_large(site, own.revision, above) {
@@ -116,7 +119,8 @@ impl Agent {
         }
         // The other agent may have lifted the fence meanwhile, if its file still names its own site.
         keep_writers_out(old, &pair.id, other).await?;
-        let (request, writers) = (run_request(old, false)?, writers(old, other)?);
+        let request = run_request(old, false)?;
+        let writers = writers(old, other)?;
         if late_writes(&pair, &request, writers.as_ref(), found.revision, other).await.is_some() {
             return Err(refusal_problem(format!(
                 "Clients may have written to {other} since the plan was made, so it is not carried out. Stop them, and \
@@ -142,7 +146,8 @@ fn mismatch_problem(
     lost: &Lost,
     gives_up: Option<&GivesUp>,
 ) -> Problem {
-    let (other, site) = (&old.active, old.other(&old.active));
+    let other = &old.active;
+    let site = old.other(&old.active);
     let role = |records: Option<&Records>| match records {
         None => "has no record".to_owned(),
         Some(records) if records.is_active() => format!("is active in term {}", records.term()),

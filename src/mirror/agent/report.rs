@@ -130,7 +130,8 @@ impl AgentFacts {
 
 /// The complete status.
 pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: Instant) -> AgentStatus {
-    let (situation, revision_gap) = (known.situation(config), known.revision_gap(config));
+    let situation = known.situation(config);
+    let revision_gap = known.revision_gap(config);
     let is_read = known.is_read();
     let failover = if is_read { situation.offered_failover() } else { None };
     let config = &known.carried_out(config);
@@ -184,11 +185,13 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         let stored = if follows && status.failover.is_some() { follower.checkpoint.as_ref() } else { None };
         let stored = stored.map(|stored| stored.position.whole()).filter(|revision| *revision > 0);
         status.checkpoint_revision = status.checkpoint_revision.or(stored);
-        (status.active, status.term) = (Some(site), Some(term));
+        status.active = Some(site);
+        status.term = Some(term);
     }
     // The follower's record alone would name an active site that may have lost its data.
     if config.site.is_some() && !is_read {
-        (status.active, status.term) = (None, None);
+        status.active = None;
+        status.term = None;
         if status.observes && status.phase == AgentPhase::Streaming {
             status.phase = AgentPhase::Starting;
         }
@@ -198,7 +201,8 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
         && !config.is_in_kubernetes()
         && (problem.reason.may_pass() || OF_A_LOST_SITE.contains(&problem.reason))
     {
-        let (lost, remaining) = (&failover.site, config.other(&failover.site));
+        let lost = &failover.site;
+        let remaining = config.other(&failover.site);
         let message = problem.message.trim_end_matches('.');
         problem.message =
             format!("{message}. If {lost} is lost for good, write active: {remaining} and {failover}.");
@@ -562,7 +566,8 @@ mod tests {
             view: Some(view.clone()),
             ..Report::default()
         };
-        let (full, late) = ("b:1: etcdserver: mvcc: database space exceeded", "b:1: no answer within 12s");
+        let full = "b:1: etcdserver: mvcc: database space exceeded";
+        let late = "b:1: no answer within 12s";
         let reported_after = |text: &str, patience| reported(&refusing(text), since + patience);
         assert_eq!(reported_after(full, Duration::ZERO), (AgentPhase::Streaming, None));
         let problem = Some(ProblemReason::TargetNoSpace);
@@ -592,7 +597,8 @@ mod tests {
                 "kubectl quorate mirror resync dc --approve",
             ),
         ] {
-            let (host, kubernetes) = (reported("", stop.clone()), reported("dc", stop));
+            let host = reported("", stop.clone());
+            let kubernetes = reported("dc", stop);
             assert!(host.contains(of_host) && !host.contains(of_kubernetes), "{host}");
             assert!(kubernetes.contains(of_kubernetes) && !kubernetes.contains(of_host), "{kubernetes}");
         }

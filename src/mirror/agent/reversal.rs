@@ -75,7 +75,8 @@ impl Agent {
         if old.site.is_some() {
             loss::retire_site(&pair.old, &pair.id, term).await.map_err(|error| waits(error.into()))?;
             keep_writers_out(old, &pair.id, &old.active).await.map_err(waits)?;
-            let (request, writers) = (engine_settings::run_request(old, false)?, writers(old, &old.active)?);
+            let request = engine_settings::run_request(old, false)?;
+            let writers = writers(old, &old.active)?;
             let copied = self.reading(to).checkpoint.map_or(0, |stored| stored.position.whole());
             if late_writes(&pair, &request, writers.as_ref(), copied, &old.active).await.is_some() {
                 return Ok(Ending::NeedsApproval);
@@ -113,7 +114,8 @@ impl Agent {
         tracing::warn!(reason = %problem.reason, "{}", problem.message);
         {
             let mut state = self.state();
-            (state.known.switching, state.known.problem) = (false, Some(problem));
+            state.known.switching = false;
+            state.known.problem = Some(problem);
         }
         loop {
             drop(tokio::time::timeout(again, self.stand_still()).await);

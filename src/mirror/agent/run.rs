@@ -266,7 +266,10 @@ impl Agent {
             known.published = None;
         }
         known.readiness = None;
-        (known.problem, known.notice, known.recorded, known.plan) = (None, None, None, None);
+        known.problem = None;
+        known.notice = None;
+        known.recorded = None;
+        known.plan = None;
         // The records will say whether a switch that was under way has ended.
         known.switching = false;
         state.config = config;
@@ -363,7 +366,8 @@ impl Agent {
             tracing::debug!(?duty, "its duty");
             // The other agent may close a later fence, which this one must not lift.
             let mut state = self.state();
-            (state.open_switch, state.known.switching) = (None, false);
+            state.open_switch = None;
+            state.known.switching = false;
         }
         let observed = async |step: LocalBoxFuture<'_, RunOutcome>| {
             tokio::select! {

@@ -67,7 +67,9 @@ impl Reading {
             return *self = Self { recorded, mirrored_keys: self.mirrored_keys, ..next };
         };
         let since = self.trouble.as_ref().map_or(trouble.since, |earlier| earlier.since);
-        (self.at, self.sight, self.trouble) = (next.at, next.sight, Some(Trouble { since, ..trouble }));
+        self.at = next.at;
+        self.sight = next.sight;
+        self.trouble = Some(Trouble { since, ..trouble });
     }
 
     /// An empty site beside one with records has lost its data, unless a new pair has written both records since this reading

@@ -69,7 +69,8 @@ impl Agent {
                 pause = RECORDS_AGAIN;
             }
         }
-        let (from, seconds) = (&old.active, pause.as_secs());
+        let from = &old.active;
+        let seconds = pause.as_secs();
         problem.message = format!(
             "The switch from {from} to {to} has failed: {}. The mirror still copies from {from}, and retries the \
              switch every {seconds} s: keep stopped writers stopped until then. Solve the problem, or set active: \
@@ -90,7 +91,8 @@ impl Agent {
         tracing::error!(reason = %problem.reason, "{}", problem.message);
         {
             let mut state = self.state();
-            (state.known.switching, state.known.notice) = (false, Some(problem));
+            state.known.switching = false;
+            state.known.notice = Some(problem);
         }
         tokio::select! {
             outcome = Box::pin(self.copy(old)) => outcome,
@@ -158,7 +160,8 @@ impl Agent {
     /// keep writers out.
     async fn steps(&self, old: &AgentConfig, to: &str, closed: &mut Option<Instant>) -> Result<(), Problem> {
         let request = engine_settings::run_request(old, false)?;
-        let (pair, writers) = (access_to_both_sites(old, to)?, writers(old, &old.active)?);
+        let pair = access_to_both_sites(old, to)?;
+        let writers = writers(old, &old.active)?;
         self.begin_anew(&old.active, to);
         self.step("Verify");
         self.may_switch(old, to).await?;
@@ -203,7 +206,8 @@ impl Agent {
             }
             Ok::<VerifyResult, Problem>(compared)
         };
-        let (mut tries, mut compared) = (1, self.in_time(closed, Box::pin(compared)).await?);
+        let mut tries = 1;
+        let mut compared = self.in_time(closed, Box::pin(compared)).await?;
         self.step("Promote");
         let has_queues = handover.as_ref().is_some_and(Handover::has_queues);
         let (term, above) = loop {

@@ -60,7 +60,8 @@ async fn read_all_changes(
         WatchOptions::new().with_range(span.range_end()).with_start_revision(since.max(1)).with_fragment();
     let mut watches = client.watch_client().max_decoding_message_size(WATCH_BYTES);
     let mut stream = watches.watch(span.start, Some(options)).await?;
-    let (mut events, mut bytes) = (Vec::new(), 0);
+    let mut events = Vec::new();
+    let mut bytes = 0;
     while let Some(message) = stream.message().await? {
         let response = response_of(message);
         if let Some(canceled) = response.canceled {
@@ -87,6 +88,7 @@ async fn read_all_changes(
 
 /// The smallest span that has all of `span` and the key.
 fn extend_span(span: Span, key: &[u8]) -> Span {
-    let (start, end) = (span.start.min(key.to_vec()), span.end.map(|end| end.max(next_key(key))));
+    let start = span.start.min(key.to_vec());
+    let end = span.end.map(|end| end.max(next_key(key)));
     Span { start, end }
 }

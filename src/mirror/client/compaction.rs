@@ -88,7 +88,8 @@ pub(crate) async fn read_heads(
     epoch: &str,
 ) -> Option<Heads> {
     let (source, target) = tokio::try_join!(reach(source), reach(target)).ok()?;
-    let (key, options) = (keyspace.hull(Side::Source).start, GetOptions::new().with_keys_only());
+    let key = keyspace.hull(Side::Source).start;
+    let options = GetOptions::new().with_keys_only();
     let read = with_deadline(source.kv_client().get(key, Some(options))).await.ok()?;
     let own = with_deadline(read_own(&target, id)).await.ok()?;
     let owner = own.owner.as_ref().and_then(|stored| Owner::parse(&stored.value).ok());

@@ -48,7 +48,9 @@ pub(crate) async fn check_gap(
     }
     let mut clock = tokio::time::interval(ASK_AGAIN);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut created, mut changes, mut ours) = (0, Changes::new(), Vec::new());
+    let mut created = 0;
+    let mut changes = Changes::new();
+    let mut ours = Vec::new();
     loop {
         let message = tokio::select! {
             message = stream.message() => message?,

@@ -69,7 +69,9 @@ async fn read_each(
     revision: i64,
 ) -> Result<Vec<GetResponse>, Error> {
     let reads = keys.iter().map(|(key, options)| {
-        let (mut kv, key, options) = (kv.clone(), key.clone(), options.clone());
+        let mut kv = kv.clone();
+        let key = key.clone();
+        let options = options.clone();
         async move { kv.get(key, Some(options.with_revision(revision))).await }
     });
     try_join_all(reads).await

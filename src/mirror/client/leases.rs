@@ -68,7 +68,9 @@ impl Lessor {
     }
 
     pub(crate) fn ask(&mut self, request: LeaseRequest) {
-        let (source, target, key) = (self.source.clone(), self.target.clone(), self.key.clone());
+        let source = self.source.clone();
+        let target = self.target.clone();
+        let key = self.key.clone();
         let replies = self.replies.clone();
         let task = tokio::spawn(async move {
             let (answer, failure) = match request {
@@ -129,7 +131,8 @@ impl SideClient {
             Ok(client) => client,
             Err(failure) => return (Vec::new(), Some(failure)),
         };
-        let (mut answers, mut failure) = (Vec::new(), None);
+        let mut answers = Vec::new();
+        let mut failure = None;
         let asked = futures::stream::iter(items).map(|item| ask(client.lease_client(), item));
         let mut asked = asked.buffer_unordered(MAX_CONCURRENT_REQUESTS);
         let all = async {

@@ -101,8 +101,9 @@ impl Source {
             self.connection = Connection::default();
             self.spare = Connection::default();
         }
-        let (context, key, site) =
-            (self.context(wait), self.keyspace.hull(Side::Source).start, self.site.clone());
+        let context = self.context(wait);
+        let key = self.keyspace.hull(Side::Source).start;
+        let site = self.site.clone();
         let spare = RequestContext { connection: self.spare.clone(), ..self.context(Duration::ZERO) };
         let held_up = Arc::clone(&self.held_up);
         self.spawn(async move {
@@ -138,7 +139,8 @@ impl Source {
     }
 
     pub(crate) fn write_site(&mut self, value: Vec<u8>) {
-        let (context, key) = (self.context(Duration::ZERO), self.site.clone());
+        let context = self.context(Duration::ZERO);
+        let key = self.site.clone();
         self.spawn(async move {
             match context.write_site(key, value).await {
                 Ok(()) => (Event::Sited, None),
@@ -149,7 +151,8 @@ impl Source {
 
     /// Counts the keys of the mapped part; `None` if the source did not answer.
     pub(crate) fn count(&self) -> impl Future<Output = Option<u64>> + use<> {
-        let (context, spans) = (self.context(Duration::ZERO), self.keyspace.spans(Side::Source));
+        let context = self.context(Duration::ZERO);
+        let spans = self.keyspace.spans(Side::Source);
         async move {
             let client = context.client().await.ok()?;
             let mut count = 0;
@@ -196,7 +199,8 @@ impl RequestContext {
         let mut kv = client.kv_client();
         let read = self.within(PROBE_DEADLINE, kv.get(key, Some(GetOptions::new().with_keys_only()))).await?;
         let (site, claims) = tokio::join!(self.site(kv.clone(), site), self.claims(kv));
-        let (site, claims) = (site?, claims?);
+        let site = site?;
+        let claims = claims?;
         let status = self.within(PROBE_DEADLINE, read_status(&client)).await?;
         let header =
             read.header().ok_or_else(|| RequestError::new(ErrorKind::Other, "an answer without a header"))?;

@@ -56,7 +56,8 @@ async fn ask_all_endpoints<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
         Some((endpoint, Answer { cluster: ClusterId(read.header()?.cluster_id()), copies }))
     });
     let mut asked: FuturesUnordered<_> = asked.collect();
-    let (mut answers, mut end) = (Answers::new(), Instant::now() + OTHER_ENDPOINTS_TIMEOUT);
+    let mut answers = Answers::new();
+    let mut end = Instant::now() + OTHER_ENDPOINTS_TIMEOUT;
     while let Ok(Some(answer)) = timeout_at(end, asked.next()).await {
         if answers.is_empty() && answer.is_some() {
             end = Instant::now() + OTHER_ENDPOINTS_TIMEOUT;

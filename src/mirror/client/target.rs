@@ -73,10 +73,15 @@ impl Target {
 
     /// Like `ask`, but a page counts as lost unless the owner key has this value.
     pub(crate) fn ask_as(&mut self, owner: Option<Vec<u8>>, command: Command, wait: Duration) {
-        let (access, connection, attempt) = (self.access.clone(), self.connection.clone(), self.attempt);
+        let access = self.access.clone();
+        let connection = self.connection.clone();
+        let attempt = self.attempt;
         let context = RequestContext { access, connection, attempt, wait };
-        let (id, keyspace, replies) = (self.id.clone(), self.keyspace.clone(), self.replies.clone());
-        let (lost, deadline) = (no_answer_event(&command), deadline_for(&command));
+        let id = self.id.clone();
+        let keyspace = self.keyspace.clone();
+        let replies = self.replies.clone();
+        let lost = no_answer_event(&command);
+        let deadline = deadline_for(&command);
         let task = tokio::spawn(async move {
             let answer = match context.client().await {
                 Ok(client) => {

@@ -26,7 +26,8 @@ pub(crate) fn page_of(mut answer: GetResponse) -> Page {
     let revision = answer.header().map_or(0, etcd_client::ResponseHeader::revision);
     let more = answer.more();
     let entries = answer.take_kvs().into_iter().map(|kv| {
-        let (lease, modified) = (kv.lease(), kv.mod_revision());
+        let lease = kv.lease();
+        let modified = kv.mod_revision();
         let (key, value) = kv.into_key_value();
         PageEntry { key, value, lease, modified }
     });

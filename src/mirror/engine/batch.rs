@@ -147,7 +147,9 @@ fn partial_batch(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) ->
 
 /// How many of these operations fit into one transaction of a scan.
 pub fn fitting<'a>(ops: impl Iterator<Item = &'a Op>, limits: &Limits) -> usize {
-    let (mut count, mut size, mut adding) = (0, 0, false);
+    let mut count = 0;
+    let mut size = 0;
+    let mut adding = false;
     for op in ops {
         size += op.bytes();
         adding |= matches!(op, Op::Add { .. });
@@ -261,7 +263,8 @@ mod tests {
         let changes: Vec<KeyChange> = (0..9).map(|number| put(&number.to_string(), "x")).collect();
         let waiting = waiting(&[(5, changes), (6, vec![put("z", "1")])]);
         let limits = Limits { level: 4, stream_operations: 1024, ..Limits::default() };
-        let (mut offset, mut sent) = (0, Vec::new());
+        let mut offset = 0;
+        let mut sent = Vec::new();
         loop {
             let (ops, done, revision, next) = gathered(&waiting, offset, limits);
             assert_eq!(revision, 5);

@@ -116,7 +116,8 @@ pub fn compare(
     let mut source = mirrored_entries(source, |key| keyspace.of_source(key))?.into_iter();
     let mut target = mirrored_entries(target, |key| keyspace.of_target(key))?.into_iter();
     let mut compared = Compared::default();
-    let (mut here, mut there) = (next_kept(&mut source, leases), target.next());
+    let mut here = next_kept(&mut source, leases);
+    let mut there = target.next();
     loop {
         // Entries are merged in the order of source names: the first name of `here`, and the second of `there`.
         let order = match (&here, &there) {
@@ -148,7 +149,8 @@ pub fn compare(
                         compared.push(entry.key.clone(), name, difference, other.modified);
                     }
                 }
-                (here, there) = (next_kept(&mut source, leases), target.next());
+                here = next_kept(&mut source, leases);
+                there = target.next();
             }
         }
     }

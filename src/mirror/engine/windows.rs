@@ -79,8 +79,12 @@ struct Window {
 
 impl Window {
     fn new(number: u64, from: i64) -> Self {
-        let (whole, begun, batch) = (from - 1, from - 1, (from - 1, 0));
-        let (created, fresh, kept) = (false, true, Vec::new());
+        let whole = from - 1;
+        let begun = from - 1;
+        let batch = (from - 1, 0);
+        let created = false;
+        let fresh = true;
+        let kept = Vec::new();
         Self { number, from, end: ENDLESS, created, whole, begun, fresh, batch, kept }
     }
 
@@ -251,7 +255,8 @@ impl Windows {
         if let Some(first) = self.open.front_mut() {
             first.end = ENDLESS;
         }
-        (self.kept_bytes, self.most) = (0, 1);
+        self.kept_bytes = 0;
+        self.most = 1;
     }
 
     /// Whether to open more windows: a single window must be far behind, and all open windows must have shown how much
@@ -342,7 +347,8 @@ mod tests {
                 most_open: 0,
                 given_up: false,
             };
-            let (revisions, ours) = (world.random.random_range(0..300), world.random.random_range(1..=100));
+            let revisions = world.random.random_range(0..300);
+            let ours = world.random.random_range(1..=100);
             world.write(revisions, ours);
             world.open(0, 1);
             world
@@ -382,7 +388,8 @@ mod tests {
                 stream.sent.push_back(Response { canceled, ..Response::default() });
                 return;
             }
-            let (mut events, mut revisions) = (Vec::new(), 0);
+            let mut events = Vec::new();
+            let mut revisions = 0;
             while *next <= head {
                 // A running watcher gets events as they happen.
                 let forgotten = *next == self.compacted && *next == stream.from;
@@ -506,7 +513,8 @@ mod tests {
 
     #[test]
     fn windows_hand_on_the_same_events_as_a_single_watcher() {
-        let (mut several, mut given_up) = (0, 0);
+        let mut several = 0;
+        let mut given_up = 0;
         for seed in 0..3000 {
             let mut world = World::new(seed);
             for _ in 0..400 {
@@ -521,7 +529,8 @@ mod tests {
             while world.assembler.known() < world.head() {
                 world.step();
                 steps += 1;
-                let (known, head) = (world.assembler.known(), world.head());
+                let known = world.assembler.known();
+                let head = world.head();
                 assert!(steps < 100_000, "seed {seed}: stuck at {known} of {head}");
             }
             several += usize::from(world.most_open > 1);
@@ -533,7 +542,8 @@ mod tests {
 
     #[test]
     fn a_delete_at_the_revision_of_a_compaction_is_not_missed_where_a_window_begins() {
-        let (mut gone, mut whole) = (0, 0);
+        let mut gone = 0;
+        let mut whole = 0;
         for seed in 0..3000 {
             let mut world = World::new(seed);
             let at = world.random.random_range(0..200);
@@ -554,7 +564,8 @@ mod tests {
 
     #[test]
     fn one_round_of_etcd_completes_a_window() {
-        let (mut windows, head) = (Windows::new(1, Sizes::default()), 100_000);
+        let mut windows = Windows::new(1, Sizes::default());
+        let head = 100_000;
         let created = windows.take(0, Response { created: true, head, ..Response::default() });
         let mut open: VecDeque<_> = [(0, 1)].into_iter().chain(created.open).collect();
         let mut last = 0;

@@ -107,7 +107,8 @@ fn is_within(inner: &Span, outer: &Span) -> bool {
 
 /// Whether a permission allows writes to mirrored keys of these spans.
 fn can_write(grant: &Grant, spans: &[Span]) -> bool {
-    let (own, granted) = (Span::of_prefix(OWN_KEYS), span_of(&grant.range));
+    let own = Span::of_prefix(OWN_KEYS);
+    let granted = span_of(&grant.range);
     grant.kind != PermissionKind::Read
         && spans
             .iter()
@@ -340,7 +341,8 @@ mod tests {
             grant(PermissionKind::Write, "/a/w", "/a/x"),
             grant(PermissionKind::ReadWrite, "/other/", "/other0"),
         ];
-        let (roles, spans) = (["writers".to_owned()], [Span::of_prefix(b"/a/")]);
+        let roles = ["writers".to_owned()];
+        let spans = [Span::of_prefix(b"/a/")];
         let fenced = Fenced { roles: &roles, own: None, spans: &spans };
         let record = FenceRecord::default().with(book(&[("writers", grants)]).to_take(&fenced));
         expect![[r#"{"taken":[{"role":"writers","kind":"write","key":"/a/w","end":"/a/x"},{"role":"writers","kind":"readwrite","key":"/a/%01","end":""}]}"#]]

@@ -38,7 +38,8 @@ pub fn parse_fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
     let mut fences = Fences::default();
     for (key, value) in own_keys {
         let Some(id) = fence_id(key) else { continue };
-        let (claim, record) = (claims.get(&*String::from_utf8_lossy(id)), FenceRecord::parse(value).ok());
+        let claim = claims.get(&*String::from_utf8_lossy(id));
+        let record = FenceRecord::parse(value).ok();
         fences.has_unknown |= claim.is_none() || record.is_none();
         fences
             .mirrored

@@ -169,7 +169,8 @@ async fn with_fence<T>(
     side: &Writers,
     evaluate: impl FnOnce(&Book, &Fenced) -> T,
 ) -> Result<T, FenceError> {
-    let (book, own) = (read_users_and_roles(client, side).await?, own_user(&side.own).await);
+    let book = read_users_and_roles(client, side).await?;
+    let own = own_user(&side.own).await;
     let roles = book.covered(&side.roles, side.client_role.as_ref(), own.as_deref());
     let fenced = Fenced { roles: &roles, own: own.as_deref(), spans: &side.spans };
     match book.refusal(&fenced) {
@@ -227,7 +228,8 @@ fn parse_record(stored: &OwnKey) -> Result<FenceRecord, FenceError> {
 
 /// Reads users with their roles, and the roles that the fence names.
 async fn read_users_and_roles(client: &Client, side: &Writers) -> Result<Book, FenceError> {
-    let (mut auth, mut beside) = (client.auth_client(), client.auth_client());
+    let mut auth = client.auth_client();
+    let mut beside = client.auth_client();
     let failed = to_fence_error(&side.root);
     let (users, all) = tokio::try_join!(with_deadline(auth.user_list()), with_deadline(beside.role_list()))
         .map_err(&failed)?;

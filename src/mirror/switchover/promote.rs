@@ -196,7 +196,8 @@ async fn scan_for_parked_keys(
 
 async fn expire_share(client: &Client, share: Vec<HeldKey>) -> Result<usize, Error> {
     let lease = with_deadline(client.lease_client().grant(GRACE_SECONDS, None)).await?.id();
-    let (mut rest, mut size) = (share.as_slice(), KEYS_PER_TRANSACTION);
+    let mut rest = share.as_slice();
+    let mut size = KEYS_PER_TRANSACTION;
     while !rest.is_empty() {
         let (batch, later) = rest.split_at(size.min(rest.len()));
         // Skips keys that were deleted or written again meanwhile.

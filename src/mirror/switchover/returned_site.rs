@@ -45,7 +45,8 @@ pub(crate) async fn plan_for_approval(
     term: u64,
     baseline: Baseline,
 ) -> Result<(Lost, Counts), SwitchError> {
-    let (mut kv, key) = (connect_to_site(&pair.new).await?.kv_client(), pair.id.key("plan"));
+    let mut kv = connect_to_site(&pair.new).await?.kv_client();
+    let key = pair.id.key("plan");
     let read = with_deadline(kv.get(key.clone(), None)).await.map_err(switch_error(&pair.new))?;
     let stored = read.kvs().first().and_then(|stored| stored.value_str().ok());
     let word = match stored {
@@ -68,7 +69,8 @@ async fn survey_from(
     baseline: Baseline,
     word: &str,
 ) -> Result<(Lost, Counts), SwitchError> {
-    let (source, target) = (connect_to_site(&pair.old).await?, connect_to_site(&pair.new).await?);
+    let source = connect_to_site(&pair.old).await?;
+    let target = connect_to_site(&pair.new).await?;
     let (old, new) = tokio::try_join!(
         read_own_keys(&source, &pair.old, &pair.id),
         read_own_keys(&target, &pair.new, &pair.id)

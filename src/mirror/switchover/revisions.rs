@@ -118,7 +118,8 @@ pub async fn may_compact(site: &Access) -> Result<(), SwitchError> {
 
 /// Does what the key `opening` of a promoted site asks for, and notes that it is done. Without `rises` it only notes that.
 pub async fn raise(site: &Access, name: &str, id: &MirrorId, rises: bool) -> Result<(), SwitchError> {
-    let (client, failed) = (connect_to_site(site).await?, switch_error(site));
+    let client = connect_to_site(site).await?;
+    let failed = switch_error(site);
     let read = with_deadline(client.kv_client().get(id.key("opening"), None)).await.map_err(&failed)?;
     let opening = read.kvs().first().and_then(|stored| Opening::parse(stored.value()).ok());
     let Some(opening @ Opening { above: Some(above), .. }) = opening else { return Ok(()) };
@@ -143,7 +144,8 @@ mod tests {
     #[test]
     fn only_a_site_without_writers_and_with_a_large_gap_is_restored() {
         let site = |role| SiteRecord::new(2, role, String::new(), String::new());
-        let (follower, active) = (site(SiteRole::Follower), site(SiteRole::Active));
+        let follower = site(SiteRole::Follower);
+        let active = site(SiteRole::Active);
         assert_eq!(need_of(7, &follower, None, Some(BILLION)), Need::Restore(BILLION + MARGIN));
         assert_eq!(need_of(BILLION, &follower, None, Some(BILLION)), Need::Nothing);
         assert_eq!(need_of(7, &follower, None, None), Need::Unknown);

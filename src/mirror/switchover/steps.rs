@@ -115,7 +115,8 @@ pub async fn attempt(pair: &BothSides) -> Result<Attempt, SwitchError> {
     with_step_deadline(async {
         let client = connect_to_site(&pair.new).await?;
         let site = follower_record(&read_own_keys(&client, &pair.new, &pair.id).await?)?;
-        let (key, token) = (pair.id.key("switch"), new_epoch());
+        let key = pair.id.key("switch");
+        let token = new_epoch();
         let transaction = Txn::new()
             .when([compare_unchanged(pair.id.key("site"), &site)])
             .and_then([TxnOp::put(key, token.clone(), None)]);
@@ -357,7 +358,8 @@ pub async fn put_since(
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
     let spans = keyspace.spans(Side::Source);
     let mut stream = with_step_deadline(watch_mirrored_ranges(pair, &spans, since + 1)).await?;
-    let (mut created, skips) = (0, config.leases == LeasePolicy::Skip);
+    let mut created = 0;
+    let skips = config.leases == LeasePolicy::Skip;
     let put = async {
         while let Some(answer) = stream.message().await.map_err(switch_error(&pair.old))? {
             if answer.canceled() {

@@ -49,7 +49,8 @@ pub(crate) async fn awaits_backup(
     if desired.spec.state != ClusterState::Hibernated || desired.restore.is_some() || !serves {
         return Ok(false);
     }
-    let (generation, now) = (desired.generation, context.now());
+    let generation = desired.generation;
+    let now = context.now();
     let known = context.memory.copy::<HibernationRequest>(&desired.uid);
     let since = known.filter(|known| known.generation == generation).map_or(now, |known| known.since);
     context.memory.keep(&desired.uid, HibernationRequest { generation, since });

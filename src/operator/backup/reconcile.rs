@@ -104,7 +104,8 @@ async fn reconcile_once<K>(context: &Context, object: &K) -> Result<Pass, Reconc
 where
     K: Kind<Status = BackupStatus, Sample = <K as Measured>::Sample> + HasTask + Measured,
 {
-    let (task, before) = (object.task(), object.status().cloned().unwrap_or_default());
+    let task = object.task();
+    let before = object.status().cloned().unwrap_or_default();
     if task.deleting {
         // Kubernetes deletes the Jobs by their owner references.
         return Ok(Pass::Done(Action::AwaitChange));
@@ -270,6 +271,7 @@ pub(super) fn to_refusal(error: ApplyError) -> Refused {
 }
 
 fn update_metrics<K: Kind + Measured>(context: &Context, object: &K, status: &BackupStatus) {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     context.metrics.tell(&namespace, &name, &object.whole_sample(status));
 }

@@ -29,7 +29,8 @@ pub(super) async fn of_task(context: &Context, task: &Task) -> Result<References
     {
         return Ok(known.references);
     }
-    let (at, references) = (context.now(), read_references(context, &task.namespace, &task.store).await?);
+    let at = context.now();
+    let references = read_references(context, &task.namespace, &task.store).await?;
     context.memory.keep(&task.uid, Known { at, generation: task.generation, references: references.clone() });
     Ok(references)
 }

@@ -26,8 +26,9 @@ pub(crate) fn start_request(context: &Context, Inputs { desired, observed }: Inp
     else {
         return;
     };
-    let (etcd, address, identity) =
-        (context.etcd.clone(), address.clone(), observed.credentials.operator.clone());
+    let etcd = context.etcd.clone();
+    let address = address.clone();
+    let identity = observed.credentials.operator.clone();
     let mut answer = JoinSet::new();
     answer.spawn(async move { etcd.defragment(address, identity).await });
     context

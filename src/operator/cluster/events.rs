@@ -27,7 +27,8 @@ pub(super) fn of_status_change(before: &EtcdClusterStatus, after: &EtcdClusterSt
 }
 
 fn leader_change(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
-    let (was, is) = (before.leader.as_ref()?, after.leader.as_ref()?);
+    let was = before.leader.as_ref()?;
+    let is = after.leader.as_ref()?;
     let note = || format!("leader {was} -> {is} (term {})", after.raft_term.unwrap_or_default());
     (was != is).then(|| (Reason::LeaderChanged, note()))
 }
@@ -63,7 +64,8 @@ fn new_restore(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<
 }
 
 fn end_of_slowness(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
-    let (was, is) = (before.slow_member.as_ref()?, after.slow_member.as_ref()?);
+    let was = before.slow_member.as_ref()?;
+    let is = after.slow_member.as_ref()?;
     let member = after.members.iter().find(|member| member.member_id.as_ref() == Some(&is.member_id))?;
     let has_recovered = was.member_id == is.member_id && was.recovered.is_none() && is.recovered.is_some();
     has_recovered.then(|| (Reason::Healthy, format!("{} is no longer slow.", member.name)))
@@ -98,7 +100,8 @@ fn recoveries(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
 /// The stops of etcd by a guard that have had no event yet. Only the Pods show them, not the status.
 pub(super) fn new_guard_stops(context: &Context, desired: &Desired, observed: &Observed) -> Notes {
     let findings = context.memory.findings(&desired.uid);
-    let (mut reported, mut notes) = (lock(&findings.reported_stops), Notes::new());
+    let mut reported = lock(&findings.reported_stops);
+    let mut notes = Notes::new();
     for (name, pod) in &observed.pods {
         if let Some(at) = pod.disconnected_at
             && observed.now.duration_since(at) < MAX_GUARD_STOP_AGE

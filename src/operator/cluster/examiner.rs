@@ -54,8 +54,10 @@ impl Examiner<'_> {
     pub(super) async fn run(&self, mut reads: watch::Receiver<Option<Duration>>, changed: impl Fn()) {
         // A verdict about other Pods says nothing about these.
         *lock(&self.findings.examination) = Examination::default();
-        let (mut samples, mut weighed) = (Vec::new(), Instant::now());
-        let (mut in_vain, mut is_retry) = (None::<(Instant, Duration)>, false);
+        let mut samples = Vec::new();
+        let mut weighed = Instant::now();
+        let mut in_vain = None::<(Instant, Duration)>;
+        let mut is_retry = false;
         let mut copies = BTreeMap::new();
         while reads.changed().await.is_ok() {
             let read = *reads.borrow_and_update();
@@ -104,7 +106,8 @@ impl Examiner<'_> {
                     one.keeps_copying.clone(),
                 )
             };
-            let (is_new, is_slow) = (verdict(&before) != verdict(&after), after.slow.is_some());
+            let is_new = verdict(&before) != verdict(&after);
+            let is_slow = after.slow.is_some();
             if is_new {
                 let slow = after.slow.as_ref().map_or("", |slow| slow.member.as_str());
                 let [without_clients, short_of_memory] = [&after.without_clients, &after.short_of_memory]
@@ -181,7 +184,8 @@ mod tests {
 
     #[test]
     fn only_recent_copies_of_the_running_process_count() {
-        let (mut recent, begun) = (RecentCopies::default(), Instant::now());
+        let mut recent = RecentCopies::default();
+        let begun = Instant::now();
         let counts = [(0, 7), (1, 8), (2, 8), (3, 9), (62, 9), (62, 1)].map(|(minute, count)| {
             recent
                 .note(Some(Copies { started: 0.0, count: count.into() }), begun + Duration::from_mins(minute))

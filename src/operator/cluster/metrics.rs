@@ -192,8 +192,8 @@ fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
 /// When the first certificate of each use expires. Certificates that are about to be renewed are left out.
 fn certificate_ends(desired: &Desired, observed: &Observed) -> BTreeMap<&'static str, i64> {
     let mut ends = BTreeMap::new();
-    let (operator, client) =
-        (names::operator_certificate(&desired.name), names::client_certificate(&desired.name));
+    let operator = names::operator_certificate(&desired.name);
+    let client = names::client_certificate(&desired.name);
     for (secret, leaf) in &observed.credentials.leafs {
         let LeafState::Good(end) = leaf else { continue };
         let usage = match secret {

@@ -89,7 +89,8 @@ impl Monitor {
         let mut heartbeats: Vec<_> = addresses.values().map(heartbeat).collect();
         let mut ticks = tokio::time::interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut revision, mut written) = (None, None::<Instant>);
+        let mut revision = None;
+        let mut written = None::<Instant>;
         loop {
             ticks.tick().await;
             let is_busy = written.is_some_and(|at| at.elapsed() < BUSY_PERIOD_AFTER_WRITE);
@@ -199,7 +200,8 @@ pub(super) async fn survey_members(
         let is_monitored = monitor.members.borrow().addresses.get(name) == Some(address);
         // The heartbeat may also time out while the survey waits.
         let is_late = async {
-            let (mut silent, mut found) = (monitor.silent.subscribe(), monitor.found.subscribe());
+            let mut silent = monitor.silent.subscribe();
+            let mut found = monitor.found.subscribe();
             let is_urgent = async {
                 drop(found.wait_for(|at| at.is_some_and(|at| at.elapsed() < SHORT_TIMEOUT_PERIOD)).await);
                 tokio::time::sleep(SHORT_TIMEOUT).await;

@@ -29,7 +29,8 @@ pub(super) async fn plan_with_checks(
         context.memory.free_temporary_slot(&desired.uid);
     }
     let mut plan = (context.planner)(desired, observed);
-    let (mut checked, mut notes) = (BTreeSet::new(), Notes::new());
+    let mut checked = BTreeSet::new();
+    let mut notes = Notes::new();
     // Each round refuses the slot, or finds an obstacle for one more member.
     loop {
         if observed.slot_holders.is_empty()

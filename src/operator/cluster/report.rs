@@ -140,7 +140,8 @@ pub(super) fn update_metrics(
     status: &EtcdClusterStatus,
     inputs: Option<(&Desired, &Observed)>,
 ) {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     context.metrics.tell(&namespace, &name, &ClusterSample::of(status, inputs));
     context.metrics.tell(
         &namespace,

@@ -36,7 +36,8 @@ pub async fn put_order(
     cluster: &EtcdCluster,
     order: Option<&RestoreOrder>,
 ) -> Result<(), ApplyError> {
-    let (name, order) = (cluster.name_any(), order.map(|order| json!(order).to_string()));
+    let name = cluster.name_any();
+    let order = order.map(|order| json!(order).to_string());
     let patch = Patch::Merge(json!({"metadata": {
         "resourceVersion": cluster.resource_version(),
         "annotations": {names::RESTORE_ORDER: order},

@@ -19,7 +19,8 @@ use crate::watch::{Sight, change_for_owner, children, objects};
 
 /// Watches EtcdClusters, and what belongs to them.
 pub(super) fn watch_clusters(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluster> {
-    let (client, context) = (&context.client, context.clone());
+    let client = &context.client;
+    let context = context.clone();
     // Whole Pods, because the last event of one has the guard's last report.
     let members = watcher::Config::default().labels(names::CLUSTER);
     let watches =

@@ -21,7 +21,8 @@ pub async fn apply(
     observed: &Observed,
     plan: &Plan,
 ) -> Result<bool, ApplyError> {
-    let (mut changed, mut refused) = (false, None);
+    let mut changed = false;
+    let mut refused = None;
     for ensure in &plan.ensure {
         match carry_out(context, desired, observed, ensure).await {
             Ok(done) => changed |= done,

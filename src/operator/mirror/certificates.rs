@@ -36,8 +36,8 @@ struct Checked(BTreeMap<String, (Fields, Fields)>);
 /// and the observation says why.
 pub(super) async fn provide_certificates(context: &Context, desired: &Desired, observed: &mut Observed) {
     let mut before = context.memory.take::<Checked>(&desired.uid);
-    let (mut after, is_due) =
-        (Checked::default(), context.memory.is_due(&desired.uid, Question::Certificates, CHECK_INTERVAL));
+    let mut after = Checked::default();
+    let is_due = context.memory.is_due(&desired.uid, Question::Certificates, CHECK_INTERVAL);
     for (site, seen) in &mut observed.clusters {
         let ClusterSeen::Formed(cluster) = seen else { continue };
         if !cluster.has_operators_ca || cluster.namespace == desired.namespace {
@@ -80,10 +80,8 @@ async fn current_or_new_certificate(
     (namespace, name): (&str, &str),
     present: Option<&Fields>,
 ) -> Result<Fields, String> {
-    let (clusters, secrets) = (
-        Api::<EtcdCluster>::namespaced(context.client.clone(), namespace),
-        Api::<Secret>::namespaced(context.client.clone(), namespace),
-    );
+    let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), namespace);
+    let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
     let object = read(&format!("EtcdCluster {namespace}/{name}"), clusters.get(name))
         .await
         .map_err(|error| chain(&error))?;
@@ -95,8 +93,9 @@ async fn current_or_new_certificate(
     let SecretState::Usable(authority) = authority(stored.as_ref()) else {
         return Err(format!("the CA of {namespace}/{name} is missing or damaged"));
     };
-    let (ca, holder, now) =
-        (ClientCa::of(&authority), Holder::mirror(&mirror.namespace, &mirror.name), context.now());
+    let ca = ClientCa::of(&authority);
+    let holder = Holder::mirror(&mirror.namespace, &mirror.name);
+    let now = context.now();
     let label = format!("mirror {}/{}", mirror.namespace, mirror.name);
     let record = async |fields: BTreeMap<String, String>| {
         let certificate = fields.get("tls.crt").cloned().unwrap_or_default();

@@ -120,7 +120,8 @@ async fn read_secrets(
 type Children = BTreeMap<(ObjectKind, String), Value>;
 
 async fn read_children(context: &Context, desired: &Desired) -> Result<Children, ObserveError> {
-    let (agent, active) = (names::agent(&desired.name), names::active(&desired.name));
+    let agent = names::agent(&desired.name);
+    let active = names::active(&desired.name);
     let namespace = &desired.namespace;
     let found = tokio::try_join!(
         read_child::<Deployment>(context, namespace, ObjectKind::Deployment, agent.clone()),

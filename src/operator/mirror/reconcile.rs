@@ -82,7 +82,8 @@ impl Kind for EtcdMirror {
         if before.last_resync != after.last_resync
             && let Some(resync) = after.last_resync.as_ref()
         {
-            let (puts, deletes) = (quorate_report::counted(resync.puts, "key"), resync.deletes);
+            let puts = quorate_report::counted(resync.puts, "key");
+            let deletes = resync.deletes;
             notes.push((Reason::Resynced, format!("{}: {puts} put, {deletes} deleted", resync.reason)));
         }
         notes
@@ -152,6 +153,7 @@ fn update_metrics(
     status: &EtcdMirrorStatus,
     seen: Option<(&Desired, &Observed)>,
 ) {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     context.metrics.tell(&namespace, &name, &MirrorSample::of(object, status, seen));
 }

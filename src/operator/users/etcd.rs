@@ -188,7 +188,8 @@ async fn correct_fences(
 
 impl Session<'_> {
     async fn sync_user(&self, name: &str, wanted: Option<&Wanted>, known: Option<&Credential>) -> Applied {
-        let (mut done, mut credential) = (Vec::new(), None);
+        let mut done = Vec::new();
+        let mut credential = None;
         let result = async {
             let Some(wanted) = wanted else {
                 return self.apply(changes_to_remove(&self.store, name), &mut done).await;

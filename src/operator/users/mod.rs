@@ -131,7 +131,8 @@ impl Users {
         state: &mut State,
     ) -> Result<Action, ReconcileError> {
         if cause != Cause::Check {
-            (state.due, state.failing) = (None, None);
+            state.due = None;
+            state.failing = None;
             if state.collecting.get_or_insert_with(Instant::now).elapsed() < DEBOUNCE_RANGE.1 {
                 return Ok(Action::Wait(DEBOUNCE_RANGE.0));
             }
@@ -144,7 +145,8 @@ impl Users {
                 state.sizes.time_until_advance(left.clamp(DEBOUNCE_RANGE.0, CHECK_INTERVAL)),
             ));
         }
-        (state.collecting, state.due) = (None, None);
+        state.collecting = None;
+        state.due = None;
         let pause = match sync::sync_users(context, &self.scopes, key, state).await? {
             Outcome::NoUsers => return Ok(Action::Gone),
             Outcome::Settled(pause) => {

@@ -73,7 +73,8 @@ pub(super) async fn list_users(
     scopes: &[Scope],
     cluster: &Key,
 ) -> Result<(Vec<EtcdUser>, BTreeSet<String>), ObserveError> {
-    let (mut users, mut unreadable) = (Vec::new(), BTreeSet::new());
+    let mut users = Vec::new();
+    let mut unreadable = BTreeSet::new();
     for scope in scopes {
         let api = scope.untyped(&context.client, &ApiResource::erase::<EtcdUser>(&()));
         for found in list("EtcdUsers", &api, &ListParams::default()).await? {
@@ -147,7 +148,8 @@ pub(super) async fn read_certificates(
         return Ok((root, Some(ca)));
     };
     // Users get its CAs, and must keep theirs while it has none, or the wrong ones.
-    let (operator, server) = (named(&own.operator).await?, named(&own.server).await?);
+    let operator = named(&own.operator).await?;
+    let server = named(&own.server).await?;
     let is_wrong = operator
         .as_ref()
         .zip(server.as_ref())
@@ -178,7 +180,8 @@ pub(super) async fn read_consents(
     context: &Context,
     access: &AccessSpec,
 ) -> Result<Vec<NamespaceAccess>, ObserveError> {
-    let (api, mut labels) = (Api::<Namespace>::all(context.client.clone()), BTreeMap::new());
+    let api = Api::<Namespace>::all(context.client.clone());
+    let mut labels = BTreeMap::new();
     for selector in &access.namespace_selectors {
         let selected =
             ListParams::default().labels_from(&selector.match_labels.clone().into_iter().collect());
@@ -235,7 +238,8 @@ pub(super) async fn put_secret(
     user: &EtcdUser,
     manifest: &Value,
 ) -> Result<(), ApplyError> {
-    let (name, namespace) = (user.secret_name(), user.namespace().unwrap_or_default());
+    let name = user.secret_name();
+    let namespace = user.namespace().unwrap_or_default();
     if manifest.get("kind").is_some() {
         return create_with_inherited(context, &namespace, ObjectKind::Secret, manifest).await;
     }
@@ -251,7 +255,8 @@ pub(super) async fn write_status(
     user: &mut EtcdUser,
     status: UserStatus,
 ) -> Result<(), ApplyError> {
-    let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
+    let namespace = user.namespace().unwrap_or_default();
+    let name = user.name_any();
     if user.metadata.deletion_timestamp.is_none() {
         let sample = UserSample {
             ready: is_true(&status.conditions, READY),

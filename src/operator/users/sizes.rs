@@ -55,7 +55,8 @@ impl Sizes {
                 if is_news || is_first {
                     self.usage = measured.usage.clone();
                 }
-                (self.last, self.ended) = (Some(measured), Some(Instant::now()));
+                self.last = Some(measured);
+                self.ended = Some(Instant::now());
                 return must_sync;
             }
             Some(failed) => {
@@ -92,7 +93,8 @@ impl Sizes {
         if (is_outdated || self.failure.is_some() || position.0 != before.0)
             && has_ended(usage.measurement_interval(position.1.saturating_sub(before.1), is_wanted))
         {
-            let (prefixes, mut meter) = (self.wanted.prefixes(), Meter::new(self.wanted.clone()));
+            let prefixes = self.wanted.prefixes();
+            let mut meter = Meter::new(self.wanted.clone());
             let limits = members.read_limits;
             self.running.spawn(async move {
                 admin.scan(&prefixes, limits, &mut |key, bytes, lease| meter.add(key, bytes, lease)).await?;

@@ -307,7 +307,8 @@ fn take_undecided_users(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) ->
         "its namespaceSelectors need the operator's permission to list namespaces ({why})"
     ));
     let with_obstacle = |object| {
-        let (verdict, secret) = (Verdict::default(), Err(InSecret::Untouched));
+        let verdict = Verdict::default();
+        let secret = Err(InSecret::Untouched);
         (
             User { object, verdict, secret, is_revoked: false, credential: None },
             InEtcd::Unknown(obstacle.clone()),
@@ -445,7 +446,9 @@ async fn prepare_user(
     {
         // This status is written in any case, and shows that etcd has no such user yet.
         let status = object.status.get_or_insert_default();
-        (status.user, status.cluster_id, status.observed_generation) = (Some(name), None, None);
+        status.user = Some(name);
+        status.cluster_id = None;
+        status.observed_generation = None;
     }
     User { object, verdict, secret, is_revoked, credential: None }
 }
@@ -584,7 +587,8 @@ fn draft_secret(
 ) -> Result<Draft, InSecret> {
     let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
     let cluster = cluster.filter(|cluster| may_issue(cluster, user, in_etcd)).ok_or(InSecret::Untouched)?;
-    let (object, desired) = (&user.object, &cluster.desired);
+    let object = &user.object;
+    let desired = &cluster.desired;
     let password = match &user.credential {
         Some(Credential::Password(password)) => Some(password.as_str()),
         Some(Credential::Certificate) | None => None,

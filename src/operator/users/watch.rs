@@ -29,7 +29,9 @@ pub(super) fn watch_users(scopes: &[Scope], context: &Arc<Context>) -> Watches<E
     let index = Arc::new(Mutex::new(Index::default()));
     let wake = |owner| Change::Child { kind: "EtcdUser".to_owned(), owner };
     scopes.iter().fold(Watches::none(), |watches, scope| {
-        let (of_users, of_clusters, metrics) = (index.clone(), index.clone(), context.metrics.clone());
+        let of_users = index.clone();
+        let of_clusters = index.clone();
+        let metrics = context.metrics.clone();
         let users = scope.untyped(&context.client, &ApiResource::erase::<EtcdUser>(&()));
         let clusters = scope.untyped(&context.client, &ApiResource::erase::<EtcdCluster>(&()));
         watches
@@ -71,7 +73,8 @@ impl Index {
     }
 
     fn cluster(&mut self, cluster: &DynamicObject, sight: Sight) -> Option<Key> {
-        let (key, field) = (key_of(cluster), |path: &str| cluster.data.pointer(path));
+        let key = key_of(cluster);
+        let field = |path: &str| cluster.data.pointer(path);
         let condition = |type_: &str, name: &str| {
             let mut conditions = field("/status/conditions")?.as_array()?.iter();
             conditions.find(|condition| condition.get("type") == Some(&type_.into()))?.get(name)

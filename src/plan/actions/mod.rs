@@ -233,7 +233,8 @@ pub struct Precondition {
 impl MemberPod {
     /// This Pod in its observed version.
     pub(crate) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
-        let (uid, resource_version) = (self.uid.clone(), self.resource_version.clone());
+        let uid = self.uid.clone();
+        let resource_version = self.resource_version.clone();
         Precondition { name: name.to_owned(), uid, resource_version, why: why.to_string() }
     }
 }
@@ -241,7 +242,8 @@ impl MemberPod {
 impl Volume {
     /// This volume in its observed version.
     pub(crate) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
-        let (uid, resource_version) = (self.uid.clone(), self.resource_version.clone());
+        let uid = self.uid.clone();
+        let resource_version = self.resource_version.clone();
         Precondition { name: name.to_owned(), uid, resource_version, why: why.to_string() }
     }
 }

@@ -262,7 +262,8 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     pod.metadata.owner_references.as_mut()?.first_mut()?.block_owner_deletion = Some(false);
     pod.spec.active_deadline_seconds = Some(LONGEST_SECONDS.into());
     let container = pod.spec.containers.first_mut()?;
-    (container.name, container.args) = ("command".to_owned(), Some(literal(arguments)));
+    container.name = "command".to_owned();
+    container.args = Some(literal(arguments));
     container.env.get_or_insert_default().push(fetch_report());
     // The certificate goes with the EtcdCluster, and then its backups are needed most.
     for volume in pod.spec.volumes.iter_mut().flatten().filter(|volume| volume.name == "tls") {

@@ -99,7 +99,8 @@ pub fn next(
         let is_over = is_reported || (pod.disrupted && pod.ended()) || !is_wanted;
         return (!pod.deleting && is_over).then(|| RestoreTestStep::End { uid: pod.uid.clone() });
     }
-    let (days, last) = (days?, before.last.as_ref()?);
+    let days = days?;
+    let last = before.last.as_ref()?;
     let pause = |test: &Drill| match test.problem {
         None => SignedDuration::from_hours(24 * i64::from(days)),
         Some(_) => RETRY_INTERVAL,
@@ -217,7 +218,8 @@ mod tests {
         };
         let last =
             Some(quorate_api::backup::BackupMade { file: "main-7.db".to_owned(), ..Default::default() });
-        let (nothing, none) = (restore_test_pod(&Value::Null, 0), BackupStatus::default());
+        let nothing = restore_test_pod(&Value::Null, 0);
+        let none = BackupStatus::default();
         assert_eq!(step(Some(7), &nothing, &none, 0), None, "there is no backup yet");
         let before = BackupStatus { last, ..none };
         assert_eq!(step(None, &nothing, &before, 0), None);
@@ -240,10 +242,11 @@ mod tests {
 
     #[test]
     fn all_pods_with_the_volume_of_a_store_prefer_each_others_node() {
-        let (task, installation) = (task(None), Installation::of("quorate:1"));
+        let task = task(None);
+        let installation = Installation::of("quorate:1");
         let cluster = restore_test_pod(&Value::Null, 0).cluster.unwrap();
-        let (desired, from) =
-            (Desired::of(&cluster, &installation).unwrap(), backup(task.store.clone(), None));
+        let desired = Desired::of(&cluster, &installation).unwrap();
+        let from = backup(task.store.clone(), None);
         let job = crate::backup::manifests::job(&task, &cluster, &installation, "first");
         let saves = job["spec"]["template"].clone();
         let label = saves["metadata"]["labels"][names::STORE].as_str().unwrap().to_owned();

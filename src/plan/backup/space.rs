@@ -21,7 +21,8 @@ pub fn store_too_small(
     fitting: Option<u64>,
     now: Timestamp,
 ) -> Option<Condition> {
-    let (schedule, claim) = (task.rhythm.as_ref()?, task.store.claim_name.as_ref()?);
+    let schedule = task.rhythm.as_ref()?;
+    let claim = task.store.claim_name.as_ref()?;
     let Some(fitting) = fitting else {
         let is_current = |one: &&Condition| {
             one.type_ == STORE_TOO_SMALL && one.observed_generation == Some(task.generation)
@@ -47,7 +48,8 @@ pub fn store_too_small(
 
 /// The most backups that a schedule keeps, apart from those that are made out of turn.
 fn count_kept(schedule: &Schedule, now: Timestamp) -> u64 {
-    let (mut recent, mut in_tiers) = (i64::from(schedule.keep), 0);
+    let mut recent = i64::from(schedule.keep);
+    let mut in_tiers = 0;
     for (rule, count) in &schedule.keep_also {
         if *rule == "days" {
             let runs =

@@ -179,7 +179,8 @@ fn find_lateness(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<B
 
 fn window_status(window: &Window) -> BackupWindow {
     let time = |at: i64| Timestamp::from_millisecond(at).unwrap_or_default().to_string();
-    let (from, to) = (time(window.since.min(window.at)), time(window.at));
+    let from = time(window.since.min(window.at));
+    let to = time(window.at);
     BackupWindow { first_revision: window.first, last_revision: window.last, from, to }
 }
 

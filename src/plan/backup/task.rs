@@ -119,7 +119,8 @@ fn build_task<K>(
 where
     K: Resource<DynamicType = ()>,
 {
-    let (name, uid) = (object.name_any(), object.uid().unwrap_or_default());
+    let name = object.name_any();
+    let uid = object.uid().unwrap_or_default();
     Task {
         namespace: object.namespace().unwrap_or_default(),
         owner: common::owner::<K>(&name, &uid),

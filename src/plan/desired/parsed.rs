@@ -63,7 +63,8 @@ pub fn invalid_settings(object: &EtcdCluster) -> Vec<InvalidSpec> {
 impl Parsed {
     /// Also corrects what other modules read directly from `spec`.
     pub(super) fn of(object: &EtcdCluster, spec: &mut EtcdClusterSpec) -> Result<Self, InvalidSpec> {
-        let (status, mut fallbacks) = (object.status.as_ref(), Fallbacks::default());
+        let status = object.status.as_ref();
+        let mut fallbacks = Fallbacks::default();
 
         let release = fallbacks.take("version", Release::of(object), || Release::of_status(status?))?;
         // A digest belongs to a version, and both are edited together.
@@ -131,7 +132,8 @@ fn certificate_lifetimes(rotation: &RotationSpec, fallbacks: &mut Fallbacks) -> 
         parse_duration(text)
             .map(|life| SignedDuration::try_from(life).unwrap_or(MAX_VALIDITY).min(MAX_VALIDITY))
     };
-    let (field, default) = ("tls.rotation", RotationSpec::default());
+    let field = "tls.rotation";
+    let default = RotationSpec::default();
     let leaf = fallbacks.take(field, of(&rotation.leaf_life), || of(&default.leaf_life).ok())?;
     let authority =
         fallbacks.take(field, of(&rotation.authority_life), || of(&default.authority_life).ok())?;

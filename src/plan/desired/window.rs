@@ -48,7 +48,9 @@ mod tests {
     use super::*;
 
     fn window(days: &[Day], start: &str, zone: &str) -> MaintenanceWindow {
-        let (start, duration, time_zone) = (start.to_owned(), "4h".to_owned(), zone.to_owned());
+        let start = start.to_owned();
+        let duration = "4h".to_owned();
+        let time_zone = zone.to_owned();
         MaintenanceWindow { days: days.to_vec(), start, duration, time_zone, roll_outs: false }
     }
 
@@ -77,7 +79,8 @@ mod tests {
 
     #[test]
     fn a_window_in_an_unknown_zone_is_closed() {
-        let (window, now) = (window(&[], "00:00", "Mars/Olympus"), "2026-12-26T01:00:00Z".parse().unwrap());
+        let window = window(&[], "00:00", "Mars/Olympus");
+        let now = "2026-12-26T01:00:00Z".parse().unwrap();
         assert_eq!((is_open(&window, now), opens_next(&window, now)), (false, None));
     }
 }

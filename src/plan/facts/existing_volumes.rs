@@ -58,7 +58,8 @@ pub(crate) fn ask_about_volumes(inputs: Inputs) -> Option<Finding> {
         .collect();
     if !kept.is_empty() && !desired.begins_empty && !is_given_up {
         let uids: Vec<&str> = candidate_uids(inputs).into_iter().map(String::as_str).collect();
-        let (name, volumes) = (&desired.name, kept.join(", "));
+        let name = &desired.name;
+        let volumes = kept.join(", ");
         return Some(Finding::from(match uids.len() {
             0 => Question::OldVolumes { name, volumes },
             1 => Question::Volumes { name, volumes },

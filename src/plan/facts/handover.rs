@@ -16,7 +16,8 @@ pub fn has_not_begun(Inputs { desired, observed }: Inputs) -> bool {
 
 /// Whether one more member should join.
 pub(crate) fn wants_another(roster: &Roster) -> bool {
-    let (desired, own) = (roster.inputs.desired, roster.voters.len());
+    let desired = roster.inputs.desired;
+    let own = roster.voters.len();
     match desired.goal() {
         Some(Goal::Take) => own < desired.replicas,
         Some(Goal::Try) => own == 0 || own < desired.replicas && guests_keep_quorum(roster),

@@ -105,7 +105,8 @@ fn start_time(observed: &Observed, name: &str) -> SignedDuration {
 
 /// The voter that the last samples found slow. Members that join or are defragmented are slow for a reason that passes.
 pub(crate) fn measured_slow_voter(observed: &Observed) -> Option<(&Slow, Illness)> {
-    let (slow, record) = (observed.internal().vitals.slow.as_ref()?, &observed.record);
+    let slow = observed.internal().vitals.slow.as_ref()?;
+    let record = &observed.record;
     let cause = match slow.bottleneck {
         Bottleneck::Disk => Illness::Disk,
         Bottleneck::Cpu => Illness::Cpu,
@@ -142,7 +143,8 @@ pub(crate) fn is_suspect(observed: &Observed, name: &str) -> bool {
 
 /// The member that stays out of the Service although it may serve. There is at most one, and only while all others serve.
 pub(crate) fn avoided_member(inputs: Inputs<'_>) -> Option<&str> {
-    let (observed, record) = (inputs.observed, &inputs.observed.record);
+    let observed = inputs.observed;
+    let record = &inputs.observed.record;
     let stopped = observed.pods.iter().filter(|(name, _)| record.members.contains_key(*name));
     let stopped =
         stopped.filter_map(|(name, pod)| Some((disconnected_lately(observed, pod)?, name.as_str())));

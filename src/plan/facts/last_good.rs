@@ -71,7 +71,8 @@ pub(crate) fn failed_template_hash(inputs: Inputs) -> Option<String> {
 pub(crate) fn spec_with_verified_settings(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
-    let (has_failed, awaits_backup) = (failed_template_hash(inputs).is_some(), holds_back(inputs));
+    let has_failed = failed_template_hash(inputs).is_some();
+    let awaits_backup = holds_back(inputs);
     if record.cluster_id.is_none() || !(has_failed || awaits_backup || lacks_slot(inputs)) {
         return None;
     }
@@ -86,7 +87,8 @@ pub(crate) fn spec_with_verified_settings(inputs: Inputs) -> Option<Desired> {
     let mut spec =
         EtcdClusterSpec { image: last_good.image, extra_args: last_good.extra_args, ..desired.spec.clone() };
     if has_failed || lacks_slot(inputs) {
-        (spec.resources, spec.pod_template) = (last_good.resources, last_good.pod_template);
+        spec.resources = last_good.resources;
+        spec.pod_template = last_good.pod_template;
     }
     let image = etcd_image(&spec, &desired.installation, version);
     let former = Desired {

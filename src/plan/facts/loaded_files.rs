@@ -57,8 +57,8 @@ pub(crate) fn awaiting_renewed_ca(inputs: Inputs<'_>) -> BTreeMap<&str, Timestam
     let files = &inputs.observed.internal().files;
     let soon = inputs.observed.now + inputs.desired.lives.renew_before;
     let outdated_end = |member: &Loaded, chain: &Chain| {
-        let (loaded, offered) =
-            (member.files.bundle_for(chain)?, files.in_secrets.as_ref()?.bundle_for(chain)?);
+        let loaded = member.files.bundle_for(chain)?;
+        let offered = files.in_secrets.as_ref()?.bundle_for(chain)?;
         let end = chain.accepted_until(loaded)?;
         // It may also be a successor with another key, which signs nothing yet.
         let has_later_ca = offered

@@ -13,7 +13,8 @@ pub(crate) fn next_quota(inputs: Inputs) -> Option<u64> {
     let Inputs { desired, observed } = inputs;
     let most = parse_bytes(desired.spec.maintenance.grow_quota_to.as_ref()?).ok()?;
     let used = observed.known_answers().map(|(_, answer)| answer.db_used_bytes).max()?;
-    let (used, mut quota) = (u64::try_from(used).unwrap_or_default(), desired.quota_bytes);
+    let used = u64::try_from(used).unwrap_or_default();
+    let mut quota = desired.quota_bytes;
     while quota < most && used >= quota / 10 * 8 {
         quota = (quota / 2 * 3).clamp(quota + 1, most);
     }

@@ -49,7 +49,8 @@ impl<'a> Joiners<'a> {
         };
         let given_up = given_up(observed);
         let is_given_up = |name: &str| given_up == Some(name);
-        let (mut names, mut unwanted) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut unwanted = Vec::new();
         for learner in &roster.learners {
             match learner.why_it_never_votes() {
                 Some(why) => unwanted.push((learner, why)),

@@ -198,13 +198,15 @@ pub fn variable(name: &str, value: impl Into<String>) -> EnvVar {
 }
 
 pub(crate) fn container_port(name: &str, number: u16) -> ContainerPort {
-    let (name, protocol) = (Some(name.to_owned()), Some("TCP".to_owned()));
+    let name = Some(name.to_owned());
+    let protocol = Some("TCP".to_owned());
     ContainerPort { name, container_port: number.into(), protocol, ..ContainerPort::default() }
 }
 
 /// An HTTP probe every `period` seconds, with a timeout of two.
 pub(crate) fn http_probe(path: &str, port: u16, period: i32, failures: Option<i32>) -> Probe {
-    let (path, port) = (Some(path.to_owned()), IntOrString::Int(port.into()));
+    let path = Some(path.to_owned());
+    let port = IntOrString::Int(port.into());
     Probe {
         http_get: Some(HTTPGetAction { path, port, ..HTTPGetAction::default() }),
         period_seconds: Some(period),
@@ -246,7 +248,8 @@ pub(crate) fn claim_volume(name: &str, claim: &str, read_only: Option<bool>) -> 
 }
 
 pub(crate) fn secret_volume(name: &str, secret: &str) -> Volume {
-    let (secret_name, default_mode) = (Some(secret.to_owned()), Some(SECRET_MODE));
+    let secret_name = Some(secret.to_owned());
+    let default_mode = Some(SECRET_MODE);
     Volume {
         secret: Some(SecretVolumeSource { secret_name, default_mode, ..Default::default() }),
         ..volume_without_source(name)

@@ -45,7 +45,9 @@ pub(crate) fn canary_pod(desired: &Desired, member: &str, from: Option<&StartFro
     }
     pod.label(string_map([(COMPONENT, "trial")]));
     let spec = &mut pod.spec;
-    (spec.hostname, spec.subdomain, spec.topology_spread_constraints) = (None, None, None);
+    spec.hostname = None;
+    spec.subdomain = None;
+    spec.topology_spread_constraints = None;
     // Rules about other Pods could keep it off the nodes of all members; those about nodes can be wrong.
     let nodes = spec.affinity.take().and_then(|affinity| affinity.node_affinity);
     spec.affinity = nodes.map(|nodes| Affinity { node_affinity: Some(nodes), ..Affinity::default() });
@@ -81,7 +83,8 @@ fn add_check(pod: &mut PodManifest, desired: &Desired) {
         let secret = desired
             .secrets()
             .map_or_else(|| names::operator_certificate(&desired.name), |own| own.operator.clone());
-        let (volume, mount) = (secret_volume("root-tls", &secret), read_only_mount("root-tls", ROOT_TLS));
+        let volume = secret_volume("root-tls", &secret);
+        let mount = read_only_mount("root-tls", ROOT_TLS);
         pod.add(vec![volume], vec![mount], vec![variable("QUORATE_CHECK_TLS", ROOT_TLS)]);
     }
     if let Some(etcd) = pod.spec.containers.first_mut() {

@@ -265,7 +265,8 @@ mod tests {
     fn clients_outside_reach_a_load_balancer_and_what_is_not_asked_for_any_more_is_a_difference() {
         let asked =
             json!({"service": {"type": "LoadBalancer", "class": "a/b", "annotations": {"zone": "a"}}});
-        let (plain, outside) = (service(&json!({})), service(&asked));
+        let plain = service(&json!({}));
+        let outside = service(&asked);
         assert_eq!(plain["spec"]["type"], "ClusterIP");
         assert_eq!(
             [&outside["spec"]["type"], &outside["spec"]["loadBalancerClass"]],

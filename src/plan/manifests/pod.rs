@@ -218,8 +218,8 @@ fn user_pod_template(desired: &Desired) -> PodTemplateSpec {
 }
 
 fn pod_spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
-    let (template, mut spec) =
-        (user_pod_template(desired), base::cluster_pod_spec(&desired.installation, &desired.spec));
+    let template = user_pod_template(desired);
+    let mut spec = base::cluster_pod_spec(&desired.installation, &desired.spec);
     if let Some(security) = spec.security_context.as_mut().filter(|security| security.fs_group.is_some()) {
         security.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     }
@@ -340,7 +340,8 @@ fn etcd_arguments(desired: &Desired, member: &PodIdentity, memory: Option<u64>) 
             || desired.spec.extra_args.keys().any(|flag| flag.ends_with("compact-hash-check-time")),
         extra: &desired.spec.extra_args,
     };
-    let (quota, extra) = (desired.quota_bytes, &desired.spec.extra_args);
+    let quota = desired.quota_bytes;
+    let extra = &desired.spec.extra_args;
     let log =
         log_limits(desired.version.minor, member.volume_bytes.map(|volume| (volume, quota)), memory, extra);
     let progress = if member.is_template { None } else { progress_interval(desired.version.minor, extra) };

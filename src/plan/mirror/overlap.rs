@@ -241,7 +241,8 @@ mod tests {
 
     #[test]
     fn of_two_that_write_one_range_the_younger_is_refused() {
-        let (old, new) = (pair(1, "x", "t", &["/a/=/a/"]), pair(2, "y", "t", &["/b/=/a/b/"]));
+        let old = pair(1, "x", "t", &["/a/=/a/"]);
+        let new = pair(2, "y", "t", &["/b/=/a/b/"]);
         assert_eq!(found(&new, std::slice::from_ref(&old)), Some(Reason::ClaimOverlaps));
         assert_eq!(found(&old, &[new]), None);
         let beside = MirrorOutline { id: "other".to_owned(), ..pair(2, "y", "t", &["/b/=/b/"]) };
@@ -250,7 +251,8 @@ mod tests {
 
     #[test]
     fn of_two_with_one_id_and_one_target_the_younger_is_refused() {
-        let (old, new) = (pair(1, "x", "t", &["/a/=/a/"]), pair(2, "y", "t", &["/b/=/b/"]));
+        let old = pair(1, "x", "t", &["/a/=/a/"]);
+        let new = pair(2, "y", "t", &["/b/=/b/"]);
         let message = conflict(&new, std::slice::from_ref(&old)).unwrap().message;
         assert!(message.contains("team/m1") && message.contains("spec.id default"), "{message}");
         assert_eq!(found(&old, &[new]), None);
@@ -267,7 +269,8 @@ mod tests {
             found(&pair(2, "y", "x", &["/a/=/a/b/"]), std::slice::from_ref(&there)),
             Some(Reason::MirrorLoop)
         );
-        let (there, back) = (pair(1, "x", "y", &["/a/=/a/"]), pair(2, "y", "x", &["/b/=/b/"]));
+        let there = pair(1, "x", "y", &["/a/=/a/"]);
+        let back = pair(2, "y", "x", &["/b/=/b/"]);
         assert_eq!(found(&back, &[there]), None);
     }
 

@@ -124,7 +124,9 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
     if desired.deleting {
         return plan;
     }
-    let (mut inputs, mut gone, mut lacks_consent) = (Vec::new(), None, false);
+    let mut inputs = Vec::new();
+    let mut gone = None;
+    let mut lacks_consent = false;
     for site in &desired.sites {
         match site_input(desired, observed, site) {
             Ok(input) => inputs.push(input),
@@ -232,7 +234,8 @@ struct Input {
 impl Input {
     /// A site without endpoints, which never answers.
     fn gone(site: &MirrorSite) -> Self {
-        let (name, credentials) = (site.name.clone(), CredentialFiles::default());
+        let name = site.name.clone();
+        let credentials = CredentialFiles::default();
         let site = Site { name, endpoints: Vec::new(), credentials, client_role: None };
         Self { site, mounts: Vec::new(), copy: None, service: Vec::new(), authority: None, secret: None }
     }
@@ -475,7 +478,9 @@ fn plan_fence(
     let mut sites: Vec<&MirrorSite> = desired.sites.iter().filter(|site| Some(*site) != gone).collect();
     // The volumes are in the order of `fence.root`. Another order would restart the agent.
     sites.sort_by_key(|site| fence.root.iter().position(|root| root.site == site.name).unwrap_or(usize::MAX));
-    let (mut root, mut mounts, mut is_complete) = (BTreeMap::new(), Vec::new(), true);
+    let mut root = BTreeMap::new();
+    let mut mounts = Vec::new();
+    let mut is_complete = true;
     for site in sites {
         match root_credentials(desired, observed, site) {
             Ok(Some((credentials, more))) => {
@@ -553,7 +558,8 @@ fn hand_over(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
     let Some((name, pod)) = observed.pods.iter().find(|(_, pod)| pod.running) else { return };
     let answer = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
     let by_another = answer.is_some_and(|agent| agent.fingerprint != config.fingerprint);
-    let (digest, reported) = (config.digest(), pod.config.clone().unwrap_or_default());
+    let digest = config.digest();
+    let reported = pod.config.clone().unwrap_or_default();
     let file = match by_another {
         true => format!("{digest}-{}", observed.now.as_second() / HAND_OVER_AGAIN_SECONDS),
         false if reported.starts_with(&digest) => return,

@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn gits_old_value_is_no_request_until_git_has_had_the_new_one() {
-        let (git, switched) = ("argocd-controller", json!({"source": "north"}));
+        let git = "argocd-controller";
+        let switched = json!({"source": "north"});
         assert!(is_reverted(&mirror("south", &[git], &switched)));
         assert!(!is_reverted(&mirror("south", &[COMMAND], &switched)), "a user has switched back");
         assert!(!is_reverted(&mirror("south", &[git], &json!({"source": "south"}))), "it cancels the switch");

@@ -134,9 +134,12 @@ pub fn invalid(
 pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timestamp) -> bool {
     let still = |status: &EtcdMirrorStatus| {
         let mut status = status.clone();
-        (status.checkpoint, status.lag, status.measured_at) = (None, None, None);
+        status.checkpoint = None;
+        status.lag = None;
+        status.measured_at = None;
         // The progress of a scan is only a number; its end is visible in the conditions.
-        (status.synced, status.revision_gap) = (None, None);
+        status.synced = None;
+        status.revision_gap = None;
         status
     };
     if still(before) != still(after) {
@@ -163,7 +166,8 @@ fn current_agent_answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a A
 pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
     if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != to_status_count(term))) {
         // They were of the other site.
-        (status.checkpoint, status.revision_gap) = (None, None);
+        status.checkpoint = None;
+        status.revision_gap = None;
     }
     status.observes = agent.observes;
     // The agent measures the gap only while both sites answer, and it matters most when one is lost.
@@ -175,7 +179,9 @@ pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, n
     status.synced = last_sync_time(agent).or_else(|| status.synced.take());
     if target_differs(agent) {
         // The target has no state of the source, and earlier numbers were of another target or of other keys.
-        (status.checkpoint, status.lag, status.synced) = (None, None, None);
+        status.checkpoint = None;
+        status.lag = None;
+        status.synced = None;
     }
     if let Some(resync) = &agent.last_resync {
         status.last_resync = Some(ResyncStatus {
@@ -236,7 +242,9 @@ fn format_age(seconds: f64) -> String {
         return "0s".to_owned();
     }
     let whole = SignedDuration::try_from_secs_f64(seconds).unwrap_or(SignedDuration::MAX).as_secs();
-    let (hours, minutes, seconds) = (whole / 3600, whole / 60 % 60, whole % 60);
+    let hours = whole / 3600;
+    let minutes = whole / 60 % 60;
+    let seconds = whole % 60;
     match (hours, minutes) {
         (0, 0) => format!("{seconds}s"),
         (0, _) => format!("{minutes}m{seconds}s"),
@@ -356,7 +364,8 @@ impl StatusInputs<'_> {
     fn failover_advice(&self) -> Option<String> {
         let failover = self.agent?.failover.as_ref()?;
         let is_written = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
-        let (lost, remaining) = (&failover.site, &self.desired.other(&failover.site).name);
+        let lost = &failover.site;
+        let remaining = &self.desired.other(&failover.site).name;
         let gap = self.failover_gap.as_ref().map(|gap| format!(" {gap}")).unwrap_or_default();
         (!is_written).then(|| format!(
             "To go on at {remaining} without {lost}, commit `active: {remaining}` and `{failover}`, or run: kubectl quorate \
@@ -658,7 +667,8 @@ fn previous_condition(before: &EtcdMirrorStatus, type_: &'static str) -> Option<
 /// Sets the summary, and its first word as the reason.
 pub(super) fn set_summary(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
     let (reason, summary) = condition::headline(worst_condition(statements));
-    (status.reason, status.summary) = (Some(reason), Some(summary));
+    status.reason = Some(reason);
+    status.summary = Some(summary);
 }
 
 /// The most serious statement, if there is a problem.

@@ -129,7 +129,9 @@ impl Comparisons {
 
     /// Drops the last result and the running round, so that a new one begins. A member that computes its hash is still waited for.
     pub fn begin_again(&mut self, reads_keys: bool) {
-        (self.last, self.round, self.rounds) = (None, None, 0);
+        self.last = None;
+        self.round = None;
+        self.rounds = 0;
         if reads_keys {
             self.asked = None;
         }
@@ -172,7 +174,8 @@ impl Comparisons {
     /// The member to ask now, and the revision. It counts as asked from now on.
     pub fn next(&mut self, voters: &Voters, now: Timestamp) -> Option<(MemberId, i64)> {
         if self.about.0 != voters.starts {
-            (self.round, self.asked_for_minor) = (None, false);
+            self.round = None;
+            self.asked_for_minor = false;
         }
         // The member that has left may have been the cause. A restart is different: reading a damaged page can end etcd each time.
         if self.about.0.keys().any(|id| !voters.starts.contains_key(id)) {
@@ -180,7 +183,8 @@ impl Comparisons {
         }
         self.asked_for_minor &= voters.changes_minor;
         if (&self.about.0, self.about.1) != (&voters.starts, voters.urgent) {
-            (self.about, self.rounds) = ((voters.starts.clone(), voters.urgent), 0);
+            self.about = (voters.starts.clone(), voters.urgent);
+            self.rounds = 0;
         }
         if self.asked.is_some() {
             return None;
@@ -190,7 +194,8 @@ impl Comparisons {
             return None;
         }
         if self.round.is_none() {
-            (self.is_requested, self.equal_at) = (false, None);
+            self.is_requested = false;
+            self.equal_at = None;
         }
         let (revision, found) = self.round.get_or_insert_with(|| (place.revision, Hashes::new()));
         let missing = voters.starts.iter().filter(|(id, _)| !found.contains_key(id));
@@ -218,8 +223,10 @@ impl Comparisons {
         self.failures = if has_result { 0 } else { self.failures.saturating_add(1) };
         let is_late = hash.is_none() && now.duration_since(asked.at).abs() >= LATE_HASH_THRESHOLD;
         self.rounds = if is_late { MAX_ROUNDS } else { self.rounds.saturating_add(1) };
-        (self.round, self.ended) = (None, Some(now));
-        (self.asked_for_minor, self.late) = (voters.changes_minor, is_late);
+        self.round = None;
+        self.ended = Some(now);
+        self.asked_for_minor = voters.changes_minor;
+        self.late = is_late;
     }
 
     /// Records that reading all members has failed. However long that took, it leaves nothing running in etcd.
@@ -320,7 +327,8 @@ mod tests {
 
     #[test]
     fn one_is_asked_after_another_and_the_leader_last() {
-        let (mut comparisons, voters) = (Comparisons::default(), voters());
+        let mut comparisons = Comparisons::default();
+        let voters = voters();
         assert_eq!(comparisons.next(&voters, at(0)), Some((MemberId(2), 9)));
         assert_eq!(comparisons.next(&voters, at(1)), None, "a member is still computing its hash");
         comparisons.answered(&voters, EQUAL, at(90));
@@ -346,7 +354,8 @@ mod tests {
     #[test]
     fn only_the_routine_round_is_postponed() {
         let first_round = |event: fn(&mut Comparisons, &mut Voters)| {
-            let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+            let mut comparisons = Comparisons::default();
+            let mut voters = voters();
             watch(&mut comparisons, &voters, 0..1, |_| EQUAL);
             comparisons.postpone(at(1000));
             event(&mut comparisons, &mut voters);
@@ -366,7 +375,8 @@ mod tests {
         let rounds = |asked: &[(i64, u64)]| -> Vec<i64> {
             asked.iter().filter(|(_, id)| *id == 3).map(|(second, _)| *second).collect()
         };
-        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        let mut comparisons = Comparisons::default();
+        let mut voters = voters();
         let asked = watch(&mut comparisons, &voters, 0..7200, refused);
         assert_eq!(rounds(&asked), [0, 10, 30, 70, 150, 310, 630, 1270, 2550, 5110]);
         // An alarm that persists although all data are equal causes no additional comparisons.
@@ -381,7 +391,8 @@ mod tests {
     #[test]
     fn one_round_comes_before_another_minor_version_whatever_its_result() {
         for (answer, requests) in [(EQUAL, 3), (None, 1)] {
-            let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+            let mut comparisons = Comparisons::default();
+            let mut voters = voters();
             watch(&mut comparisons, &voters, 0..1, |_| EQUAL);
             voters.changes_minor = true;
             assert_eq!(watch(&mut comparisons, &voters, 1..2, |_| answer).len(), requests);
@@ -391,7 +402,8 @@ mod tests {
 
     #[test]
     fn a_slow_reading_that_fails_is_repeated_soon() {
-        let (mut comparisons, voters) = (Comparisons::default(), voters());
+        let mut comparisons = Comparisons::default();
+        let voters = voters();
         assert!(comparisons.next(&voters, at(0)).is_some());
         comparisons.failed_together(&voters, at(600));
         assert_eq!(watch(&mut comparisons, &voters, 600..700, |_| EQUAL), [(610, 2), (610, 3), (610, 1)]);
@@ -401,7 +413,8 @@ mod tests {
     fn failures_add_up_over_restarts_but_not_over_repairs_or_deleted_pods() {
         type End = fn(&mut Comparisons, &Voters, Timestamp);
         let keeps_failing = |is_replaced: bool, end: End| {
-            let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+            let mut comparisons = Comparisons::default();
+            let mut voters = voters();
             for second in [100, 200, 300] {
                 let (MemberId(id), _) = voters.starts.pop_last().unwrap();
                 voters.starts.insert(MemberId(id + u64::from(is_replaced)), Some(at(second - 50)));
@@ -417,7 +430,8 @@ mod tests {
 
     #[test]
     fn one_that_is_late_may_still_read() {
-        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        let mut comparisons = Comparisons::default();
+        let mut voters = voters();
         assert!(comparisons.next(&voters, at(0)).is_some());
         assert!(!comparisons.is_in_vain(&voters, false));
         comparisons.answered(&voters, None, at(600));
@@ -431,7 +445,8 @@ mod tests {
 
     #[test]
     fn after_a_restart_they_are_compared_once_and_not_at_once() {
-        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        let mut comparisons = Comparisons::default();
+        let mut voters = voters();
         watch(&mut comparisons, &voters, 0..1, |_| EQUAL);
         for begun in [1000, 1012] {
             voters.starts.insert(MemberId(2), Some(at(begun)));
@@ -454,7 +469,8 @@ mod tests {
 
     #[test]
     fn hashes_over_different_histories_are_no_comparison() {
-        let (mut comparisons, voters) = (Comparisons::default(), voters());
+        let mut comparisons = Comparisons::default();
+        let voters = voters();
         let compacted = |id: u64| Some(KeyHash { hash: 7, compact_revision: i64::from(id == 1) });
         watch(&mut comparisons, &voters, 0..1, compacted);
         assert_eq!(comparisons.known(&voters), None);
@@ -464,7 +480,8 @@ mod tests {
 
     #[test]
     fn keys_are_not_read_on_for_other_voters() {
-        let (mut comparisons, mut voters) = (Comparisons::default(), voters());
+        let mut comparisons = Comparisons::default();
+        let mut voters = voters();
         assert_eq!(comparisons.next(&voters, at(0)), Some((MemberId(2), 9)));
         assert!(!comparisons.is_in_vain(&voters, true));
         voters.starts.insert(MemberId(4), Some(at(1)));

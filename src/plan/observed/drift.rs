@@ -114,7 +114,8 @@ mod tests {
     /// A Pod that this operator creates.
     fn pod(desired: &Desired) -> MemberPod {
         let guard_image = Some(desired.installation.image.clone());
-        let (template, settings) = (Some(template_hash(desired)), Some(hash(desired)));
+        let template = Some(template_hash(desired));
+        let settings = Some(hash(desired));
         let resources = Some(desired.spec.resources.clone());
         MemberPod { template, settings, resources, guard_image, ..MemberPod::default() }
     }
@@ -171,7 +172,8 @@ mod tests {
 
     #[test]
     fn an_upgrade_of_quorate_restarts_no_member() {
-        let (old, new) = (desired(&json!({}), "quorate:1"), desired(&json!({}), "quorate:2"));
+        let old = desired(&json!({}), "quorate:1");
+        let new = desired(&json!({}), "quorate:2");
         assert_eq!(Drift::of(&new, &pod(&old)), Some(Drift::AtNextRestart));
         // The Pods of v0.1.0 have no mark.
         let unmarked = MemberPod { settings: None, ..pod(&old) };

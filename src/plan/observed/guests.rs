@@ -134,8 +134,10 @@ impl PodName {
     pub fn of_url(url: &str, own_namespace: &str) -> Option<Self> {
         let host = Address::of_url(url)?.name;
         let mut labels = host.splitn(4, '.');
-        let (pod, service) = (labels.next()?, labels.next()?);
-        let (namespace, domain) = (labels.next().unwrap_or(own_namespace), labels.next().unwrap_or_default());
+        let pod = labels.next()?;
+        let service = labels.next()?;
+        let namespace = labels.next().unwrap_or(own_namespace);
+        let domain = labels.next().unwrap_or_default();
         matches!(domain.split('.').next(), Some("" | "svc")).then(|| Self {
             pod: pod.to_owned(),
             service: service.to_owned(),

@@ -146,7 +146,8 @@ impl Volume {
 
 /// Reads a claim. The size or class that its replacement has chosen holds only until that field of the spec is edited.
 pub fn volume_after_edits(claim: &PersistentVolumeClaim, desired: &Desired) -> Volume {
-    let (mut volume, storage) = (Volume::of(claim), &desired.spec.storage);
+    let mut volume = Volume::of(claim);
+    let storage = &desired.spec.storage;
     let Some((size, asked)) =
         claim.annotations().get(names::INSTEAD_OF).and_then(|text| text.split_once(' '))
     else {

@@ -32,7 +32,8 @@ pub fn translated(by: &str, log: &str, pods: &BTreeMap<String, MemberPod>) -> Op
     log.lines().rev().filter(|line| line.contains(MISMATCH)).find_map(|line| {
         let line: Value = serde_json::from_str(line).ok()?;
         let (seen, names) = line.get("error")?.as_str()?.split_once(MISMATCH)?;
-        let (seen, name) = (first_quoted_text(seen)?, first_quoted_text(names)?);
+        let seen = first_quoted_text(seen)?;
+        let name = first_quoted_text(names)?;
         let peer = name.split('.').next()?;
         let is = pods.get(peer)?.ip.clone()?;
         let is_known = pods.values().any(|pod| pod.ip.as_deref() == Some(seen));

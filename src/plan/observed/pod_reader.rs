@@ -315,8 +315,8 @@ fn is_behind_its_spec(pod: &Pod, etcd: Option<&ContainerStatus>) -> Option<bool>
     if let Some(observed) = pod.status.as_ref()?.observed_generation {
         return Some(observed < pod.metadata.generation?);
     }
-    let (has, wanted) =
-        (etcd?.resources.as_ref()?.requests.as_ref()?, etcd_of(pod)?.resources.as_ref()?.requests.as_ref()?);
+    let has = etcd?.resources.as_ref()?.requests.as_ref()?;
+    let wanted = etcd_of(pod)?.resources.as_ref()?.requests.as_ref()?;
     Some(["cpu", "memory"].iter().any(|name| has.get(*name) != wanted.get(*name)))
 }
 

@@ -90,7 +90,8 @@ pub fn pod_name(task: &Task) -> String {
 }
 
 pub fn next(restore: &EtcdRestore, observed: &Observed, installation: &Installation, now: Timestamp) -> Next {
-    let (task, status) = (restore.task(), restore.status.clone().unwrap_or_default());
+    let task = restore.task();
+    let status = restore.status.clone().unwrap_or_default();
     let is_over = status.phase.is_some_and(Phase::is_over);
     let own = observed.check.as_ref().filter(|check| is_controlled_by(&task.uid, &check.found));
     if let Some(check) = own.filter(|check| !check.pod.deleting && (is_over || status.backup.is_some())) {
@@ -143,7 +144,8 @@ struct Source {
 
 impl Source {
     fn checked(restore: &EtcdRestore) -> Option<Self> {
-        let (status, gives_up) = (restore.status.as_ref()?, Some(restore.spec.gives_up.clone()));
+        let status = restore.status.as_ref()?;
+        let gives_up = Some(restore.spec.gives_up.clone());
         if let Some(member) = &restore.spec.from.survivor {
             return status.phase.map(|_| Self {
                 from: StartFrom { survivor: Some(member.clone()), gives_up, ..StartFrom::default() },
@@ -154,7 +156,8 @@ impl Source {
             });
         }
         let backup = status.backup.as_ref()?;
-        let (file, revision) = (backup.file.clone(), backup.revision);
+        let file = backup.file.clone();
+        let revision = backup.revision;
         Some(Self {
             from: StartFrom { file, revision, gives_up, ..in_store(backup.store.clone(), &restore.spec) },
             name: "the backup".to_owned(),
@@ -190,7 +193,8 @@ fn is_unreachable(status: &EtcdClusterStatus) -> bool {
 
 /// The cluster, if it has the data that are discarded and no other restore.
 fn target_cluster<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
-    let (name, given) = (&restore.spec.cluster_ref.name, &restore.spec.gives_up);
+    let name = &restore.spec.cluster_ref.name;
+    let given = &restore.spec.gives_up;
     let cluster = observed.cluster.as_ref().filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
     let cluster = cluster.ok_or_else(|| {
         format!("There is no EtcdCluster {name} in this namespace. Correct spec.clusterRef")
@@ -340,8 +344,11 @@ fn check_backup(
     installation: &Installation,
     now: Timestamp,
 ) -> Result<Next, String> {
-    let (task, asked, cluster) = (restore.task(), &restore.spec.from, target_cluster(restore, observed)?);
-    let (name, pod) = (&task.cluster, pod_name(&task));
+    let task = restore.task();
+    let asked = &restore.spec.from;
+    let cluster = target_cluster(restore, observed)?;
+    let name = &task.cluster;
+    let pod = pod_name(&task);
     if cluster.spec.handover.is_some() {
         return Err(format!("{name} has a handover. Finish it, and remove spec.handover"));
     }
@@ -443,8 +450,9 @@ fn carry_out(
     source: &Source,
     now: Timestamp,
 ) -> Result<Next, String> {
-    let (name, given, uid) =
-        (&restore.spec.cluster_ref.name, &restore.spec.gives_up, restore.uid().unwrap_or_default());
+    let name = &restore.spec.cluster_ref.name;
+    let given = &restore.spec.gives_up;
+    let uid = restore.uid().unwrap_or_default();
     let stage = observed.order.as_ref().filter(|order| order.uid == uid).map(|order| &order.stage);
     let order = |stage| {
         Next::Order(RestoreOrder {
@@ -477,7 +485,8 @@ fn carry_out(
         });
     }
     let cluster = target_cluster(restore, observed)?;
-    let (runs, members) = (!observed.members.is_empty(), observed.members.join(", "));
+    let runs = !observed.members.is_empty();
+    let members = observed.members.join(", ");
     let is_late = source.since.is_some_and(|at| now.duration_since(at) > STOP_TIMEOUT);
     match (stage, runs) {
         (Some(RestoreStage::Failed(why)), _) => Err(format!(

@@ -26,8 +26,8 @@ pub fn with_condition(
     message: &str,
     now: Timestamp,
 ) -> RestoreStatus {
-    let (before, generation) =
-        (restore.status.clone().unwrap_or_default(), restore.metadata.generation.unwrap_or_default());
+    let before = restore.status.clone().unwrap_or_default();
+    let generation = restore.metadata.generation.unwrap_or_default();
     let statement = |type_, status| Statement { type_, status, reason, message: message.to_owned() };
     let mut statements = vec![statement(type_, true)];
     statements.extend((type_ != READY).then(|| statement(READY, false)));

@@ -7,9 +7,11 @@ use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
 pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
     let still = |status: &EtcdClusterStatus| {
         let mut status = status.clone();
-        (status.revision, status.db) = (None, None);
+        status.revision = None;
+        status.db = None;
         for member in &mut status.members {
-            (member.db_size, member.raft_index) = (None, None);
+            member.db_size = None;
+            member.raft_index = None;
         }
         status
     };

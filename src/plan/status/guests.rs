@@ -47,7 +47,8 @@ pub(crate) fn add_guest_answers(summary: &Summary, status: &mut HandoverStatus) 
             Some(answer) if answer.leader == Some(answer.member_id) => "leader",
             Some(_) => "follower",
         };
-        (row.role, row.healthy) = (role.to_owned(), guest.is_some_and(|guest| guest.healthy));
+        row.role = role.to_owned();
+        row.healthy = guest.is_some_and(|guest| guest.healthy);
         row.name = guest.map_or_else(|| row.name.clone(), |guest| guest.name.clone());
         row.version = answer.map(|answer| answer.version.clone()).or(row.version.take());
     }

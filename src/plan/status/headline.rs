@@ -112,7 +112,8 @@ fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason)
         && has_formed
         && (grows || (mechanism == Reason::Recovering && voters_not_serving(summary).is_empty()));
     let message = if grows {
-        let (voters, wanted) = (summary.voters, desired.replicas);
+        let voters = summary.voters;
+        let wanted = desired.replicas;
         with_obstacle(
             summary,
             &format!("The cluster serves with {voters} of {wanted} voters, and the others join"),

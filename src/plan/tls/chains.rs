@@ -89,8 +89,8 @@ pub fn read_chains(
     ];
     let read = |(use_, holder, verifier): (Use, Option<(&str, &Secret)>, Use)| {
         let ((name, secret), (ca_name, ca_secret)) = (holder?, find(verifier)?);
-        let (sent, trusted) =
-            (use_.chain(secret, "tls.crt").ok()?, verifier.chain(ca_secret, "ca.crt").ok()?);
+        let sent = use_.chain(secret, "tls.crt").ok()?;
+        let trusted = verifier.chain(ca_secret, "ca.crt").ok()?;
         let sent = parse_all(&sent);
         let (leaf, intermediates) = sent.split_first()?;
         let (anchors, has_unknown_issuer) = find_anchors(leaf, intermediates, &parse_all(&trusted));
@@ -136,7 +136,9 @@ fn find_anchors(
     intermediates: &[X509Certificate],
     trusted: &[X509Certificate],
 ) -> (Vec<Anchor>, bool) {
-    let (mut anchors, mut current, mut intermediate_expires) = (Vec::new(), leaf, Timestamp::MAX);
+    let mut anchors = Vec::new();
+    let mut current = leaf;
+    let mut intermediate_expires = Timestamp::MAX;
     let mut unused: Vec<&X509Certificate> = intermediates.iter().collect();
     loop {
         // Go also accepts a certificate that is itself among the trusted ones.

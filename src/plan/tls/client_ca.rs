@@ -54,7 +54,8 @@ impl ClientCa {
 
     /// When the certificate in these fields ends, if this CA has signed it and its key is there.
     fn signed_until(&self, fields: &Fields) -> Option<Timestamp> {
-        let (certificate, key) = (fields.get("tls.crt")?.clone(), fields.get("tls.key")?.clone());
+        let certificate = fields.get("tls.crt")?.clone();
+        let key = fields.get("tls.key")?.clone();
         signed_until(&KeyPairPem { certificate, key }, "tls.crt", &self.pair).ok()
     }
 

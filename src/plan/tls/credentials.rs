@@ -329,7 +329,8 @@ pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<
 /// The CA in a user's Secret, and when it expires. The CAs above it are left out, because members must not trust them.
 pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), String> {
     let read = || {
-        let (chain, key) = (text_field(secret, "tls.crt")?, text_field(secret, "tls.key")?);
+        let chain = text_field(secret, "tls.crt")?;
+        let key = text_field(secret, "tls.key")?;
         if let Some(why) = why_unreadable(&chain, &key) {
             return Err(why);
         }
@@ -416,7 +417,8 @@ fn read_authority(secret: &Secret) -> Result<CertificateAuthority, String> {
 /// Reads the authority for `client` or `peer`, and the time at which it expires.
 fn read_signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Signer, Timestamp), String> {
     let pair = |which: &str| -> Result<(KeyPairPem, Timestamp), String> {
-        let (certificate, key) = (format!("{use_}-ca{which}.crt"), format!("{use_}-ca{which}.key"));
+        let certificate = format!("{use_}-ca{which}.crt");
+        let key = format!("{use_}-ca{which}.key");
         let pair =
             KeyPairPem { certificate: text_field(secret, &certificate)?, key: text_field(secret, &key)? };
         let end = check_pair(&pair, &certificate)?;

@@ -62,7 +62,8 @@ pub struct Files {
 impl Files {
     /// The CAs in the user's Secrets `server` and `peer`.
     pub fn with_cas(server: &Secret, peer: &Secret) -> Option<Self> {
-        let (client_cas, peer_cas) = (read_bundle(Use::Server, server)?, read_bundle(Use::Peer, peer)?);
+        let client_cas = read_bundle(Use::Server, server)?;
+        let peer_cas = read_bundle(Use::Peer, peer)?;
         Some(Self { client_cas, peer_cas, token_key: None })
     }
 

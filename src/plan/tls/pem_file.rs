@@ -60,7 +60,8 @@ pub(super) enum Defect {
 
 impl<'a> PemFile<'a> {
     pub(super) fn parse(text: &'a str) -> Self {
-        let (mut markers, mut line_start) = (Vec::new(), 0);
+        let mut markers = Vec::new();
+        let mut line_start = 0;
         for (line, line_number) in text.split_inclusive('\n').zip(1..) {
             markers.extend(find_markers(line, line_start, line_number));
             line_start += line.len();
@@ -169,7 +170,8 @@ impl Marker<'_> {
     }
 
     fn defect(&self) -> Option<Defect> {
-        let (before, after) = (self.text_before, self.text_after);
+        let before = self.text_before;
+        let after = self.text_after;
         if before.is_empty() {
             return if after.is_empty() {
                 None
@@ -276,7 +278,8 @@ mod tests {
         let key = |header: &str| {
             format!("-----BEGIN EC PRIVATE KEY-----\n{header}AAAA\n-----END EC PRIVATE KEY-----\n")
         };
-        let (plain, both) = (key(""), key("Proc-Type: 4,ENCRYPTED\n\n") + &key(""));
+        let plain = key("");
+        let both = key("Proc-Type: 4,ENCRYPTED\n\n") + &key("");
         for reader in [Reader::Operator, Reader::Etcd] {
             assert!(PemFile::parse(&plain).private_key(reader).is_some());
             assert!(PemFile::parse(&both).private_key(reader).is_none());

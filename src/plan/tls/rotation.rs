@@ -79,7 +79,8 @@ pub fn due(desired: &Desired, credentials: &Credentials, members: &[String]) -> 
     let every_member = |seen: fn(&Presented) -> bool| {
         members.iter().all(|member| credentials.presented.get(member).is_some_and(seen))
     };
-    let (now, before) = (credentials.looked_at, desired.lives.renew_before);
+    let now = credentials.looked_at;
+    let before = desired.lives.renew_before;
     match authority.stage {
         RotationStage::Settled => {
             let request = desired.rotation_request.clone().filter(|request| !request.is_empty());

@@ -115,7 +115,8 @@ pub fn describe_gateway_bypass(desired: &Desired, server: Option<&Secret>) -> Op
 /// needs a skipped CA, [`problems`] finds nothing until the next step of a change of the CA.
 pub fn file_warning(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -> Option<String> {
     supplied.iter().zip(secrets).find_map(|(one, secret)| {
-        let (name, secret) = (one.secret, secret.as_ref()?);
+        let name = one.secret;
+        let secret = secret.as_ref()?;
         if let Some(what) = wrong_encoding(secret, &["ca.crt"]) {
             return Some(format!("A CA in the Secret {name} is ignored, because {what}."));
         }
@@ -260,7 +261,8 @@ impl Use {
 /// Checks a Secret on its own. Returns when its certificate expires.
 fn check_secret(supplied: &UserCertificates, secret: &Secret) -> Result<Timestamp, String> {
     let use_ = supplied.use_;
-    let (leafs, key) = (use_.chain(secret, "tls.crt")?, text_field(secret, "tls.key")?);
+    let leafs = use_.chain(secret, "tls.crt")?;
+    let key = text_field(secret, "tls.key")?;
     let leaf = leafs.first().ok_or("tls.crt is not a certificate in PEM")?;
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| "tls.crt is not a certificate".to_owned())?;

@@ -36,8 +36,11 @@ pub fn changes_to_update(
     wanted: &Wanted,
     fences: &Fences,
 ) -> Result<Vec<AuthChange>, Taken> {
-    let (own, marker, mut changes) = (|| name.to_owned(), format!("{MARKER}{name}"), Vec::new());
-    let (has_user, has_role) = (store.users.contains(name), store.roles.contains(name));
+    let own = || name.to_owned();
+    let marker = format!("{MARKER}{name}");
+    let mut changes = Vec::new();
+    let has_user = store.users.contains(name);
+    let has_role = store.roles.contains(name);
     if !store.roles.contains(&marker) {
         if has_user || has_role {
             return Err(Taken);
@@ -91,7 +94,8 @@ pub fn read_only(grant: &Grant) -> Grant {
 /// New permissions are granted before old ones are revoked, so that keys in both stay usable.
 fn permission_changes(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fences) -> Vec<AuthChange> {
     let mut stays: Vec<Grant> = found.to_vec();
-    let (mut grants, mut revocations) = (Vec::new(), Vec::new());
+    let mut grants = Vec::new();
+    let mut revocations = Vec::new();
     let revoke = |range: &Range| AuthChange::Revoke(role.to_owned(), range.clone());
     for grant in wanted {
         // One that exists stays if the fence revokes and restores it, or if its keys may not be mirrored at all.

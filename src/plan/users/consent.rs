@@ -135,11 +135,13 @@ fn judge_user(consents: &[NamespaceAccess], user: &EtcdUser) -> Verdict {
     if user.metadata.deletion_timestamp.is_some() {
         return Verdict::default();
     }
-    let (namespace, cluster) = (user.namespace().unwrap_or_default(), user.cluster());
+    let namespace = user.namespace().unwrap_or_default();
+    let cluster = user.cluster();
     let Some(consent) = consents.iter().find(|consent| consent.name == namespace) else {
         return Verdict { grants: Vec::new(), refusal: Some(Refusal::Namespace { namespace, cluster }) };
     };
-    let (mut verdict, mut allowed) = (Verdict::default(), Vec::new());
+    let mut verdict = Verdict::default();
+    let mut allowed = Vec::new();
     for (index, permission) in user.spec.permissions.iter().enumerate() {
         let is_allowed = |asked: &Permission| {
             allowed_prefixes(consent, asked).any(|prefix| asked.start().starts_with(prefix))

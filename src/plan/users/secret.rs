@@ -116,7 +116,8 @@ pub fn manifest(
     fields: &Fields,
     is_revoked: bool,
 ) -> Option<Value> {
-    let (name, uid) = (user.name_any(), user.uid().unwrap_or_default());
+    let name = user.name_any();
+    let uid = user.uid().unwrap_or_default();
     let mut metadata = json!({
         "name": user.secret_name(),
         "labels": labels("etcd", (names::USER, &name), (names::USER_UID, &uid)),

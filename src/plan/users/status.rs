@@ -173,8 +173,8 @@ pub fn status(
     }
     match secret {
         InSecret::Written(ends) => {
-            (status.secret, status.certificate_expires) =
-                (Some(user.secret_name()), ends.map(|ends| ends.to_string()));
+            status.secret = Some(user.secret_name());
+            status.certificate_expires = ends.map(|ends| ends.to_string());
         }
         InSecret::Taken => (status.secret, status.certificate_expires) = (None, None),
         InSecret::OfFormerCa | InSecret::Untouched | InSecret::Failed(_) => {}

@@ -44,7 +44,8 @@ impl KnownDefects {
 
     /// What to do in the cluster's present state, and the command if one suffices.
     pub fn remedy(&self, cluster: &EtcdCluster) -> (String, Option<String>) {
-        let (spec, newest) = (&cluster.spec, self.fixed_in);
+        let spec = &cluster.spec;
+        let newest = self.fixed_in;
         let first =
             if spec.state == ClusterState::Hibernated { "After the cluster has woken, set" } else { "Set" };
         if spec.image.as_ref().is_some_and(|image| image.digest.is_some()) {

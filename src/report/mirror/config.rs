@@ -340,7 +340,9 @@ impl AgentConfig {
         let mut asked = self.clone();
         asked.fingerprint.clear();
         // These fields record what is known, not what is requested.
-        (asked.agreed_term, asked.last_active, asked.done) = (None, None, Requests::default());
+        asked.agreed_term = None;
+        asked.last_active = None;
+        asked.done = Requests::default();
         for site in &mut asked.sites {
             site.endpoints.clear();
         }
@@ -412,7 +414,10 @@ fn byte_mistake(pattern: &str) -> Option<String> {
 
 /// Splits a pattern into escapes such as `\w`, classes such as `[a-z]`, and single characters.
 fn split_into_tokens(pattern: &str) -> Vec<&str> {
-    let (mut tokens, mut start, mut is_escaped, mut in_class) = (Vec::new(), 0, false, false);
+    let mut tokens = Vec::new();
+    let mut start = 0;
+    let mut is_escaped = false;
+    let mut in_class = false;
     for (at, character) in pattern.char_indices() {
         match character {
             _ if is_escaped => is_escaped = false,

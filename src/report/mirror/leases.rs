@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn keys_are_spread_over_leases_that_only_this_mirror_has() {
-        let (holding, other) = (HoldingLeases::of_mirror("default"), HoldingLeases::of_mirror("other"));
+        let holding = HoldingLeases::of_mirror("default");
+        let other = HoldingLeases::of_mirror("other");
         let used: std::collections::BTreeSet<i64> =
             (0..10_000).map(|number| holding.of(format!("/k{number}").as_bytes())).collect();
         assert_eq!(used.len(), 256);

@@ -400,7 +400,8 @@ impl Switch {
     /// Ends the switch.
     pub fn end(&mut self, now: Timestamp, result: SwitchResult) {
         self.end_step(now);
-        (self.finished_at, self.result) = (Some(now), Some(result));
+        self.finished_at = Some(now);
+        self.result = Some(result);
     }
 }
 

@@ -38,7 +38,8 @@ pub(super) struct Related {
 
 /// Details of one cluster. Lines without data are left out.
 pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &Style) -> String {
-    let (summary, backups) = (summarize(cluster), related.backups.as_ref());
+    let summary = summarize(cluster);
+    let backups = related.backups.as_ref();
     let mut text = render_header(cluster, &summary, style);
     text.push('\n');
     let unknown = EtcdClusterStatus::default();
@@ -184,10 +185,8 @@ fn render_header(cluster: &EtcdCluster, summary: &Summary, style: &Style) -> Str
     }
     parts.extend(format_age(cluster, style));
     let state = format!("{} {}", style.symbol("●", "*"), summary.state.word());
-    let (before, after) = (
-        parts.join("  "),
-        format!("{} - {}", style.paint(&state, ink_for_state(summary.state)), summary.phrase),
-    );
+    let before = parts.join("  ");
+    let after = format!("{} - {}", style.paint(&state, ink_for_state(summary.state)), summary.phrase);
     if style.width.is_some_and(|width| display_width(&before) + 2 + display_width(&after) > width) {
         format!("{before}\n{}", style.wrap(&after, 0))
     } else {
@@ -375,7 +374,8 @@ fn members_table(status: &EtcdClusterStatus, style: &Style) -> String {
 
 fn handover_line(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String> {
     let goal = cluster.spec.handover.as_ref()?.goal;
-    let (has_guests, is_recorded) = (status.handover.is_some(), status.cluster_id.is_some());
+    let has_guests = status.handover.is_some();
+    let is_recorded = status.cluster_id.is_some();
     let undo = match goal {
         _ if !is_recorded => "nothing has changed yet",
         Goal::Try | Goal::Take if has_guests => "can be called off with the goal Give",
@@ -495,7 +495,8 @@ fn is_mechanism(condition: &Condition) -> bool {
 
 /// The operator's summary, if it names an operation of which the worst condition describes only a step.
 fn operation_headline(status: &EtcdClusterStatus) -> Option<(Reason, &str)> {
-    let (reason, worst) = (Reason::parse(status.reason.as_deref()?)?, *abnormal_conditions(status).first()?);
+    let reason = Reason::parse(status.reason.as_deref()?)?;
+    let worst = *abnormal_conditions(status).first()?;
     let operations = [
         Reason::Replacing,
         Reason::RestoreRunning,
@@ -561,7 +562,8 @@ fn render_advice(
             format!(" ({})", style.since(condition.last_transition_time.0))
         }
     };
-    let (mut text, headline) = (String::new(), operation_headline(status));
+    let mut text = String::new();
+    let headline = operation_headline(status);
     let is_explained = headline.is_some() || summary.state == State::Updating;
     let others = others.iter().filter(|condition| !(is_explained && is_mechanism(condition)));
     for (place, condition) in others.enumerate() {

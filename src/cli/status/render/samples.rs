@@ -222,8 +222,10 @@ pub(super) fn asleep() -> EtcdCluster {
     status.conditions =
         conditions.map(|condition| serde_json::from_value(condition).expect("a condition")).into();
     for member in &mut status.members {
-        (member.health, member.role) = ("Hibernated".to_owned(), "unknown".to_owned());
-        (member.node, member.db_size) = (None, None);
+        member.health = "Hibernated".to_owned();
+        member.role = "unknown".to_owned();
+        member.node = None;
+        member.db_size = None;
     }
     status.ready_replicas = 0;
     cluster

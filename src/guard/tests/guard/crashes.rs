@@ -53,7 +53,8 @@ enum Happening {
 impl Node {
     fn new(config: Config) -> Self {
         let folder = quick_folder();
-        let (volume, state) = (folder.path().join("volume"), folder.path().join("state"));
+        let volume = folder.path().join("volume");
+        let state = folder.path().join("state");
         fs::create_dir(&volume).unwrap();
         fs::create_dir(&state).unwrap();
         Self { config: Config { volume, state, ..config }, _folder: folder }

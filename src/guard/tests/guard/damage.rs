@@ -62,7 +62,8 @@ fn sectors_that_were_never_written_are_a_torn_write() {
     let folder = quick_folder();
     let start = Writer::new().entries(1, 1..=5).state(hard(1, 5));
     let log = start.clone().large_entry(1, 6, &[7; 5000]).state(hard(1, 6));
-    let (begin, bytes) = (start.last().len(), log.last());
+    let begin = start.last().len();
+    let bytes = log.last();
     for sector in (begin + 8).div_ceil(512)..(begin + 5000) / 512 {
         let mut torn = bytes.to_vec();
         torn[sector * 512..(sector + 1) * 512].fill(0);
@@ -78,7 +79,8 @@ fn a_flipped_bit_anywhere_before_the_end_is_damage() {
         // etcd also ignores padding and (in a frame without any) the last byte of a length; and the record's type, byte
         // 9, is not part of its checksum, so a hard state can look like an entry.
         let frame = offsets.len() / 2;
-        let (begin, end) = (offsets[frame], offsets[frame + 1]);
+        let begin = offsets[frame];
+        let end = offsets[frame + 1];
         let meaningful = begin..end - padding(&bytes, begin);
         let mut unnoticed = Vec::new();
         for (at, bit) in meaningful.flat_map(|at| (0..8).map(move |bit| (at, bit))) {

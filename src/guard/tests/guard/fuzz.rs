@@ -82,7 +82,8 @@ fn no_damage_makes_the_reader_panic_run_on_or_take_memory() {
         mutate(&mut bytes, &mut random);
         bytes.resize(bytes.len() + random.below(2) * 600, 0);
         let size = bytes.len() as u64;
-        let (mut log, mut buffer) = (Log::default(), Vec::new());
+        let mut log = Log::default();
+        let mut buffer = Vec::new();
         let extent = Extent { offset: 0, size, last: round % 2 == 0 };
         let mut source = Chunks { rest: &bytes, random: Random(round + 1) };
         let (reached, end) = read_records(&mut source, extent, &mut log, &mut buffer);
@@ -90,7 +91,8 @@ fn no_damage_makes_the_reader_panic_run_on_or_take_memory() {
         assert!(buffer.len() as u64 <= size, "round {round}: {} bytes for {size}", buffer.len());
         let is_accepted = end.is_ok();
         // The reader has read exactly the records before the offset.
-        let (mut again, good) = (Log::default(), &bytes[..usize::try_from(reached).unwrap()]);
+        let mut again = Log::default();
+        let good = &bytes[..usize::try_from(reached).unwrap()];
         let extent = Extent { offset: 0, size: reached, last: false };
         let (reread, end) = read_records(&mut { good }, extent, &mut again, &mut buffer);
         assert!(end.is_ok() && reread == reached, "round {round}: {end:?}");

@@ -52,7 +52,8 @@ fn a_member_boots_and_restarts_as_the_same_and_its_end_is_reported() {
 #[test]
 fn a_join_that_finds_no_peer_is_tried_again_until_one_answers() {
     let mut cluster = Cluster::new("3.6", 1);
-    let (first, joiner) = (cluster.members[0].clone(), cluster.spare(1));
+    let first = cluster.members[0].clone();
+    let joiner = cluster.spare(1);
     let guard = first.serve();
     let url = format!("http://{}", joiner.peer);
     cluster.ctl_until_accepted(0, &["member", "add", &joiner.name, "--learner", "--peer-urls", &url]);

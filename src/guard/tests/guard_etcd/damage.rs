@@ -32,7 +32,8 @@ fn real_etcd_agrees() {
         let bytes = fs::read(segment(&member)).unwrap();
         let offsets = frames(&bytes);
         let large = offsets.windows(2).rposition(|pair| pair[1] - pair[0] > 5000).unwrap();
-        let (begin, end) = (offsets[large], offsets[large + 1]);
+        let begin = offsets[large];
+        let end = offsets[large + 1];
         let middle = offsets[large - 5];
 
         let with = |change: Change<'_>| {

@@ -46,7 +46,8 @@ fn start(mut cluster: Cluster) -> (Cluster, Vec<Guard>) {
 fn only_a_current_order_stops_etcd_and_only_if_it_does_not_serve() {
     on_every_minor(|minor| {
         let (cluster, mut guards) = start(Cluster::new(minor, 2));
-        let (member, other) = (&cluster.members[0], guards.pop().unwrap());
+        let member = &cluster.members[0];
+        let other = guards.pop().unwrap();
         order(member, 1, 60);
         thread::sleep(OBEYED);
         assert_eq!(http::count(member.client, 'x'), Ok(0), "it serves");
@@ -93,7 +94,8 @@ fn a_connection_without_a_handshake_does_not_keep_the_clients_at_a_grpc_server()
     let gateway = format!("http://{}", quorate_real_etcd::programs::own_addresses()[0]);
     cluster.members[1] = cluster.members[1].clone().flag("listen-client-http-urls", gateway);
     let (cluster, mut guards) = start(cluster);
-    let (member, guard) = (&cluster.members[1], guards.pop().unwrap());
+    let member = &cluster.members[1];
+    let guard = guards.pop().unwrap();
     let _silent = std::net::TcpStream::connect(member.client).unwrap();
     drop(guards);
     order(member, 1, 60);

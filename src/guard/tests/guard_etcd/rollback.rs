@@ -19,7 +19,9 @@ fn roll_back(minor: &'static str) -> (Cluster, String) {
     let [rolled_back, lagging, _] = &cluster.members[..] else { unreachable!() };
     let mut guards = cluster.start().into_iter();
     let mut guard = || guards.next().unwrap();
-    let (first, second, third) = (guard(), guard(), guard());
+    let first = guard();
+    let second = guard();
+    let third = guard();
     rolled_back.put_many('b', 10);
     drop(first.stop());
     let old = TempDir::new().unwrap();

@@ -170,7 +170,8 @@ impl Machine {
             Err(stop) => return self.stop(*stop),
         };
         let modified = |stored: &Option<OwnKey>| stored.as_ref().map_or(0, |stored| stored.modified);
-        let (owner, checkpoint) = (self.settings.id.key("owner"), self.settings.id.key("checkpoint"));
+        let owner = self.settings.id.key("owner");
+        let checkpoint = self.settings.id.key("checkpoint");
         let put = |key: &[u8], value: Vec<u8>| Node::Put { key: key.to_vec(), value, lease: Lease::None };
         let mut then = vec![put(&owner, self.owner.clone())];
         let mut when = vec![
@@ -270,7 +271,8 @@ impl Machine {
             .and_then(|sample| why_source_is_not_the_same(lower_limits(&checkpoint), sample));
         self.policy = self.settings.policy.unwrap_or(checkpoint.policy);
         let changed = checkpoint.config != self.settings.config;
-        let (old, position) = (checkpoint.config.clone(), checkpoint.position.clone());
+        let old = checkpoint.config.clone();
+        let position = checkpoint.position.clone();
         let counter = checkpoint.counter;
         let is_as_seen = self.stored.as_ref().is_some_and(|(_, value)| *value == stored.value);
         let goes_on = self.link == Link::Watching && is_as_seen;

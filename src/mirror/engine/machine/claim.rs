@@ -79,7 +79,8 @@ impl Machine {
 
     pub(super) fn on_claimed(&mut self, answer: &TxnAnswer) {
         let mut read = answer.read().into_iter();
-        let (owner, claims) = (read.next().flatten(), read.next().flatten());
+        let owner = read.next().flatten();
+        let claims = read.next().flatten();
         if owner.is_none_or(|owner| owner.value != self.owner) {
             return self.ask(Asked::Own, Command::ReadOwn);
         }

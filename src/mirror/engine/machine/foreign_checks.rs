@@ -11,7 +11,8 @@ impl Machine {
         if foreign.looked == foreign.newest || foreign.checking.is_some() || self.ticks < foreign.check_at {
             return;
         }
-        let (from, through) = (foreign.looked + 1, foreign.newest.min(foreign.looked + CHECK_REVISIONS));
+        let from = foreign.looked + 1;
+        let through = foreign.newest.min(foreign.looked + CHECK_REVISIONS);
         foreign.number += 1;
         foreign.check_at = self.ticks + CHECK_TICKS;
         foreign.checking = Some((foreign.number, through));

@@ -104,7 +104,8 @@ impl Machine {
     }
 
     pub(super) fn on_leases(&mut self, answer: LeaseAnswer, silent: Option<Side>) {
-        let (now, whole) = (self.leases.ticks, silent.is_none());
+        let now = self.leases.ticks;
+        let whole = silent.is_none();
         match answer {
             LeaseAnswer::Kept(answered) => {
                 self.leases.keeping.end(now, whole);

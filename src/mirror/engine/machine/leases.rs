@@ -113,11 +113,13 @@ impl Lane {
     }
 
     pub(super) fn begin(&mut self, now: u64) {
-        (self.busy, self.asked) = (true, now);
+        self.busy = true;
+        self.asked = now;
     }
 
     pub(super) fn end(&mut self, now: u64, whole: bool) {
-        (self.busy, self.again) = (false, if whole { now } else { now + AGAIN_TICKS });
+        self.busy = false;
+        self.again = if whole { now } else { now + AGAIN_TICKS };
     }
 }
 
@@ -140,7 +142,8 @@ impl Ledger {
     /// Records that a key is written with this lease; `false` if the lease is unknown.
     pub(super) fn uses(&mut self, id: i64) -> bool {
         self.known.get_mut(&id).is_some_and(|known| {
-            (known.used, known.gone) = (true, None);
+            known.used = true;
+            known.gone = None;
             true
         })
     }
@@ -164,11 +167,13 @@ impl Ledger {
         if !self.asking.is_free(self.ticks) || !self.wanted.is_empty() {
             return Vec::new();
         }
-        let (now, mut ids) = (self.ticks, Vec::new());
+        let now = self.ticks;
+        let mut ids = Vec::new();
         for (id, known) in
             self.known.iter_mut().filter(|(_, known)| known.check_at <= now).take(LEASES_PER_REQUEST)
         {
-            (known.check_at, known.used) = (now + CHECK_TICKS, false);
+            known.check_at = now + CHECK_TICKS;
+            known.used = false;
             ids.push(*id);
         }
         if !ids.is_empty() {
@@ -183,7 +188,8 @@ impl Ledger {
         for (id, seconds) in answered {
             if seconds > 0 {
                 if let Some(known) = self.known.get_mut(&id) {
-                    (known.seconds, known.due) = (seconds, self.keeping.asked + keep_alive_interval(seconds));
+                    known.seconds = seconds;
+                    known.due = self.keeping.asked + keep_alive_interval(seconds);
                 }
             } else if let Some(known) = self.known.remove(&id) {
                 // If the source no longer has the lease either, the deletes of its keys will arrive anyway.

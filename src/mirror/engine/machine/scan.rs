@@ -112,7 +112,8 @@ impl Machine {
             if matches!(page.there, There::Unknown)
                 && let Some(there) = self.keyspace.opposite(page.place, &page.span, Side::Source)
             {
-                (page.there, page.grants) = (There::Asked, self.leases.grants);
+                page.there = There::Asked;
+                page.grants = self.leases.grants;
                 self.commands.push(Command::ReadTarget(page.number, there, keys));
             }
         }
@@ -271,7 +272,8 @@ impl Machine {
         // The patterns were valid when the checkpoint was written.
         let owned = Owned::new(scan).map_err(|_| Why::TargetDiffers)?;
         let mut pending = VecDeque::with_capacity(differing.len());
-        let (mut deletes, leases) = (scan.deleted, self.settings.config.leases);
+        let mut deletes = scan.deleted;
+        let leases = self.settings.config.leases;
         for key in differing {
             let op = remedy(&key, &owned, self.policy, leases).ok_or(Why::TargetDiffers)?;
             let counts = key.difference == Difference::Extra && owned.has(&key.target, key.modified);
@@ -376,7 +378,8 @@ impl Machine {
             }
             Bound::End => {
                 let Stage::Counting(why) = self.stage.clone() else { return };
-                let (counts, plan) = (self.counts, self.plan());
+                let counts = self.counts;
+                let plan = self.plan();
                 let deleted = self.stored.as_ref().and_then(|(stored, _)| stored.position.scan());
                 let deleted = deleted.map_or(0, |scan| scan.deleted);
                 self.stop(match why {

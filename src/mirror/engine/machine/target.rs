@@ -29,7 +29,8 @@ impl Machine {
                         (false, false, true) => "the source is too old to confirm that nothing is missing",
                         (false, false, false) => "others wrote to the target",
                     };
-                    let (config, began) = (self.settings.config.clone(), self.counter() + 1);
+                    let config = self.settings.config.clone();
+                    let began = self.counter() + 1;
                     self.return_to_stored_cursor();
                     self.scan_anew(&config, began, why);
                 }
@@ -73,7 +74,8 @@ impl Machine {
             looked: self.foreign.clean(),
         };
         let value = next.text();
-        let (owner, checkpoint) = (self.settings.id.key("owner"), self.settings.id.key("checkpoint"));
+        let owner = self.settings.id.key("owner");
+        let checkpoint = self.settings.id.key("checkpoint");
         let mut when = vec![
             Guard::Value(owner.clone(), self.owner.clone()),
             Guard::Value(checkpoint.clone(), previous.clone()),
@@ -116,7 +118,8 @@ impl Machine {
             }
             Some(Asked::Data) => {
                 let mut read = answer.read().into_iter();
-                let (owner, checkpoint) = (read.next().flatten(), read.next().flatten());
+                let owner = read.next().flatten();
+                let checkpoint = read.next().flatten();
                 self.resolve(owner.as_ref(), checkpoint.as_ref(), true);
             }
             other => self.asked = other,

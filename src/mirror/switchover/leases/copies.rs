@@ -68,7 +68,8 @@ impl ActiveLeases {
         id: &MirrorId,
     ) -> Result<(), Error> {
         let (current, copied) = tokio::try_join!(list_ids(active, id), list_ids(follower, id))?;
-        let (current, copied) = (BTreeSet::from_iter(current), BTreeSet::from_iter(copied));
+        let current = BTreeSet::from_iter(current);
+        let copied = BTreeSet::from_iter(copied);
         self.ttls.retain(|lease, _| current.contains(lease));
         let new = current.into_iter().filter(|lease| !self.ttls.contains_key(lease)).collect();
         self.ttls

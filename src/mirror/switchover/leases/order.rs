@@ -62,7 +62,8 @@ pub(crate) async fn restore_order(
     keyspace: &Keyspace,
     side: Side,
 ) -> Result<(), Error> {
-    let (mut kv, mut other_kv) = (client.kv_client(), client.kv_client());
+    let mut kv = client.kv_client();
+    let mut other_kv = client.kv_client();
     let (stored, saved) = tokio::try_join!(
         with_deadline(kv.get(id.key(RECORD), None)),
         with_deadline(other_kv.get(id.key(SAVED_WAITERS), Some(GetOptions::new().with_prefix()))),

@@ -48,7 +48,8 @@ impl FromIterator<Contender> for Contenders {
 impl Contenders {
     /// Applies the next change. The changes may begin earlier than the contenders were read, if they go on to a later revision.
     pub fn apply(&mut self, event: &WatchEvent) {
-        let (key, lease) = (&event.change.key, event.change.lease);
+        let key = &event.change.key;
+        let lease = event.change.lease;
         if event.change.value.is_some() && queue_of(key, lease).is_some() {
             let created = event.revision;
             self.0.entry(key.clone()).or_insert_with(|| Contender { key: key.clone(), lease, created });
@@ -85,7 +86,8 @@ pub struct RecordedOrder {
 impl RecordedOrder {
     /// The order of the source's contenders, as far as it fits into a record.
     pub fn of(source: &Contenders, keyspace: &Keyspace, is_final: bool) -> Self {
-        let (mut queues, mut bytes) = (BTreeMap::new(), 0);
+        let mut queues = BTreeMap::new();
+        let mut bytes = 0;
         for queue in source.queues().into_values() {
             let [holder, _, ..] = queue.as_slice() else { continue };
             let Fate::Mirrored(copy) = keyspace.of_source(&holder.key) else { continue };
@@ -176,7 +178,8 @@ mod tests {
     #[test]
     fn changes_from_before_the_reading_can_be_applied_again() {
         let change = |revision, lease: i64, is_put: bool| {
-            let (key, value) = (format!("/lock/{lease:x}").into(), is_put.then(Vec::new));
+            let key = format!("/lock/{lease:x}").into();
+            let value = is_put.then(Vec::new);
             WatchEvent { revision, change: KeyChange { key, value, lease: if is_put { lease } else { 0 } } }
         };
         let mut read = contenders(&[(10, 6), (20, 2)]);

@@ -31,7 +31,8 @@ pub(super) async fn observe_restore(
     task: &Task,
     scope: Option<&str>,
 ) -> Result<Observed, ObserveError> {
-    let (status, pod) = (restore.status.clone().unwrap_or_default(), pod_name(task));
+    let status = restore.status.clone().unwrap_or_default();
+    let pod = pod_name(task);
     let check = read_child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod.clone()).await?;
     let check = check.and_then(|(.., found)| RestoreTestPod::of(found, context.now()));
     let mut observed = Observed { check, ..Observed::default() };

@@ -115,7 +115,8 @@ impl Applied {
         subject: Subject,
         work: impl Future<Output = Result<Precondition, ApplyError>>,
     ) -> Result<(), ApplyError> {
-        let (kind, mut deleted) = (subject.kind, None);
+        let kind = subject.kind;
+        let mut deleted = None;
         let work = async {
             deleted = Some(work.await?);
             Ok(Done::Changed)

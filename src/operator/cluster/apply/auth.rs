@@ -29,7 +29,8 @@ pub(super) async fn set_auth(
     let (Some(address), Some(identity)) = (address, &observed.credentials.operator) else {
         return Ok(Err(pending("spec.auth cannot be applied yet, because no member serves.".to_owned())));
     };
-    let (user, member) = (names::client_certificate(&desired.name), RootAccess { address, identity });
+    let user = names::client_certificate(&desired.name);
+    let member = RootAccess { address, identity };
     let (done, note) = if on {
         let note = if observed.credentials.auth == Some(Auth::Unfinished) {
             format!(

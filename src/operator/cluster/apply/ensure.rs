@@ -108,10 +108,8 @@ pub(super) async fn apply_ensure(
             let is_slice = matches!(item, Ensure::EndAlias { .. });
             let kind = if is_slice { ObjectKind::EndpointSlice } else { ObjectKind::Service };
             let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
-            let (api, parameters) = (
-                dynamic_api(context, &desired.namespace, kind),
-                DeleteParams { preconditions, ..DeleteParams::default() },
-            );
+            let api = dynamic_api(context, &desired.namespace, kind);
+            let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
             let work = async {
                 write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
                 Ok(Done::Changed)

@@ -271,7 +271,8 @@ fn subject_names(desired: &Desired, member: &str, peer: bool) -> Result<Vec<SanT
     let mut dns = vec![own.clone(), format!("{own}.cluster.local")];
     let mut subjects = Vec::new();
     if !peer {
-        let (cluster, namespace) = (&desired.name, &desired.namespace);
+        let cluster = &desired.name;
+        let namespace = &desired.namespace;
         let peers = names::peers(cluster);
         dns.extend([format!("{member}.{peers}.{namespace}"), format!("{member}.{peers}"), member.to_owned()]);
         for service in [cluster, &peers] {

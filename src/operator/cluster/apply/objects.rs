@@ -230,8 +230,8 @@ pub(crate) async fn delete_object(
     kind: ObjectKind,
     precondition: &Precondition,
 ) -> Result<Precondition, ApplyError> {
-    let (uid, resource_version) =
-        (Some(precondition.uid.clone()), Some(precondition.resource_version.clone()));
+    let uid = Some(precondition.uid.clone());
+    let resource_version = Some(precondition.resource_version.clone());
     let preconditions = Preconditions { uid, resource_version };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     let api = dynamic_api(context, &desired.namespace, kind);

@@ -89,7 +89,8 @@ async fn evict_pod(
             ..DeleteOptions::default()
         }),
     };
-    let (mut tries, parameters) = (0, PostParams::default());
+    let mut tries = 0;
+    let parameters = PostParams::default();
     loop {
         tries += 1;
         let request =
@@ -138,8 +139,8 @@ pub(super) async fn resize_pod(
     annotations: &Value,
 ) -> Result<Done, ApplyError> {
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
-    let (api, what) =
-        (dynamic_api(context, &desired.namespace, ObjectKind::Pod), format!("Pod {}", pod.name));
+    let api = dynamic_api(context, &desired.namespace, ObjectKind::Pod);
+    let what = format!("Pod {}", pod.name);
     let mut version = pod.resource_version.clone();
     if let Some(generation) = after {
         let mark = json!({names::RESIZE_AFTER: generation.to_string()});

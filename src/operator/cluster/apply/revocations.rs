@@ -21,7 +21,8 @@ pub(super) async fn put_list(
     ledger: &Ledger,
 ) -> Result<Done, ApplyError> {
     let (Inputs { desired, observed }, kind) = (inputs, ObjectKind::ConfigMap);
-    let (credentials, name) = (&observed.credentials, names::revocations_config_map(&desired.name));
+    let credentials = &observed.credentials;
+    let name = names::revocations_config_map(&desired.name);
     let signer = match (&credentials.authority, &credentials.users_ca) {
         (SecretState::Usable(authority), _) => Some(&authority.client.pair),
         (_, Some(Ok(own))) => Some(&own.pair),
@@ -37,7 +38,8 @@ pub(super) async fn put_list(
         });
         return merge_patch(context, desired, kind, &name, &patch).await;
     }
-    let (mut metadata, ca) = (metadata(desired, &name), names::authority(&desired.name));
+    let mut metadata = metadata(desired, &name);
+    let ca = names::authority(&desired.name);
     // The operator's CA outlives the EtcdCluster with its volumes, and so must its revocations. Neither owner is the controller, so the
     // next EtcdCluster of this name takes the ConfigMap as its own.
     if let Some((fields, uid)) = metadata.as_object_mut().zip(credentials.uids.get(&ca)) {

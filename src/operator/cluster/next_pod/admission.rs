@@ -76,7 +76,8 @@ async fn admit_variant(
     present: &PodSpec,
     unreadable: &mut Unreadable,
 ) -> Result<PodSpec, Obstacle> {
-    let (desired, is_same_spec) = (inputs.desired, has_present_spec(inputs, &pod.name_any()));
+    let desired = inputs.desired;
+    let is_same_spec = has_present_spec(inputs, &pod.name_any());
     // Only under its own name is the verdict that of the real Pod, but only under a free one does the answer have the admitted Pod.
     let mut renamed = pod.clone();
     renamed.metadata.name = Some(format!("{}-next", pod.name_any()));

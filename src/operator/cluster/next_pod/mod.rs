@@ -52,10 +52,12 @@ pub(super) async fn add_to_observation(context: &Context, desired: &Desired, obs
     }
     if let Some(known) = known_needs(context, desired).await {
         let next_pods = &mut observed.examination.next_pods;
-        (next_pods.missing, next_pods.unreadable) = (known.missing, known.unreadable);
+        next_pods.missing = known.missing;
+        next_pods.unreadable = known.unreadable;
     }
     let mut known: KnownObstacles = context.memory.take(&desired.uid);
-    let (mut standing, mut outdated) = (BTreeMap::new(), Vec::new());
+    let mut standing = BTreeMap::new();
+    let mut outdated = Vec::new();
     for uid in std::mem::take(&mut known.pods) {
         let member = observed.pods.iter().find(|(_, pod)| pod.uid == uid).map(|(name, _)| name.clone());
         match (member, known.obstacles.standing(&uid, desired.generation, context.now())) {

@@ -33,12 +33,10 @@ pub(super) async fn observe_aliases(
     let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &desired.namespace);
     for name in observed.record.aliases.clone() {
         let with = |labels: String| ListParams::default().labels(&labels);
-        let (what, of_it, addresses, all) = (
-            format!("Service {name}"),
-            with(format!("{}={name}", names::SERVICE_NAME)),
-            with(format!("{}={name},{}={}", names::ALIAS, names::CLUSTER, desired.name)),
-            ListParams::default(),
-        );
+        let what = format!("Service {name}");
+        let of_it = with(format!("{}={name}", names::SERVICE_NAME));
+        let addresses = with(format!("{}={name},{}={}", names::ALIAS, names::CLUSTER, desired.name));
+        let all = ListParams::default();
         let state = match tokio::try_join!(
             read(&what, services.get_opt(&name)),
             list("EndpointSlices", &slices, &of_it),

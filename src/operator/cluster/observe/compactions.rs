@@ -107,10 +107,13 @@ impl Compactions {
         interval: SignedDuration,
         verified: Counters,
     ) {
-        let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
-        let (voters, counters) =
-            (observed.participants(|answer| !answer.learner), Counters::read(&etcd, observed));
-        let (now, seen, revisions) = (observed.now, self.seen, self.revisions.clone());
+        let etcd = context.etcd.clone();
+        let identity = observed.credentials.operator.clone();
+        let voters = observed.participants(|answer| !answer.learner);
+        let counters = Counters::read(&etcd, observed);
+        let now = observed.now;
+        let seen = self.seen;
+        let revisions = self.revisions.clone();
         let mut lists_equal_at =
             self.lists_equal_at.filter(|at| now.duration_since(*at).abs() < interval / 2);
         self.check.spawn(async move {
@@ -133,7 +136,8 @@ impl Compactions {
     }
 
     fn take(&mut self, Checked { found, covered, lists_equal_at }: &Checked) -> Option<Evidence> {
-        (self.seen, self.lists_equal_at) = (Some(found.last), *lists_equal_at);
+        self.seen = Some(found.last);
+        self.lists_equal_at = *lists_equal_at;
         if found.differ() {
             self.differences = self.differences.saturating_add(1);
             tracing::warn!(

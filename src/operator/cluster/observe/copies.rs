@@ -17,7 +17,8 @@ pub(super) struct Counters(BTreeMap<MemberId, Option<Copies>>);
 impl Counters {
     pub(super) fn read(etcd: &Arc<dyn Members>, observed: &Observed) -> impl Future<Output = Self> + use<> {
         let is_set = observed.pods.values().any(|pod| pod.catch_up_entries.is_some());
-        let (etcd, voters) = (Arc::clone(etcd), observed.participants(|answer| is_set && !answer.learner));
+        let etcd = Arc::clone(etcd);
+        let voters = observed.participants(|answer| is_set && !answer.learner);
         async move {
             let counters = join_all(voters.values().map(|voter| etcd.copies(voter.address.clone()))).await;
             Self(voters.into_keys().zip(counters).collect())

@@ -137,10 +137,12 @@ impl GuestKeys {
         // Without a voter there is nothing to read: only a learner has the revision.
         if complete.values().all(|member| member.participant.learner) {
             keys.extend(complete.keys().map(|id| (*id, Some(0))));
-            (self.result, self.failures) = (Some((keys, now + DIFFERENT_FOR)), None);
+            self.result = Some((keys, now + DIFFERENT_FOR));
+            self.failures = None;
             return;
         }
-        let (etcd, progress) = (context.etcd.clone(), self.progress.clone());
+        let etcd = context.etcd.clone();
+        let progress = self.progress.clone();
         self.reading.spawn(async move {
             let hashes = read_key_hashes(&*etcd, complete, revision, progress).await?;
             keys.extend(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))));

@@ -142,7 +142,8 @@ async fn ask_through_endpoints(
     handover: &HandoverSpec,
     observed: &mut Observed,
 ) -> Result<(), ObserveError> {
-    let (guests, etcd) = (&mut observed.guests, context.etcd.as_ref());
+    let guests = &mut observed.guests;
+    let etcd = context.etcd.as_ref();
     qualify_short_names(context, desired, &mut guests.access, &handover.endpoints).await;
     let routes: Vec<Route> = handover.endpoints.iter().filter_map(|url| guests.access.route(url)).collect();
     let answers = join_all(routes.iter().map(|route| ask(etcd, route.clone()))).await;

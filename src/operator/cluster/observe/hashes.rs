@@ -165,8 +165,10 @@ impl HashRounds {
     fn note_voters(&mut self, voters: &Voters) {
         let about = (voters.starts.clone(), voters.changes_minor);
         if self.about != about {
-            (self.progress, self.compactions) = (Progress::default(), Compactions::default());
-            (self.about, self.unconfirmed) = (about, None);
+            self.progress = Progress::default();
+            self.compactions = Compactions::default();
+            self.about = about;
+            self.unconfirmed = None;
         }
     }
 
@@ -204,7 +206,8 @@ impl HashRounds {
     }
 
     fn begin_again(&mut self) {
-        (self.progress, self.unconfirmed) = (Progress::default(), None);
+        self.progress = Progress::default();
+        self.unconfirmed = None;
         self.comparisons.begin_again(self.reads_keys);
         if self.reads_keys {
             self.question = JoinSet::new();
@@ -355,20 +358,24 @@ impl HashRounds {
         if !self.comparisons.is_requested() {
             self.early = None;
         }
-        (self.progress, self.unconfirmed) = (Progress::default(), None);
+        self.progress = Progress::default();
+        self.unconfirmed = None;
         if !result.differs() {
             self.verified.clone_from(&self.begun);
         }
-        (self.result, self.error) = (Some(result), None);
+        self.result = Some(result);
+        self.error = None;
     }
 
     fn ask_all(&mut self, context: &Context, observed: &Observed, depth: Depth, next: Option<MemberId>) {
         let learners = participating_learners(observed);
         let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
-        let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
+        let etcd = context.etcd.clone();
+        let identity = observed.credentials.operator.clone();
         self.reads_keys = true;
         let counters = Counters::read(&etcd, observed);
-        let (progress, earlier) = (self.progress.clone(), self.begun.clone());
+        let progress = self.progress.clone();
+        let earlier = self.begun.clone();
         let confirms = self.unconfirmed.is_some() && next.is_some();
         self.question.spawn(async move {
             if confirms {
@@ -388,7 +395,8 @@ impl HashRounds {
 
     fn request_hash(&mut self, context: &Context, observed: &Observed, (id, revision): (MemberId, i64)) {
         let member = observed.participants(|answer| answer.member_id == id).remove(&id);
-        let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
+        let etcd = context.etcd.clone();
+        let identity = observed.credentials.operator.clone();
         self.reads_keys = false;
         self.question.spawn(async move {
             let begun = Instant::now();
@@ -409,7 +417,8 @@ impl HashRounds {
             }
         };
         if let Some(result) = self.result.as_ref().filter(stands) {
-            (observed.hashes, observed.compared_by) = (Some(result.hashes.clone()), result.subject);
+            observed.hashes = Some(result.hashes.clone());
+            observed.compared_by = result.subject;
         }
         observed.is_not_compared = self.comparisons.keeps_failing() && observed.record.members.len() > 1;
         observed.examination.early_comparison = self.early;

@@ -188,7 +188,8 @@ async fn read_volumes(
             claims.into_iter().map(|claim| (claim.name_any(), claim)).collect(),
         )
     };
-    let (own, foreign) = (format!("{}={}", names::CLUSTER, desired.name), format!("!{}", names::CLUSTER));
+    let own = format!("{}={}", names::CLUSTER, desired.name);
+    let foreign = format!("!{}", names::CLUSTER);
     let with_labels = |selector: &str| ListParams::default().labels(selector);
     let (own, mut found) =
         tokio::try_join!(claims(&own, with_labels(&own)), claims(&foreign, with_labels(&foreign)))?;

@@ -32,7 +32,8 @@ pub(super) async fn ask_for_peers(context: &Context, Inputs { desired, observed 
     // A member may count a peer as inactive although it is connected (etcd issue 14523). Heartbeats and their answers still arrive.
     let within = silence::listening_time(desired);
     let add_heard = peers.iter_mut().filter_map(|(name, connected)| {
-        let (address, connected) = (observed.addresses.get(name)?.clone(), connected.as_mut().ok()?);
+        let address = observed.addresses.get(name)?.clone();
+        let connected = connected.as_mut().ok()?;
         Some(async move {
             (name.clone(), context.etcd.heard(address, within).await.map(|heard| connected.extend(heard)))
         })

@@ -33,7 +33,8 @@ impl Revisions {
             self.begun.is_none_or(|begun| observed.now.duration_since(begun).abs() >= CHECK_INTERVAL);
         let mut patience = Duration::from_millis(1);
         if revisions.len() > 1 && is_due && self.request.is_empty() && observed.record.dispute.is_none() {
-            let (etcd, identity) = (context.etcd.clone(), observed.credentials.operator.clone());
+            let etcd = context.etcd.clone();
+            let identity = observed.credentials.operator.clone();
             let members = observed.participants(|answer| answer.quorum.is_some());
             self.request.spawn(async move { etcd.compare(members, identity, Depth::Revisions).await });
             self.begun = Some(observed.now);

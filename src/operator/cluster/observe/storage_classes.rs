@@ -28,8 +28,10 @@ pub(super) async fn read_classes_of_volumes(
     desired: &Desired,
     volumes: &BTreeMap<String, Volume>,
 ) -> Result<VolumeClasses, ObserveError> {
-    let (mut missing, mut expandable) = (None, BTreeSet::new());
-    let (storage, maintenance) = (&desired.spec.storage, &desired.spec.maintenance);
+    let mut missing = None;
+    let mut expandable = BTreeSet::new();
+    let storage = &desired.spec.storage;
+    let maintenance = &desired.spec.maintenance;
     let grows = maintenance.grow_quota_to.is_some() || desired.grown_quota().is_some();
     let of_interest = |volume: &&Volume| !volume.bound || volume.is_smaller_than(&storage.size) || grows;
     let names = volumes.values().filter(of_interest).filter_map(|volume| volume.storage_class.clone());

@@ -28,7 +28,8 @@ impl Needs {
 
     /// What the admitted Pod needs. A webhook may create what it injects only for a real Pod, so that counts only if the present Pod has it.
     pub fn of_next(admitted: &PodSpec, written: &PodSpec, present: &PodSpec) -> Self {
-        let (mut needs, known) = (Self::of_kubelet(admitted), [written, present].map(Self::of_kubelet));
+        let mut needs = Self::of_kubelet(admitted);
+        let known = [written, present].map(Self::of_kubelet);
         needs.0.retain(|object, _| known.iter().any(|known| known.0.contains_key(object)));
         needs
     }

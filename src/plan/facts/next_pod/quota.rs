@@ -40,7 +40,8 @@ impl Exceeded {
 pub fn with_defaults_of(present: &PodSpec, mut next: PodSpec, is_same_spec: bool) -> PodSpec {
     for container in next.init_containers.iter_mut().flatten().chain(&mut next.containers) {
         let own = container.resources.get_or_insert_default();
-        let (limits, requests) = (own.limits.get_or_insert_default(), own.requests.get_or_insert_default());
+        let limits = own.limits.get_or_insert_default();
+        let requests = own.requests.get_or_insert_default();
         // The apiserver does this before admission.
         add_missing(requests, Some(limits));
         let mut before = present.init_containers.iter().flatten().chain(&present.containers);
@@ -79,7 +80,8 @@ pub fn check(
     {
         let freed = if quota_applies(quota, present) { pod_usage(present) } else { Usage::new() };
         let status = quota.status.clone().unwrap_or_default();
-        let (hard, used) = (parse_amounts(status.hard.as_ref()), parse_amounts(status.used.as_ref()));
+        let hard = parse_amounts(status.hard.as_ref());
+        let used = parse_amounts(status.used.as_ref());
         for (resource, limit) in hard {
             let of = |usage: &Usage| usage.get(&resource).copied().unwrap_or_default();
             let after = of(&used).saturating_sub(of(&freed)).saturating_add(of(&needed));
@@ -100,8 +102,8 @@ fn parse_amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Usage {
 /// What a Pod counts for in a quota (Kubernetes, pkg/quota/v1/evaluator/core/pods.go).
 fn pod_usage(pod: &PodSpec) -> Usage {
     let mut usage = Usage::from([("pods".to_owned(), ONE), ("count/pods".to_owned(), ONE)]);
-    let (mut requests, mut limits) =
-        (peak_container_usage(pod, requests_of), peak_container_usage(pod, limits_of));
+    let mut requests = peak_container_usage(pod, requests_of);
+    let mut limits = peak_container_usage(pod, limits_of);
     for (resource, amount) in parse_amounts(pod.overhead.as_ref()) {
         limits.entry(resource.clone()).and_modify(|limit| *limit = limit.saturating_add(amount));
         add_usage(&mut requests, &Usage::from([(resource, amount)]));
@@ -122,7 +124,8 @@ fn limits_of(container: &Container) -> Usage {
 
 /// The most that the containers need at the same time. Init containers run one after another, beside the sidecars before them.
 fn peak_container_usage(pod: &PodSpec, of: fn(&Container) -> Usage) -> Usage {
-    let (mut running, mut stages) = (Usage::new(), Vec::new());
+    let mut running = Usage::new();
+    let mut stages = Vec::new();
     for container in pod.init_containers.iter().flatten() {
         let mut stage = running.clone();
         add_usage(&mut stage, &of(container));
@@ -236,7 +239,8 @@ mod tests {
 
     #[test]
     fn a_pod_may_take_what_its_predecessor_frees_and_no_more() {
-        let (all, refused) = (json!({}), Some(("memory".to_owned(), "requests.memory".to_owned())));
+        let all = json!({});
+        let refused = Some(("memory".to_owned(), "requests.memory".to_owned()));
         let limit = |memory| json!({"limits": {"memory": memory}});
         assert_eq!(exceeded(&memory("3Gi", &all), &limit("1Gi")), None);
         assert_eq!(exceeded(&memory("3Gi", &all), &limit("1025Mi")), refused);

@@ -66,7 +66,8 @@ impl From<Disputed<'_>> for Finding {
 
 impl fmt::Display for Disputed<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        let (cluster, subject) = (&self.inputs.desired.name, &self.dispute.subject);
+        let cluster = &self.inputs.desired.name;
+        let subject = &self.dispute.subject;
         if self.dispute.is_tie() {
             return write!(
                 formatter,
@@ -74,7 +75,8 @@ impl fmt::Display for Disputed<'_> {
                 self.groups()
             );
         }
-        let (discarded, right) = (self.names(true).join(", "), self.names(false));
+        let discarded = self.names(true).join(", ");
+        let right = self.names(false);
         let by = if self.dispute.chosen.is_some() { "whose data you have chosen" } else { "which agree" };
         write!(
             formatter,

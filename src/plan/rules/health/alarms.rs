@@ -38,9 +38,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
     }
     let may_grow = desired.spec.maintenance.grow_quota_to.is_some();
-    let (restarts_wait, repairs_wait) =
-        (cluster.deferred_until(Work::Defragmentation), cluster.deferred_until(Work::Repair));
-    let (grows, cluster) = (may_grow && quota_will_grow(cluster.inputs), desired.name.as_str());
+    let restarts_wait = cluster.deferred_until(Work::Defragmentation);
+    let repairs_wait = cluster.deferred_until(Work::Repair);
+    let grows = may_grow && quota_will_grow(cluster.inputs);
+    let cluster = desired.name.as_str();
     for (member, alarm) in &found {
         plan.report(match alarm {
             Alarm::NoSpace if let Some(until) = alarms_wait => AlarmState::QuotaDeferred { member, until },

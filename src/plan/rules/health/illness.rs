@@ -18,7 +18,8 @@ use crate::observed::member_pod::MemberPod;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
-    let (slow, wait) = (SlowMember::current(observed), plan.slow_member_wait.take());
+    let slow = SlowMember::current(observed);
+    let wait = plan.slow_member_wait.take();
     for (name, pod) in
         observed.record.members.keys().filter_map(|name| Some((name, observed.pods.get(name)?)))
     {

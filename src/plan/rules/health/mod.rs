@@ -26,7 +26,8 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
 
 pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
-    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let inputs = cluster.inputs;
+    let roster = cluster.roster.as_ref();
     let Inputs { desired, observed } = inputs;
     // Guests may have the data that members have lost.
     let repairs_wait = cluster.deferred_until(Work::Repair);
@@ -135,7 +136,8 @@ fn quota_that_waits(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     let size = &desired.spec.storage.size;
     let grows =
         volume.grows() || (volume.is_smaller_than(size) && observed.expandable_classes.contains(class));
-    let (cluster, quota) = (&desired.name, &desired.spec.quota_backend);
+    let cluster = &desired.name;
+    let quota = &desired.spec.quota_backend;
     let limit = format!(
         "The members keep a quota of {}: the volume {name} has {}, which is too little for spec.quotaBackend ({quota}).",
         desired.quota(),
@@ -166,7 +168,8 @@ fn growing_volumes(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
 /// Reports members in etcd's list that Quorate did not add.
 fn foreign_members<'a>(cluster: &Cluster<'a>) -> Option<ClusterProblem<'a>> {
     let Inputs { desired, observed } = cluster.inputs;
-    let (record, voters) = (&observed.record, foreign::all_voters(&observed.record, &desired.name));
+    let record = &observed.record;
+    let voters = foreign::all_voters(&observed.record, &desired.name);
     if let Some(roster) = &cluster.roster {
         let members = foreign::describe_foreign_members(&foreign::listed_foreign_members(roster));
         return (!members.is_empty()).then_some(ClusterProblem::UnknownMembers { desired, members });

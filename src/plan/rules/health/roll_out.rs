@@ -154,7 +154,8 @@ fn edited_before<'a>(desired: &'a Desired, pods: &[(&'a str, &MemberPod)]) -> Op
 /// Set while the data are not ready for the version that the spec asks for.
 fn pending_downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     let Inputs { desired, observed } = inputs;
-    let (present, next) = (desired.version, desired.release.next.as_ref()?.version);
+    let present = desired.version;
+    let next = desired.release.next.as_ref()?.version;
     let first = if can_go_down(observed) {
         format!(
             "etcd stores their data in the format of {}, for which all members must be healthy",

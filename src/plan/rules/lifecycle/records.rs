@@ -16,7 +16,8 @@ use crate::observed::Inputs;
 use crate::observed::guests::client_url;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let inputs = cluster.inputs;
+    let roster = cluster.roster.as_ref();
     let observed = inputs.observed;
     let record = &observed.record;
     let mut new = record.clone();

@@ -71,7 +71,8 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
     let leaves = next.is_some_and(|next| is_leaving(inputs, plan, next.name));
     let next_pod = next.map_or(Ok(()), |next| waits::check_next_pod(observed, next.name));
     let delay = next.map_or(Ok(()), |next| check_delay(inputs, next));
-    let (is_verified, can_open) = (is_verified(cluster), can_open(observed, desired.version.minor));
+    let is_verified = is_verified(cluster);
+    let can_open = can_open(observed, desired.version.minor);
 
     // Resizing and the canary Pod stop no member, so they do not wait for the window.
     let roster = check_members(cluster, plan);

@@ -11,7 +11,8 @@ use crate::names;
 use crate::observed::Inputs;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let (inputs, roster) = (cluster.inputs, cluster.roster_if_changeable());
+    let inputs = cluster.inputs;
+    let roster = cluster.roster_if_changeable();
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
     // Without quorum no choice could be carried out.

@@ -44,7 +44,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let mut ordered = roster.voters.iter().find(has_order).map(|member| member.id);
     for member in &roster.voters {
         let Some(pod) = member.pod.filter(|pod| owns_pod(desired, pod) && !pod.deleting) else { continue };
-        let (name, uid) = (member.name.clone(), pod.uid.clone());
+        let name = member.name.clone();
+        let uid = pod.uid.clone();
         let annotate = |value| Ensure::Annotate {
             pod: name.clone(),
             uid: uid.clone(),

@@ -33,7 +33,8 @@ use crate::observed::member_pod::MemberPod;
 use crate::steps::objects::ensure_object;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let inputs = cluster.inputs;
+    let roster = cluster.roster.as_ref();
     let Inputs { desired, observed } = inputs;
     for (service, state) in &observed.aliases {
         let state = match state {
@@ -96,7 +97,8 @@ fn guest_ip(guest: &Guest) -> Option<String> {
 }
 
 fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &mut Plan) {
-    let (inputs, service) = (cluster.inputs, alias.service.as_str());
+    let inputs = cluster.inputs;
+    let service = alias.service.as_str();
     let Inputs { desired, observed } = inputs;
     match &state.ports {
         None => {

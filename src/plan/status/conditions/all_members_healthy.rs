@@ -24,7 +24,8 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         return condition_from_finding(ALL_MEMBERS_HEALTHY, false, stopped);
     }
     let desired = summary.inputs.desired;
-    let (healthy, wanted) = (summary.healthy.len(), summary.names.len().max(desired.replicas));
+    let healthy = summary.healthy.len();
+    let wanted = summary.names.len().max(desired.replicas);
     if healthy == wanted && summary.voters == desired.replicas {
         if let Some((reason, message)) = in_progress(summary.inputs.observed) {
             return statement_of(ALL_MEMBERS_HEALTHY, false, reason, message);

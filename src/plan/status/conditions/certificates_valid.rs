@@ -68,7 +68,8 @@ pub(crate) fn certificates_condition(summary: &Summary) -> Option<Statement> {
 }
 
 fn changed_token_key(inputs: Inputs) -> Option<Finding> {
-    let (desired, members) = (inputs.desired, with_former_token_key(inputs));
+    let desired = inputs.desired;
+    let members = with_former_token_key(inputs);
     if members.is_empty() {
         return None;
     }
@@ -84,7 +85,8 @@ fn changed_token_key(inputs: Inputs) -> Option<Finding> {
 
 /// Why the user's own CA gives EtcdUsers no certificate that works. The members are not affected.
 fn users_ca(Inputs { desired, observed }: Inputs) -> Option<Finding> {
-    let (secret, credentials) = (&desired.spec.tls.ca_secret_ref.as_ref()?.name, &observed.credentials);
+    let secret = &desired.spec.tls.ca_secret_ref.as_ref()?.name;
+    let credentials = &observed.credentials;
     if let Err(why) = credentials.users_ca.as_ref()? {
         let message =
             format!("EtcdUsers get no certificate from the Secret {secret} of spec.tls.caSecretRef: {why}.");

@@ -24,7 +24,8 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
     }
     // A paused cluster gets no record.
     if observed.data_differ() {
-        let (subject, cluster) = (observed.compared_by, &desired.name);
+        let subject = observed.compared_by;
+        let cluster = &desired.name;
         return of(
             Reason::DataDiffer,
             format!(

@@ -31,7 +31,8 @@ pub(super) fn all_conditions(
     summary: &Summary,
     now: Timestamp,
 ) -> Vec<Statement> {
-    let (ready, members) = (ready_condition(before, summary, now), all_members(summary));
+    let ready = ready_condition(before, summary, now);
+    let members = all_members(summary);
     let progress = stalled_condition(before, summary)
         .or_else(|| progress_condition(before, summary, &ready, &members, now));
     let quorum_safe = quorum_safe(summary, &ready);
@@ -58,7 +59,8 @@ pub(super) fn all_conditions(
 /// Sets the summary, and the reason at its beginning.
 pub(crate) fn set_summary(status: &mut EtcdClusterStatus, headline: Option<&Statement>) {
     let (reason, summary) = condition::headline(headline);
-    (status.reason, status.summary) = (Some(reason), Some(summary));
+    status.reason = Some(reason);
+    status.summary = Some(summary);
 }
 
 /// The most serious statement, if there is a problem.

@@ -30,7 +30,8 @@ pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
     if let Some(stop) = summary.planned_stop() {
         return condition_from_finding(QUORUM_SAFE, false, &stop);
     }
-    let (healthy, voters) = (summary.healthy.len(), summary.voters);
+    let healthy = summary.healthy.len();
+    let voters = summary.voters;
     let names: Vec<&str> = summary.healthy.iter().map(|(name, _)| *name).collect();
     match margin(voters, healthy) {
         Some(margin @ 1..) => shared_place(summary.inputs, &names, voters)
@@ -61,7 +62,8 @@ const ALONE_WITH_SURGE: &str = "The only member is a single point of failure. A 
 /// Reports a node or zone whose failure stops writes.
 fn shared_place(inputs: Inputs, healthy: &[&str], voters: usize) -> Option<String> {
     let shared = single_point_of_failure(inputs, healthy, voters)?;
-    let (place, members) = (shared.words(), shared.members.join(", "));
+    let place = shared.words();
+    let members = shared.members.join(", ");
     let next = rebalance::describe_outlook(inputs, shared.what, shared.members.last()?);
     Some(format!("{members} run {place}: if it fails, writes stop. {next}"))
 }

@@ -60,7 +60,8 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
     if let Some(alarm) = summary.first_of(&[Reason::NoSpaceAlarm, Reason::CorruptAlarm]) {
         return condition_from_finding(READY, false, alarm);
     }
-    let (healthy, voters) = (summary.healthy.len(), summary.voters);
+    let healthy = summary.healthy.len();
+    let voters = summary.voters;
     if let Some(pending) = summary.first_of(&[Reason::AuthPending])
         && is_closed(summary.inputs.observed)
     {
@@ -122,7 +123,8 @@ fn outage_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
 
 /// The reason why no member has answered a linearizable read.
 fn no_service(summary: &Summary) -> Statement {
-    let (answering, voters) = (summary.answering, summary.voters);
+    let answering = summary.answering;
+    let voters = summary.voters;
     let needed = quorum(voters);
     if let Some(stop) = summary.planned_stop() {
         return condition_from_finding(READY, false, summary.first_of(&WAITS).unwrap_or(&stop));
@@ -168,7 +170,8 @@ fn no_service(summary: &Summary) -> Statement {
 
 /// A cause that a user can remove stands in the first sentence, which is the summary.
 fn lost_quorum(summary: &Summary) -> String {
-    let (answering, voters) = (summary.answering, summary.voters);
+    let answering = summary.answering;
+    let voters = summary.voters;
     let count = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
     let of_member = |finding: &&Finding| finding.reason == Reason::ReconcileError && finding.member.is_some();
     if let Some(refused) = summary.refusals().find(of_member) {

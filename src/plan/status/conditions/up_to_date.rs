@@ -80,7 +80,8 @@ fn of_spec(summary: &Summary) -> Statement {
             "The members start with this spec.".to_owned(),
         );
     }
-    let (pods, wanted) = (observed.pods.len(), summary.names.len());
+    let pods = observed.pods.len();
+    let wanted = summary.names.len();
     if pods < wanted || wanted == 0 {
         let reason =
             if observed.record.cluster_id.is_some() { Reason::Recovering } else { Reason::Bootstrapping };
@@ -120,7 +121,8 @@ fn of_spec(summary: &Summary) -> Statement {
 /// a class moves no member.
 fn other_volumes(summary: &Summary) -> String {
     let Inputs { desired, observed } = summary.inputs;
-    let (size, class) = (parse_bytes(&desired.volume_size()).ok(), &desired.spec.storage.storage_class_name);
+    let size = parse_bytes(&desired.volume_size()).ok();
+    let class = &desired.spec.storage.storage_class_name;
     let difference = |name: &String| {
         let volume = observed.volumes.get(name)?;
         let was_named = volume.asked.as_deref().is_some_and(|asked| !asked.starts_with("-/"));

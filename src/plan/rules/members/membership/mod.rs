@@ -241,7 +241,8 @@ fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {
 
 fn scale_down(roster: &Roster, plan: &mut Plan) {
     let desired = roster.inputs.desired;
-    let (voters, wanted) = (roster.voters.len(), desired.replicas);
+    let voters = roster.voters.len();
+    let wanted = desired.replicas;
     let leaving = next_leaving_voters(roster);
     let names: Vec<&str> = leaving.iter().map(|member| member.name.as_str()).collect();
     if leaving.is_empty() {

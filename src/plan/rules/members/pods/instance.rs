@@ -92,7 +92,8 @@ impl<'a> Instance<'a> {
     /// Whether clients may reach the member: it is a recorded voter in the member list and answers as that member, its
     /// data are not being compared, and it does not leave next. `None` if the member list is unknown.
     pub(super) fn serves(&self, volume: &Volume) -> Option<bool> {
-        let (roster, observed) = (self.roster?, self.inputs.observed);
+        let roster = self.roster?;
+        let observed = self.inputs.observed;
         let known =
             volume.identity.is_some_and(|(_, id)| observed.record.members.get(self.name) == Some(&id));
         let votes = roster.voters.iter().any(|member| member.name == self.name);

@@ -41,7 +41,8 @@ const COMING_UP: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 const READ_IN_A_SECOND: u64 = 8 << 20;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let inputs = cluster.inputs;
+    let roster = cluster.roster.as_ref();
     let Inputs { desired, observed } = inputs;
     let names = observed.record.member_names(&desired.name);
     let missing = names.iter().filter(|name| !observed.volumes.contains_key(*name)).count();
@@ -166,7 +167,8 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
     if !member.joins && desired.release.is_too_old(observed) {
         return None;
     }
-    let (bootstrap, initial) = (observed.record.bootstrap.as_ref()?, member.initial_cluster(volume)?);
+    let bootstrap = observed.record.bootstrap.as_ref()?;
+    let initial = member.initial_cluster(volume)?;
     let anyone_on_record = observed.record.cluster_id.is_some()
         || initial
             .iter()
@@ -234,7 +236,8 @@ fn adopt_orphaned_pod(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bo
 }
 
 fn handle_existing_pod(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut Plan) {
-    let (desired, name) = (member.inputs.desired, member.name);
+    let desired = member.inputs.desired;
+    let name = member.name;
     if adopt_orphaned_pod(member, pod, plan) {
         return;
     }

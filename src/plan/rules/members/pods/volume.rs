@@ -56,7 +56,8 @@ pub(crate) fn usable_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Optio
 /// Updates the record on the member's volume: its owner, the member's IDs as soon as the member has reported them,
 /// whether it votes, and the requested size.
 pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mut Plan) {
-    let (desired, name) = (member.inputs.desired, member.name);
+    let desired = member.inputs.desired;
+    let name = member.name;
     let reported = if volume.started { None } else { reported_identity(member, plan) };
     // The ID of a new member is recorded at once. If the member is removed before it starts, no other member may use
     // its volume.
@@ -84,8 +85,10 @@ pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mu
     }
     // A larger size is requested separately, because a quota may refuse it, and then the record must be written all the
     // same.
-    let (grows, requested) = (unchanged, volume.requested.clone());
-    let (incarnation, delete_after) = (volume.incarnation, None);
+    let grows = unchanged;
+    let requested = volume.requested.clone();
+    let incarnation = volume.incarnation;
+    let delete_after = None;
     let size = if grows { size } else { requested };
     let known = volumes::VolumeRecord { identity, started, state, size, incarnation, intent, delete_after };
     let manifest = volumes::record(desired, name, volume, &known);

@@ -51,7 +51,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if let Some((member, crowded)) = rebalance::member_to_move(roster)
         && !found.iter().any(|one| one.member.id == member.id)
     {
-        let (volume, why) = (ReplacementVolume::New, Symptom::SharesPlace(crowded));
+        let volume = ReplacementVolume::New;
+        let why = Symptom::SharesPlace(crowded);
         found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
     }
     found.retain(|one| {
@@ -116,7 +117,8 @@ fn clear_stall_of_replaced(plan: &mut Plan, member: &Member) {
 /// The reason why the member is not replaced now.
 fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> {
     let Inputs { desired, observed } = roster.inputs;
-    let (member, voters) = (found.member, roster.voters.len());
+    let member = found.member;
+    let voters = roster.voters.len();
     let command = format!("kubectl quorate replace {} {}", desired.name, member.name);
     if desired.spec.repair.mode == RepairMode::Manual {
         return Some(Obstacle::Manual { command });
@@ -154,7 +156,8 @@ fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<
 fn rate_limit(Inputs { desired, observed }: Inputs, command: String) -> Option<Obstacle<'static>> {
     let recent =
         observed.replacements.iter().filter(|replacement| counts_toward_hourly_limit(observed, replacement));
-    let (recent, most) = (recent.count(), desired.spec.repair.max_per_hour);
+    let recent = recent.count();
+    let most = desired.spec.repair.max_per_hour;
     (i32::try_from(recent).unwrap_or(i32::MAX) >= most).then_some(Obstacle::RateLimit {
         recent,
         most,

@@ -95,7 +95,8 @@ pub(crate) fn new_status(
     status.observed_generation = Some(replacement.generation);
     status.phase = Some(assessment.phase);
     if let Some((name, id)) = &assessment.member {
-        (status.member, status.member_id) = (Some(name.clone()), Some(id.to_string()));
+        status.member = Some(name.clone());
+        status.member_id = Some(id.to_string());
     }
     if let Some(resolved) = &assessment.resolved {
         status.strategy = Some(resolved.strategy);
@@ -104,7 +105,8 @@ pub(crate) fn new_status(
     }
     if assessment.volume.is_some_and(|volume| Some(volume) != status.volume) {
         // The time limit starts again with another volume.
-        (status.volume, status.started_at) = (assessment.volume, Some(time.clone()));
+        status.volume = assessment.volume;
+        status.started_at = Some(time.clone());
     }
     status.strategy = assessment.strategy.or(status.strategy);
     if assessment.new_member.is_some() {

@@ -58,7 +58,8 @@ pub(crate) fn assess_pending(
     }
     let settled = roster.voters.len() == desired.replicas && roster.learners.is_empty();
     if !settled && !replacement.cause.is_repair() {
-        let (voters, learners) = (roster.voters.len(), roster.learners.len());
+        let voters = roster.voters.len();
+        let learners = roster.learners.len();
         return Ok(Assessment::pending(Wait::Scaling { voters, wanted: desired.replicas, learners }));
     }
     if is_left_to_a_user(roster, replacement, member) {

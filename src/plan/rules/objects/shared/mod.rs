@@ -17,7 +17,8 @@ use crate::tls::credentials::SecretProblem;
 use crate::tls::pem;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
-    let (inputs, roster) = (cluster.inputs, cluster.roster.as_ref());
+    let inputs = cluster.inputs;
+    let roster = cluster.roster.as_ref();
     let Inputs { desired, observed } = inputs;
     plan.ensure.extend(note_loaded_files(inputs));
     let trust = if desired.secrets().is_some() {
@@ -35,7 +36,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     };
     plan.findings.extend(taken_names(inputs));
     for (kind, manifest) in network::all(inputs, &budget::wanted_budget(inputs, roster), trust.as_deref()) {
-        let (planned, removal) = (plan.ensure.len(), network::without_former_keys(observed, kind, &manifest));
+        let planned = plan.ensure.len();
+        let removal = network::without_former_keys(observed, kind, &manifest);
         ensure_object(observed, kind, manifest, plan);
         // The patch names the resourceVersion, which an apply would change.
         if plan.ensure.len() == planned {
