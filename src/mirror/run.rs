@@ -415,16 +415,16 @@ impl<'a> Session<'a> {
                     backoff_with_jitter(self.refusals).max(self.pacer.wait(&transaction, Instant::now()));
                 self.target.ask(Command::Commit(transaction), wait);
             }
-            Command::Park => {
+            Command::GrantHoldingLease => {
                 self.writes = true;
-                self.target.ask(Command::Park, backoff_with_jitter(self.refusals));
+                self.target.ask(Command::GrantHoldingLease, backoff_with_jitter(self.refusals));
             }
             command @ (Command::ReadOwn | Command::CountTarget) => {
                 self.writes = false;
                 self.target.ask(command, backoff_with_jitter(self.target_failures));
             }
             // These run beside the target's other requests.
-            command @ (Command::ReadTarget(..) | Command::Look { .. }) => {
+            command @ (Command::ReadTarget(..) | Command::CheckGap { .. }) => {
                 self.target.ask_as(
                     self.machine.page_owner(),
                     command,
@@ -456,7 +456,7 @@ impl<'a> Session<'a> {
                 self.source_failures = 0;
                 self.set_source_problem(None);
             }
-            Event::Committed(_) | Event::Parked => {
+            Event::Committed(_) | Event::HoldingLeaseGranted => {
                 self.target_failures = 0;
                 self.refusals = 0;
                 self.set_target_problem(None);
@@ -470,7 +470,7 @@ impl<'a> Session<'a> {
                 self.lag.look(self.begun.elapsed(), sample.head);
                 self.warn_of_version(&sample.version);
             }
-            Event::Looked(_, gap) => {
+            Event::GapChecked(_, gap) => {
                 self.target_failures = 0;
                 self.set_target_problem(None);
                 log_gap_check(gap);
@@ -498,7 +498,10 @@ impl<'a> Session<'a> {
                 self.target.go_elsewhere();
                 self.set_target_problem(problem);
             }
-            Event::SourcePageTooLarge(_) | Event::TargetPageTooLarge(_) | Event::Sited | Event::Tick => {}
+            Event::SourcePageTooLarge(_)
+            | Event::TargetPageTooLarge(_)
+            | Event::SiteKeyWritten
+            | Event::Tick => {}
         }
     }
 

@@ -30,7 +30,7 @@ const MIN_SLOTS: usize = 3;
 /// An EtcdCluster whose next member does not restart or move within this time leaves its temporary slot to others.
 const TEMPORARY_SLOT_LIFE: SignedDuration = SignedDuration::from_mins(2);
 /// Pause before an apply that changed nothing is repeated: the admission policy that reverted it may be gone by then.
-const FUTILE_PAUSE: SignedDuration = SignedDuration::from_mins(10);
+const REVERTED_MANIFEST_PAUSE: SignedDuration = SignedDuration::from_mins(10);
 
 pub struct Memory {
     clock: Clock,
@@ -56,7 +56,7 @@ struct Objects {
 #[derive(Default)]
 struct ObjectState {
     /// Applies that changed nothing, by the kind and name of their object.
-    futile: HashMap<(ObjectKind, String), Futile>,
+    reverted_manifests: HashMap<(ObjectKind, String), RevertedManifest>,
     /// Names of volumes that existed when they were to be created.
     taken_claims: BTreeSet<String>,
     /// Writes that the apiserver has refused.
@@ -101,7 +101,7 @@ pub enum Question {
     Room,
 }
 
-struct Futile {
+struct RevertedManifest {
     at: Timestamp,
     /// The hash of what was applied.
     fingerprint: u64,
@@ -314,8 +314,9 @@ impl Memory {
         fingerprint: u64,
         version: &str,
     ) {
-        let futile = Futile { at: (self.clock)(), fingerprint, resource_version: version.to_owned() };
-        self.change(uid, |state| state.futile.insert(object, futile));
+        let reverted_manifests =
+            RevertedManifest { at: (self.clock)(), fingerprint, resource_version: version.to_owned() };
+        self.change(uid, |state| state.reverted_manifests.insert(object, reverted_manifests));
     }
 
     /// The hash of a recent apply that changed nothing, if the object still has the same resourceVersion.
@@ -327,9 +328,10 @@ impl Memory {
     ) -> Option<u64> {
         let now = (self.clock)();
         self.read(uid, |state| {
-            let futile = state.futile.get(object)?;
-            let stands = futile.resource_version == version && now.duration_since(futile.at) < FUTILE_PAUSE;
-            stands.then_some(futile.fingerprint)
+            let reverted_manifests = state.reverted_manifests.get(object)?;
+            let stands = reverted_manifests.resource_version == version
+                && now.duration_since(reverted_manifests.at) < REVERTED_MANIFEST_PAUSE;
+            stands.then_some(reverted_manifests.fingerprint)
         })
     }
 

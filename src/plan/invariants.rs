@@ -98,7 +98,8 @@ fn check_bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
     // A user may discard the data of a hibernated cluster for a backup that was tried.
     let may_begin_again = desired.spec.start_from.as_ref().is_some_and(|from| {
         let consents = from.gives_up.is_some() && from.gives_up == record.cluster_id.map(|id| id.to_string());
-        let tried = observed.trial.as_ref().filter(|pod| pod.ready && pod.starts_from == Some(mark(from)));
+        let tried =
+            observed.canary_pod.as_ref().filter(|pod| pod.ready && pod.starts_from == Some(mark(from)));
         consents && tried.is_some() && observed.pods.is_empty()
     });
     let rewrites = next.is_some_and(|next| {

@@ -91,11 +91,11 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
             (Blocks::Restarts, "writes certificates")
         }
         Ensure::Revocations(_) => (Blocks::Restarts, "writes the revocation list"),
-        Ensure::Try { .. } => (Blocks::Restarts, "creates the canary Pod"),
+        Ensure::CreateCanary { .. } => (Blocks::Restarts, "creates the canary Pod"),
         Ensure::Auth(_) => (Blocks::Restarts, "turns auth on or off"),
         // A policy may refuse the note of the loaded files, and the restart may be the remedy.
         Ensure::Annotate { annotation: names::LOADED_FILES, .. }
-        | Ensure::EndTrial { .. }
+        | Ensure::DeleteCanary { .. }
         | Ensure::EndAlias { .. }
         | Ensure::EndAddress { .. }
         | Ensure::Grow { .. } => NOTHING,

@@ -153,7 +153,7 @@ paths! {
         LeafKind LeafState MemberSecret Owners Presented Problem RotationStage SecretProblem SecretState
         Signer Stage Stored authority brought_version end_of is_of lacking_name leaf operator_identity stored
         wanted;
-    operator::cluster::desired: Desired InvalidSpec Lives mebibytes volume_for;
+    operator::cluster::desired: Desired InvalidSpec CertificateLifetimes mebibytes volume_for;
     operator::cluster::desired::quota: fitting in_force largest_database of_members smallest_volume;
     operator::cluster::desired::restore_order: RestoreOrder RestoreStage;
     operator::cluster::desired::settings: hash;

@@ -416,7 +416,7 @@ fn an_edit_that_waits_since_an_upgrade_does_not_keep_the_old_authorities() {
     observed.roll_out = status(&before, &secrets.desired, &observed, &[], secrets.now).roll_out;
     assert_eq!(observed.roll_out.as_ref().unwrap().waiting, MEMBERS);
     let plan = plan(&secrets.desired, &observed);
-    assert!(plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::Try { .. })), "{plan:?}");
+    assert!(plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::CreateCanary { .. })), "{plan:?}");
 }
 
 #[test]

@@ -103,8 +103,8 @@ impl Bug {
                     None => vec![Event::Watched(number, response)],
                 }
             }
-            (Self::ForeignUnseen, Event::Looked(number, _)) => {
-                vec![Event::Looked(number, GapCheck::default())]
+            (Self::ForeignUnseen, Event::GapChecked(number, _)) => {
+                vec![Event::GapChecked(number, GapCheck::default())]
             }
             (_, event) => vec![event],
         }

@@ -288,9 +288,9 @@ impl Pair {
                 | Command::ReadOwn
                 | Command::Commit(_)
                 | Command::ReadTarget(..)
-                | Command::Look { .. }
+                | Command::CheckGap { .. }
                 | Command::CountTarget
-                | Command::Park
+                | Command::GrantHoldingLease
                 | Command::WriteSite(_)
                 | Command::Probe { .. }
                 | Command::ReadSource(..)) => {
@@ -479,14 +479,14 @@ impl Pair {
                 self.bug.leases_of(&mut page, &self.source, &self.config);
                 Event::TargetPage(*number, page)
             }
-            Command::Look { number, from, through } => {
-                Event::Looked(*number, self.check_gap(*from, *through))
+            Command::CheckGap { number, from, through } => {
+                Event::GapChecked(*number, self.check_gap(*from, *through))
             }
             Command::Lease(request) => Event::Lease(self.lease(request), None),
             Command::CountTarget => Event::TargetCount(self.target.keys.len() as u64),
-            Command::Park => {
+            Command::GrantHoldingLease => {
                 self.target.holding = true;
-                Event::Parked
+                Event::HoldingLeaseGranted
             }
             Command::Probe { .. } => Event::Sample(SourceSample {
                 identity: self.source.identity,
@@ -565,10 +565,10 @@ impl Pair {
                 }
                 LeaseAnswer::Kept(kept)
             }
-            LeaseRequest::Look(ids) => {
+            LeaseRequest::FindExpired(ids) => {
                 let forgets = self.bug == Bug::ForgottenEarly;
                 let gone = ids.iter().filter(|id| forgets || !self.source.leases.contains_key(id));
-                LeaseAnswer::Looked(gone.copied().collect(), self.source.revision)
+                LeaseAnswer::Expired(gone.copied().collect(), self.source.revision)
             }
         }
     }
@@ -646,13 +646,13 @@ fn silent(command: &Command) -> Event {
         let (answer, side) = match request {
             LeaseRequest::Grant(_) => (LeaseAnswer::Granted(Vec::new()), Side::Source),
             LeaseRequest::Keep(_) => (LeaseAnswer::Kept(Vec::new()), Side::Target),
-            LeaseRequest::Look(_) => (LeaseAnswer::Looked(Vec::new(), 0), Side::Source),
+            LeaseRequest::FindExpired(_) => (LeaseAnswer::Expired(Vec::new(), 0), Side::Source),
         };
         return Event::Lease(answer, Some(side));
     }
     if let Command::ReadTarget(number, ..) = command {
         Event::TargetPageLost(*number)
-    } else if let Command::Look { number, .. } = command {
+    } else if let Command::CheckGap { number, .. } = command {
         Event::LookLost(*number)
     } else if of_source(command) {
         Event::SourceSilent

@@ -88,7 +88,7 @@ fn every_pod_that_touches_a_store_has_its_identity_and_the_members_user() {
     let template = json!({"serviceAccountName": "backups", "metadata": {"labels": {"identity": "true"}}});
     let task =
         hourly(json!({"store": {"url": "gs://backups", "workloadIdentity": true, "podTemplate": template}}));
-    let (installation, rhythm) = (Installation::of("quorate:1"), task.rhythm.as_ref().unwrap());
+    let (installation, schedule) = (Installation::of("quorate:1"), task.schedule.as_ref().unwrap());
     let [check, _] = restore_test::test_pod_manifests(
         &task,
         "check",
@@ -99,7 +99,7 @@ fn every_pod_that_touches_a_store_has_its_identity_and_the_members_user() {
     .unwrap();
     let (job, follower) = (
         manifests::job(&task, &cluster, &installation, "first"),
-        manifests::deployment(&task, rhythm, &cluster, &installation),
+        manifests::deployment(&task, schedule, &cluster, &installation),
     );
     for pod in [&job["spec"]["template"], &follower["spec"]["template"], &check] {
         let spec = &pod["spec"];
@@ -119,7 +119,7 @@ fn a_schedule_with_an_interval_has_no_starting_deadline() {
     let (cluster, installation) = (backed_up(0, "Healthy").cluster.unwrap(), Installation::of("quorate:1"));
     for (line, has_deadline) in [("@hourly", true), ("@every 1h", false)] {
         let task = hourly(json!({"schedule": line}));
-        let job = manifests::cron_job(&task, task.rhythm.as_ref().unwrap(), &cluster, &installation);
+        let job = manifests::cron_job(&task, task.schedule.as_ref().unwrap(), &cluster, &installation);
         assert_eq!(job["spec"]["startingDeadlineSeconds"].is_number(), has_deadline);
     }
 }
@@ -133,11 +133,11 @@ fn during_a_dispute_no_backup_is_deleted_or_made_of_a_discarded_member() {
     for (dispute, keeps, endpoints) in [(Value::Null, 2, 2), (dispute(false), 0, 2), (dispute(true), 0, 1)] {
         let cluster =
             object("EtcdCluster", &json!({}), &json!({"members": members(false), "dispute": dispute}));
-        let rhythm = task.rhythm.as_ref().unwrap();
-        let job = manifests::cron_job(&task, rhythm, &cluster, &installation).to_string();
+        let schedule = task.schedule.as_ref().unwrap();
+        let job = manifests::cron_job(&task, schedule, &cluster, &installation).to_string();
         assert_eq!(job.matches("--keep").count(), keeps, "{job}");
         assert_eq!(job.contains("--tie"), (keeps, endpoints) == (0, 2), "{job}");
-        for manifest in [job, manifests::deployment(&task, rhythm, &cluster, &installation).to_string()] {
+        for manifest in [job, manifests::deployment(&task, schedule, &cluster, &installation).to_string()] {
             assert_eq!(manifest.matches("--endpoints").count(), endpoints, "{manifest}");
             assert_eq!(manifest.contains("--endpoints=https://main-0."), endpoints == 1, "{manifest}");
         }

@@ -47,8 +47,8 @@ fn written(plan: &Plan) -> Vec<String> {
         | Ensure::Leaf(_)
         | Ensure::Annotate { .. }
         | Ensure::Disconnect { .. }
-        | Ensure::Try { .. }
-        | Ensure::EndTrial { .. }
+        | Ensure::CreateCanary { .. }
+        | Ensure::DeleteCanary { .. }
         | Ensure::EndAlias { .. }
         | Ensure::EndAddress { .. }
         | Ensure::Resize { .. }

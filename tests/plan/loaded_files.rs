@@ -130,7 +130,7 @@ impl Cluster {
         let members = ALL.map(str::to_owned);
         let (supplied, secrets) = (required(desired, &members), self.secrets.clone().map(Some));
         (observed.now, observed.credentials.looked_at) = (now, now);
-        observed.credentials.problems = problems(&supplied, &secrets, desired.lives.renew_before, now);
+        observed.credentials.problems = problems(&supplied, &secrets, desired.lifetimes.renew_before, now);
         let stored = brought_version(self.secrets.iter().take(2), now);
         observed.credentials.stored = members.iter().map(|name| (name.clone(), stored.clone())).collect();
         let files = &mut observed.examination.files;

@@ -51,7 +51,7 @@ fn model(cluster: &EtcdCluster) -> Model<'_> {
 /// One Pod or template of each kind. The agent of a mirror belongs to no cluster, and has the same settings in its own spec.
 fn all_pods() -> Vec<(&'static str, Value)> {
     let (cluster, installation, task) = (cluster(), installation(), schedule(&Value::Null));
-    let (desired, times) = (Desired::of(&cluster, &installation).unwrap(), task.rhythm.as_ref().unwrap());
+    let (desired, times) = (Desired::of(&cluster, &installation).unwrap(), task.schedule.as_ref().unwrap());
     let member = |from: Value| {
         let from = serde_json::from_value::<Option<_>>(from).unwrap();
         pod(&desired, &PodIdentity { starts_from: from.as_ref(), ..PodIdentity::any("main-0") })

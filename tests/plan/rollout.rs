@@ -44,9 +44,9 @@ fn edited(spec: &Value) -> Desired {
 }
 
 /// The roll-out has begun, and the canary Pod has this Pod.
-fn tried(mut observed: Observed, trial: Option<MemberPod>) -> Observed {
+fn tried(mut observed: Observed, canary: Option<MemberPod>) -> Observed {
     let begun = RollOutStatus { raft_index: Some(100), ..RollOutStatus::default() };
-    (observed.roll_out, observed.trial) = (Some(begun), trial);
+    (observed.roll_out, observed.canary_pod) = (Some(begun), canary);
     observed
 }
 
@@ -79,7 +79,7 @@ fn restarts(plan: &Plan) -> Option<&str> {
 #[test]
 fn an_edit_is_tried_then_reaches_the_followers_and_the_leader_last() {
     let spec = edited(&json!({"logLevel": "Warn"}));
-    let tries = |plan: &Plan| plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::Try { .. }));
+    let tries = |plan: &Plan| plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::CreateCanary { .. }));
     let first = plan(&spec, &running());
     assert!(first.step.is_none() && !tries(&first), "the status must say first that a roll-out begins");
     assert!(first.findings.iter().any(|finding| finding.reason == Reason::RollingOut));
@@ -92,7 +92,7 @@ fn an_edit_is_tried_then_reaches_the_followers_and_the_leader_last() {
     for name in ["main-1", "main-2"] {
         observed.pods.get_mut(name).unwrap().settings = with(&spec).settings;
     }
-    observed.trial = None;
+    observed.canary_pod = None;
     assert_eq!(calls(&plan(&spec, &observed)), [Call::MoveLeader(MemberId(1))]);
 }
 
@@ -128,7 +128,7 @@ fn a_member_with_another_minor_version_than_the_spec_proves_nothing() {
     let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
     assert!(reported.message.contains(sentence), "{}", reported.message);
     assert!(
-        !plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::EndTrial { .. })),
+        !plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::DeleteCanary { .. })),
         "it would begin again"
     );
 }
@@ -137,7 +137,7 @@ fn a_member_with_another_minor_version_than_the_spec_proves_nothing() {
 fn requested(spec: &Value, observed: &Observed) -> Value {
     let plan = plan(&edited(spec), &tried(observed.clone(), None));
     let tried = plan.ensure.into_iter().find_map(|ensure| {
-        let Ensure::Try { manifest } = ensure else { return None };
+        let Ensure::CreateCanary { manifest } = ensure else { return None };
         Some(manifest)
     });
     tried.unwrap()["spec"]["containers"][0]["resources"]["requests"].clone()
@@ -698,7 +698,7 @@ const TWO_RESIZES: &str = "resizes a member while the resize of another one is p
 /// does not matter.
 fn broken_rule(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
     let proves = |pod: &MemberPod| pod.ready && pod.settings == Some(settings::hash(desired));
-    if restarts(plan).is_some() && !observed.pods.values().chain(&observed.trial).any(proves) {
+    if restarts(plan).is_some() && !observed.pods.values().chain(&observed.canary_pod).any(proves) {
         return Some(UNTRIED);
     }
     let is_second = |ensure: &Ensure| {
@@ -715,10 +715,10 @@ fn first_broken_rule(planner: Planner) -> Option<&'static str> {
     for edit in [json!({"logLevel": "Warn"}), json!({"resources": {"requests": {"memory": "1Gi"}}})] {
         let spec = edited(&edit);
         let starting = MemberPod { ready: false, ..with(&spec) };
-        for trial in [None, Some(starting), Some(with(&before)), Some(with(&spec))] {
+        for canary in [None, Some(starting), Some(with(&before)), Some(with(&spec))] {
             // Two bits for each of the three members.
             for states in 0..64_usize {
-                let mut observed = tried(cluster.clone(), trial.clone());
+                let mut observed = tried(cluster.clone(), canary.clone());
                 for (number, pod) in observed.pods.values_mut().enumerate() {
                     let state = states >> (2 * number);
                     let has = if state & 1 == 0 { &before } else { &spec };

@@ -426,9 +426,9 @@ fn restarts_again_and_again(desired: &Desired, observed: &Observed) -> Plan {
     plan(desired, &seen)
 }
 
-fn leaves_the_trial_pod(desired: &Desired, observed: &Observed) -> Plan {
+fn leaves_the_canary_pod(desired: &Desired, observed: &Observed) -> Plan {
     let mut good = plan(desired, observed);
-    good.ensure.retain(|item| !matches!(item, Ensure::EndTrial { .. }));
+    good.ensure.retain(|item| !matches!(item, Ensure::DeleteCanary { .. }));
     good
 }
 
@@ -581,7 +581,7 @@ pub(crate) const BUGS: &[Bug] = &[
         what: "leaves the Pod that tried an edited spec",
         seed: 7,
         theme: None,
-        planner: leaves_the_trial_pod,
+        planner: leaves_the_canary_pod,
     },
     Bug {
         rule: "I-1 quorum",

@@ -244,7 +244,7 @@ fn complaint(world: &World) -> Option<String> {
         conditions.map(|one| word(one, "reason") + " " + &word(one, "message") + "\n").collect();
     if let Some(taken) = strangers::in_the_way(world).first()
         && !reported.contains("NameTaken")
-        && !waits_for_trial(world)
+        && !waits_for_canary(world)
     {
         return Some(format!("the status does not say that {taken} belongs to another application"));
     }
@@ -289,16 +289,16 @@ fn budget_keeps_quorum(world: &World) -> bool {
 }
 
 /// Before a cluster restarts from a backup, that is tried in a Pod of its own.
-fn is_trial_refused(world: &World) -> bool {
-    let trial = ("Pod", names::canary_pod(CLUSTER));
-    world.refused.values().any(|(object, _)| *object == trial)
+fn is_canary_refused(world: &World) -> bool {
+    let canary = ("Pod", names::canary_pod(CLUSTER));
+    world.refused.values().any(|(object, _)| *object == canary)
 }
 
 /// Whether a sleeping cluster cannot begin anew yet. It needs no other object until then.
-fn waits_for_trial(world: &World) -> bool {
+fn waits_for_canary(world: &World) -> bool {
     let gives_up = world.cluster().and_then(|cluster| text(cluster, "/spec/startFrom/givesUp"));
     let recorded = world.cluster().and_then(|cluster| text(cluster, "/status/clusterID"));
-    gives_up.is_some() && gives_up == recorded && is_trial_refused(world)
+    gives_up.is_some() && gives_up == recorded && is_canary_refused(world)
 }
 
 /// Whether the cluster has formed, or may lack something that its members need for that.
@@ -318,7 +318,7 @@ fn missing_pod(world: &World) -> Option<String> {
     if needed.iter().any(|kind| world.api.policies.iter().any(|policy| policy.hinders_pods(kind))) {
         return None;
     }
-    if is_trial_refused(world) {
+    if is_canary_refused(world) {
         return None;
     }
     let uid = uid_of(world.cluster()?);

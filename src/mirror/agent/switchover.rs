@@ -33,7 +33,7 @@ const UNNOTICED_PAUSE: Duration = Duration::from_secs(3);
 /// How long writers wait for the follower to say whether a user has promoted it.
 pub(super) const ASK_FOLLOWER: Duration = Duration::from_secs(3);
 /// How often it is looked whether the follower's revision is raised.
-const GAP_AGAIN: Duration = Duration::from_millis(100);
+const GAP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a promotion is tried.
 const MAX_PROMOTION_ATTEMPTS: u32 = 3;
 /// Revisions that may be left to add to the new site when the comparison begins.
@@ -264,7 +264,7 @@ impl Agent {
             || refusal_problem("the follower's revision is not raised as fast as clients write".to_owned());
         let raised = async {
             while !is_ahead() {
-                tokio::time::sleep(GAP_AGAIN).await;
+                tokio::time::sleep(GAP_POLL_INTERVAL).await;
             }
         };
         tokio::time::timeout(DRAIN_LIMIT, raised).await.map_err(|_| too_slow())?;

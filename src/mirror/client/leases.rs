@@ -82,9 +82,9 @@ impl Lessor {
                     let (kept, failure) = keep_leases_alive(&target, ids).await;
                     (LeaseAnswer::Kept(kept), failure)
                 }
-                LeaseRequest::Look(ids) => {
+                LeaseRequest::FindExpired(ids) => {
                     let (gone, revision, failure) = check_expiry(&source, key, ids).await;
-                    (LeaseAnswer::Looked(gone, revision), failure)
+                    (LeaseAnswer::Expired(gone, revision), failure)
                 }
             };
             let (silent, problem) = failure.unzip();

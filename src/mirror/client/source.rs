@@ -143,7 +143,7 @@ impl Source {
         let key = self.site.clone();
         self.spawn(async move {
             match context.write_site(key, value).await {
-                Ok(()) => (Event::Sited, None),
+                Ok(()) => (Event::SiteKeyWritten, None),
                 Err(problem) => (Event::SourceSilent, Some(problem)),
             }
         });

@@ -142,11 +142,13 @@ async fn send_command(
             }
             Ok(Event::TargetCount(count))
         }
-        Command::Look { number, from, through } => {
+        Command::CheckGap { number, from, through } => {
             let gap = check_gap(&client, id, keyspace, (from, through)).await?;
-            Ok(Event::Looked(number, gap))
+            Ok(Event::GapChecked(number, gap))
         }
-        Command::Park => grant_holding_leases(&client, id.parking()).await.map(|()| Event::Parked),
+        Command::GrantHoldingLease => {
+            grant_holding_leases(&client, id.parking()).await.map(|()| Event::HoldingLeaseGranted)
+        }
         Command::Probe { .. }
         | Command::ReadSource(..)
         | Command::Watch { .. }
@@ -220,7 +222,7 @@ pub async fn read_own(client: &Client, id: &MirrorId) -> Result<Own, Error> {
 fn no_answer_event(command: &Command) -> Event {
     if let Command::ReadTarget(number, ..) = command {
         Event::TargetPageLost(*number)
-    } else if let Command::Look { number, .. } = command {
+    } else if let Command::CheckGap { number, .. } = command {
         Event::LookLost(*number)
     } else {
         Event::TargetSilent

@@ -54,11 +54,11 @@ pub(super) async fn observe_with_store(
     before: &BackupStatus,
 ) -> Result<Observation, ObserveError> {
     let (mut observed, mut pods) = read_children(context, task).await?;
-    let is_over = task.rhythm.is_none() && before.last.is_some();
+    let is_over = task.schedule.is_none() && before.last.is_some();
     let references = if is_over { References::default() } else { references::of_task(context, task).await? };
     let store = PresentStore::of(task, before, observed.job.as_ref(), references);
     let mut jobs = Vec::new();
-    if task.rhythm.is_some() {
+    if task.schedule.is_some() {
         // After the CronJob and the Pods, so that the list has the Jobs of which those tell.
         let all: Vec<Job> = list_labelled(context, task, "Job").await?;
         jobs.extend(all.iter().filter_map(|job| ScheduleJob::of(job, task, observed.job.as_ref(), &pods)));
@@ -119,7 +119,7 @@ async fn read_cluster(context: &Context, task: &Task) -> Result<Option<EtcdClust
 
 async fn read_jobs(context: &Context, task: &Task) -> Result<(Option<Value>, Option<Value>), ObserveError> {
     let namespace = &task.namespace;
-    if task.rhythm.is_none() {
+    if task.schedule.is_none() {
         let job = read_child::<Job>(context, namespace, ObjectKind::Job, task.name.clone()).await?;
         return Ok((job.map(|(.., job)| job), None));
     }
@@ -132,7 +132,7 @@ async fn read_jobs(context: &Context, task: &Task) -> Result<(Option<Value>, Opt
 
 /// The Deployment that keeps the changes between backups.
 async fn read_deployment(context: &Context, task: &Task) -> Result<Option<Value>, ObserveError> {
-    if task.rhythm.is_none() {
+    if task.schedule.is_none() {
         return Ok(None);
     }
     let found =
@@ -142,7 +142,7 @@ async fn read_deployment(context: &Context, task: &Task) -> Result<Option<Value>
 
 /// The Pod in which a backup is restored as a test.
 async fn restore_test_pod(context: &Context, task: &Task) -> Result<Option<RestoreTestPod>, ObserveError> {
-    if task.rhythm.is_none() {
+    if task.schedule.is_none() {
         return Ok(None);
     }
     let found =

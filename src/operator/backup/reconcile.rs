@@ -23,7 +23,7 @@ use quorate_plan::backup::store::without_backups;
 use quorate_plan::backup::task::{HasTask, Task};
 use quorate_plan::backup::{restore_test, status};
 use quorate_plan::kind::ObjectKind;
-use quorate_plan::manifests::common::{is_as_sealed, is_controlled_by, judged, name_of};
+use quorate_plan::manifests::common::{is_as_sealed, is_controlled_by, name_of, with_resource_version};
 use quorate_plan::names;
 use serde_json::{Value, json};
 
@@ -253,9 +253,16 @@ async fn apply_manifest(
     }
     let version = found.and_then(|found| found.pointer("/metadata/resourceVersion")?.as_str());
     let api = dynamic_api(context, &task.namespace, kind);
-    server_side_apply(context, &api, &task.uid, kind, &judged(manifest.clone(), found), version)
-        .await
-        .map_err(to_refusal)
+    server_side_apply(
+        context,
+        &api,
+        &task.uid,
+        kind,
+        &with_resource_version(manifest.clone(), found),
+        version,
+    )
+    .await
+    .map_err(to_refusal)
 }
 
 pub(super) fn to_refusal(error: ApplyError) -> Refused {

@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use crate::lock::lock;
 
 /// Pause between two samples while a member is known to be slow.
-const WHILE_SLOW: Duration = Duration::from_secs(3);
+const SLOW_MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Reads that are slow for a cause that all members share lead to two samples in this time, unless they get twice as slow.
-const IN_VAIN: Duration = Duration::from_secs(20);
+const RESAMPLE_COOLDOWN: Duration = Duration::from_secs(20);
 /// Interval at which the memory is read while clients write, and while they do not.
 const MEMORY_READ_INTERVALS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
 /// So many copies of the leader's database within this time are reported. One after a start or a fault is normal.
@@ -65,8 +65,9 @@ impl Examiner<'_> {
             let mut after = before.clone();
             let awaits_recovery =
                 self.findings.awaits_recovery.load(Ordering::Relaxed) || before.slow.is_some();
-            let usual =
-                in_vain.filter(|(at, _)| at.elapsed() < IN_VAIN).map_or(Duration::ZERO, |(_, read)| read * 2);
+            let usual = in_vain
+                .filter(|(at, _)| at.elapsed() < RESAMPLE_COOLDOWN)
+                .map_or(Duration::ZERO, |(_, read)| read * 2);
             let is_suspect = read.is_some_and(|read| read >= MIN_SLOW_LATENCY.max(usual));
             if self.addresses.len() > 2 && (is_suspect || awaits_recovery) {
                 // Those of an earlier suspicion are too old.
@@ -119,7 +120,7 @@ impl Examiner<'_> {
                 changed();
             }
             if is_slow || awaits_recovery {
-                tokio::time::sleep(WHILE_SLOW).await;
+                tokio::time::sleep(SLOW_MEMBER_POLL_INTERVAL).await;
             }
         }
         std::future::pending::<()>().await;

@@ -202,7 +202,7 @@ async fn end_failed_restore(
     };
     put_order(context, object, Some(&RestoreOrder { stage: RestoreStage::Failed(why), ..order })).await?;
     // The next EtcdRestore of the same backup would take this failure for its own.
-    if let Some(canary) = &observed.trial {
+    if let Some(canary) = &observed.canary_pod {
         delete_canary_pod(context, &desired.namespace, &names::canary_pod(&desired.name), &canary.uid)
             .await?;
     }

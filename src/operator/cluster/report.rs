@@ -107,7 +107,7 @@ fn next_action(inputs: Inputs<'_>, status: &EtcdClusterStatus, findings: &[Findi
     let Inputs { desired, observed } = inputs;
     let has_reason = |reason: Reason| status.reason == Some(reason.to_string());
     let is_hibernated =
-        has_reason(Reason::Hibernated) && observed.pods.is_empty() && observed.trial.is_none();
+        has_reason(Reason::Hibernated) && observed.pods.is_empty() && observed.canary_pod.is_none();
     let has_problems = !findings.is_empty() || !observed.credentials.problems.is_empty();
     if desired.deleting {
         Action::AwaitChange
@@ -130,7 +130,7 @@ fn is_any_pod_starting_or_stopping(observed: &Observed) -> bool {
     };
     // A member that leaves is removed as soon as it has disconnected its clients.
     let is_stopping = |pod: &MemberPod| pod.running && pod.deleted_at.is_some_and(is_recent);
-    let is_canary_starting = observed.trial.as_ref().is_some_and(|pod| pod.running && !pod.ready);
+    let is_canary_starting = observed.canary_pod.as_ref().is_some_and(|pod| pod.running && !pod.ready);
     is_canary_starting || observed.pods.values().any(is_stopping) || observed.pods.iter().any(is_starting)
 }
 

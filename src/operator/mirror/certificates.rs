@@ -108,7 +108,7 @@ async fn current_or_new_certificate(
         Ok::<_, String>((!ledger.is_revoked(&certificate)).then_some(fields))
     };
     let present = certificate_fields(|name| present?.text(name));
-    if ca.is_current(&present, cluster.lives.renew_before, now)
+    if ca.is_current(&present, cluster.lifetimes.renew_before, now)
         && present.get("tls.crt").and_then(|certificate| organizational_unit(certificate)).as_ref()
             == Some(&label)
         && let Some(fields) = record(present).await?
@@ -116,7 +116,7 @@ async fn current_or_new_certificate(
         return Ok(fields);
     }
     let user = names::client_certificate(name);
-    let issued =
-        issue_client(&ca, (Some(&user), &label), cluster.lives.leaf, now).map_err(|error| chain(&error))?;
+    let issued = issue_client(&ca, (Some(&user), &label), cluster.lifetimes.leaf, now)
+        .map_err(|error| chain(&error))?;
     record(issued).await?.ok_or_else(|| "its new certificate is revoked".to_owned())
 }

@@ -407,7 +407,7 @@ async fn run_concurrently<T>(each: Vec<impl Future<Output = T>>) -> Vec<T> {
 fn until_renewal(cluster: Option<&Cluster>, ends: Timestamp, now: Timestamp) -> Duration {
     let renewable = cluster.filter(|cluster| matches!(&cluster.ca, Some(Ok(ca)) if ends < ca.ends));
     renewable.map_or(RESYNC_INTERVAL, |cluster| {
-        (ends.duration_since(now) - cluster.desired.lives.renew_before).try_into().unwrap_or_default()
+        (ends.duration_since(now) - cluster.desired.lifetimes.renew_before).try_into().unwrap_or_default()
     })
 }
 
@@ -639,7 +639,7 @@ fn draft_secret(
         None if !has_ledger => return Err(InSecret::Failed(ledger::describe_missing_ledger(desired))),
         None => {
             let names = (secret::common_name(object), object.etcd_name());
-            issue_client(ca, (names.0.as_deref(), &names.1), desired.lives.leaf, now)
+            issue_client(ca, (names.0.as_deref(), &names.1), desired.lifetimes.leaf, now)
                 .map_err(|error| InSecret::Failed(chain(&error)))?
         }
     };

@@ -132,9 +132,9 @@ pub enum Ensure {
         annotations: Value,
     },
     /// Creates the Pod that tries the edited spec.
-    Try { manifest: Value },
+    CreateCanary { manifest: Value },
     /// Deletes this Pod.
-    EndTrial {
+    DeleteCanary {
         /// UID of the Pod.
         uid: String,
     },

@@ -68,18 +68,23 @@ pub fn extra_job(task: &Task, cluster: &EtcdCluster, installation: &Installation
 }
 
 /// The CronJob of a schedule.
-pub fn cron_job(task: &Task, rhythm: &Schedule, cluster: &EtcdCluster, installation: &Installation) -> Value {
+pub fn cron_job(
+    task: &Task,
+    schedule: &Schedule,
+    cluster: &EtcdCluster,
+    installation: &Installation,
+) -> Value {
     sealed(json!({
         "apiVersion": "batch/v1",
         "kind": "CronJob",
         "metadata": task_metadata(task, &task.name),
         "spec": {
-            "schedule": rhythm.schedule,
-            "timeZone": rhythm.time_zone,
-            "suspend": rhythm.paused,
+            "schedule": schedule.schedule,
+            "timeZone": schedule.time_zone,
+            "suspend": schedule.paused,
             "concurrencyPolicy": "Forbid",
             // Kubernetes counts the interval of `@every` from the start of this deadline, so a longer one would never end.
-            "startingDeadlineSeconds": (!rhythm.schedule.starts_with("@every")).then_some(LATEST_SECONDS),
+            "startingDeadlineSeconds": (!schedule.schedule.starts_with("@every")).then_some(LATEST_SECONDS),
             "successfulJobsHistoryLimit": 1,
             "failedJobsHistoryLimit": 1,
             "jobTemplate": {
@@ -149,11 +154,11 @@ pub fn changes(task: &Task) -> String {
 /// That Deployment. It has no Pod while nothing is to be kept.
 pub fn deployment(
     task: &Task,
-    rhythm: &Schedule,
+    schedule: &Schedule,
     cluster: &EtcdCluster,
     installation: &Installation,
 ) -> Value {
-    let replicas = i32::from(rhythm.continuous && !rhythm.paused);
+    let replicas = i32::from(schedule.continuous && !schedule.paused);
     let mut template = pod_template(task, cluster, installation, &Work::Changes);
     template.spec.restart_policy = Some("Always".to_owned());
     if let Some(container) = template.spec.containers.first_mut() {
@@ -289,10 +294,10 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     if let Work::Backup = work {
         // Without these flags nothing is deleted. An old backup may be the only evidence of whose data are right.
         let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
-        let retention = if dispute.is_none() { task.rhythm.as_ref() } else { None };
+        let retention = if dispute.is_none() { task.schedule.as_ref() } else { None };
         command.extend(tie_flag(cluster));
-        command.extend(retention.map(|rhythm| format!("--keep={}", rhythm.keep)));
-        let also = retention.iter().flat_map(|rhythm| &rhythm.keep_also);
+        command.extend(retention.map(|schedule| format!("--keep={}", schedule.keep)));
+        let also = retention.iter().flat_map(|schedule| &schedule.keep_also);
         command.extend(also.map(|(flag, count)| format!("--keep-{flag}={count}")));
         command.push("--report=/dev/termination-log".to_owned());
     } else {
@@ -301,7 +306,7 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     variables.extend(common_environment(task, cluster));
     command.extend(endpoints(task, cluster));
     command.push(format!("--name={}", task.cluster));
-    if let (None, Work::Backup) = (&task.rhythm, work) {
+    if let (None, Work::Backup) = (&task.schedule, work) {
         command.push("--lasting".to_owned());
     }
     // The snapshot is checked here before it goes into a bucket.
@@ -363,7 +368,7 @@ fn common_environment(task: &Task, cluster: &EtcdCluster) -> Vec<EnvVar> {
         ("QUORATE_FOR_CLUSTER", Some(task.cluster.clone())),
         ("QUORATE_FOR_CLUSTER_ID", cluster.cluster_id().map(str::to_owned)),
         ("QUORATE_FOR_NAMESPACE", Some(task.namespace.clone())),
-        ("QUORATE_SCHEDULE", task.rhythm.as_ref().map(|_| task.name.clone())),
+        ("QUORATE_SCHEDULE", task.schedule.as_ref().map(|_| task.name.clone())),
         ("QUORATE_COMPRESS", task.compress.then(|| "true".to_owned())),
         ("QUORATE_RESTORED", restored),
     ];

@@ -41,7 +41,7 @@ impl<'a> Inputs<'a> {
     /// The objects that should exist, with those that do.
     pub fn wanted(self) -> Vec<(ObjectKind, Value, Option<&'a Value>)> {
         let Self { installation, task, observed, cluster, .. } = self;
-        let Some(schedule) = &task.rhythm else {
+        let Some(schedule) = &task.schedule else {
             let job = with_lazy_fs_group(job(task, cluster, installation, &task.name));
             return self.one_time_job(job, observed.job.as_ref()).into_iter().collect();
         };
@@ -124,7 +124,7 @@ impl<'a> Inputs<'a> {
             return None;
         }
         let due =
-            find_missed_run(task.rhythm.as_ref()?, status, observed.job.as_ref()?, self.jobs, self.now)?;
+            find_missed_run(task.schedule.as_ref()?, status, observed.job.as_ref()?, self.jobs, self.now)?;
         Some(format!("{id} {due}"))
     }
 
@@ -169,7 +169,7 @@ impl<'a> Inputs<'a> {
     }
 
     fn may_begin_job(self) -> bool {
-        let runs = self.task.rhythm.as_ref().is_some_and(|schedule| !schedule.paused);
+        let runs = self.task.schedule.as_ref().is_some_and(|schedule| !schedule.paused);
         runs && !self.store.has_changed && self.store.missing.is_empty()
     }
 

@@ -90,8 +90,8 @@ pub fn next(
     installation: &Installation,
     now: Timestamp,
 ) -> Option<RestoreTestStep> {
-    let rhythm = task.rhythm.as_ref()?;
-    let days = if rhythm.paused { None } else { rhythm.drill_every_days };
+    let schedule = task.schedule.as_ref()?;
+    let days = if schedule.paused { None } else { schedule.drill_every_days };
     if let Some(RestoreTestPod { pod, .. }) = own_test_pod(task, observed) {
         let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
         // Without a last backup, the Pod tests a former store.
@@ -112,14 +112,14 @@ pub fn next(
     // The last changes before a backup reach the store some seconds after it.
     let kept =
         last.time.parse::<Timestamp>().ok().and_then(|made| made.checked_add(CHANGE_STORAGE_DELAY).ok());
-    let until = if rhythm.continuous { until.max(kept) } else { until };
+    let until = if schedule.continuous { until.max(kept) } else { until };
     if until.is_some_and(|until| now < until) {
         return None;
     }
     let cluster = observed.cluster.as_ref()?;
     let from = StartFrom {
         cluster: Some(task.cluster.clone()),
-        time: rhythm.continuous.then(|| "latest".to_owned()),
+        time: schedule.continuous.then(|| "latest".to_owned()),
         ..backup(task.store.clone(), None)
     };
     test_pod_manifests(task, &name(task), cluster, installation, &from).map(RestoreTestStep::Begin)
@@ -158,7 +158,7 @@ pub fn test_pod_manifests(
     keep_node(&mut pod);
     gather(&mut pod, from.store.as_ref()?);
     identify(&mut pod, from.store.as_ref()?);
-    if task.rhythm.is_some() {
+    if task.schedule.is_some() {
         let fetch =
             pod.spec.init_containers.as_mut()?.iter_mut().find(|one| one.name == restore::CONTAINER)?;
         fetch.args.as_mut()?.push("--from-changes".to_owned());

@@ -21,7 +21,7 @@ pub fn store_too_small(
     fitting: Option<u64>,
     now: Timestamp,
 ) -> Option<Condition> {
-    let schedule = task.rhythm.as_ref()?;
+    let schedule = task.schedule.as_ref()?;
     let claim = task.store.claim_name.as_ref()?;
     let Some(fitting) = fitting else {
         let is_current = |one: &&Condition| {

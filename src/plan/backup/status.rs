@@ -54,17 +54,17 @@ pub fn status(
         });
         after.windows = made.windows.iter().map(window_status).collect();
     }
-    if task.rhythm.as_ref().is_none_or(|rhythm| rhythm.drill_every_days.is_none()) {
+    if task.schedule.as_ref().is_none_or(|schedule| schedule.drill_every_days.is_none()) {
         after.drill = None;
     } else if after.last.is_some() {
         after.drill = restore_test::result(task, observed, now).or(after.drill);
     }
-    let running = task.rhythm.as_ref().filter(|rhythm| !rhythm.paused && !observed.is_stopped());
+    let running = task.schedule.as_ref().filter(|schedule| !schedule.paused && !observed.is_stopped());
     after.due = running
-        .and_then(|rhythm| next_due_time(before, &after, task, rhythm, now))
+        .and_then(|schedule| next_due_time(before, &after, task, schedule, now))
         .map(|due| due.to_string());
     let finding = finding.cloned().unwrap_or_else(|| current_finding(&after, task, observed, now));
-    let changes = running.filter(|rhythm| rhythm.continuous).map(|_| changes_kept(&after, observed));
+    let changes = running.filter(|schedule| schedule.continuous).map(|_| changes_kept(&after, observed));
     set_conditions(&mut after, before, task, finding, changes, now);
     after
 }
@@ -78,10 +78,10 @@ fn next_due_time(
     before: &BackupStatus,
     after: &BackupStatus,
     task: &Task,
-    rhythm: &Schedule,
+    schedule: &Schedule,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let run_after = |time| next_run(&rhythm.schedule, &rhythm.time_zone, time).time();
+    let run_after = |time| next_run(&schedule.schedule, &schedule.time_zone, time).time();
     let is_edited = before.observed_generation != Some(task.generation);
     match before.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) {
         Some(due) if last_time(before) == last_time(after) && (due <= now || !is_edited) => Some(due),
@@ -115,7 +115,7 @@ pub fn missing_references(
     missing: &[Missing],
     now: Timestamp,
 ) -> Option<BackupFinding> {
-    let (is_wanted, correction) = match &task.rhythm {
+    let (is_wanted, correction) = match &task.schedule {
         Some(schedule) => (!schedule.paused, "correct spec.store"),
         None => (before.last.is_none() && observed.last_end().is_none(), "create another EtcdBackup"),
     };
@@ -158,7 +158,7 @@ fn follower_problem(
 
 /// Why the schedule does not keep its times, whatever its Pods say.
 fn find_lateness(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<BackupFinding> {
-    let rhythm = task.rhythm.as_ref()?;
+    let schedule = task.schedule.as_ref()?;
     let Some(due) = status.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) else {
         let never = || {
             (
@@ -166,7 +166,7 @@ fn find_lateness(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<B
                 "spec.schedule names a day that does not exist, so it never runs. Correct it.".to_owned(),
             )
         };
-        return (next_run(&rhythm.schedule, &rhythm.time_zone, now) == NextRun::Never).then(never);
+        return (next_run(&schedule.schedule, &schedule.time_zone, now) == NextRun::Never).then(never);
     };
     let message = || {
         format!(
@@ -185,17 +185,20 @@ fn window_status(window: &Window) -> BackupWindow {
 }
 
 fn is_continuous(task: &Task) -> bool {
-    task.rhythm.as_ref().is_some_and(|rhythm| rhythm.continuous)
+    task.schedule.as_ref().is_some_and(|schedule| schedule.continuous)
 }
 
 /// The state that the newest Pod shows.
 fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp) -> BackupFinding {
-    let again =
-        if task.rhythm.is_some() { "The next one is made as scheduled" } else { "Create another EtcdBackup" };
-    if task.rhythm.as_ref().is_some_and(|rhythm| rhythm.paused) {
+    let again = if task.schedule.is_some() {
+        "The next one is made as scheduled"
+    } else {
+        "Create another EtcdBackup"
+    };
+    if task.schedule.as_ref().is_some_and(|schedule| schedule.paused) {
         return (Reason::PausedByUser, "No backups are made, because spec.paused is true.".to_owned());
     }
-    if observed.is_stopped() && (task.rhythm.is_some() || observed.job.is_none() && status.last.is_none()) {
+    if observed.is_stopped() && (task.schedule.is_some() || observed.job.is_none() && status.last.is_none()) {
         let message = format!("Backups wait while the members of {} are stopped.", task.cluster);
         return (Reason::Hibernated, message);
     }
@@ -214,7 +217,7 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             format!("{} may lack the last writes. {} {again}.", made.file, made.proof),
         ),
         Some(_) | None if let Some(finding) = find_lateness(status, task, now) => finding,
-        Some(_) | None if task.rhythm.is_some() && is_of_another_cluster(status, observed) => (
+        Some(_) | None if task.schedule.is_some() && is_of_another_cluster(status, observed) => (
             Reason::BackupRunning,
             format!(
                 "The last backup is of another cluster ID. A new one is made as soon as {} serves.",

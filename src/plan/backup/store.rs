@@ -128,7 +128,7 @@ impl PresentStore {
         let secret = secret.or_else(|| Some(former?.secret.clone())).unwrap_or_default();
         let id = StoreId { spec, secret };
         let has_changed = match recorded {
-            _ if task.rhythm.is_none() => false,
+            _ if task.schedule.is_none() => false,
             Some(recorded) => recorded != id,
             // The CronJob was deleted, or is of a release that recorded no ID.
             None => before.observed_generation != Some(task.generation),

@@ -35,7 +35,7 @@ pub struct Task {
     /// Whether files are compressed.
     pub compress: bool,
     /// When they are made; `None` for once.
-    pub rhythm: Option<Schedule>,
+    pub schedule: Option<Schedule>,
 }
 
 /// Regular backups.
@@ -82,7 +82,7 @@ impl HasTask for EtcdBackupSchedule {
             ("weekly", spec.keep_weekly),
             ("monthly", spec.keep_monthly),
         ];
-        let rhythm = Schedule {
+        let schedule = Schedule {
             keep_also: keep_also.into_iter().filter_map(|(flag, count)| Some((flag, count?))).collect(),
             schedule: spec
                 .schedule
@@ -97,7 +97,7 @@ impl HasTask for EtcdBackupSchedule {
         let place = (&spec.store, &spec.resources);
         Task {
             compress: spec.compress,
-            ..build_task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(rhythm))
+            ..build_task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(schedule))
         }
     }
 }
@@ -114,7 +114,7 @@ fn build_task<K>(
     label: &'static str,
     cluster: &str,
     (store, resources): (&BackupStore, &Option<ResourceRequirements>),
-    rhythm: Option<Schedule>,
+    schedule: Option<Schedule>,
 ) -> Task
 where
     K: Resource<DynamicType = ()>,
@@ -133,7 +133,7 @@ where
         store: store.clone(),
         resources: resources.clone(),
         compress: false,
-        rhythm,
+        schedule,
     }
 }
 

@@ -28,7 +28,7 @@ use quorate_etcd::version::Version;
 use quorate_etcd::vitals::Limits;
 
 use self::parsed::Parsed;
-pub use self::parsed::{InvalidSpec, Lives, invalid_settings};
+pub use self::parsed::{CertificateLifetimes, InvalidSpec, invalid_settings};
 use self::restore_order::{RestoreStage, spec_with_restore_order};
 use crate::installation::Installation;
 use crate::names;
@@ -77,7 +77,7 @@ pub struct Desired {
     pub adopt: Option<String>,
     /// Whether the user has decided that the volumes of earlier EtcdClusters stay unused.
     pub begins_empty: bool,
-    pub lives: Lives,
+    pub lifetimes: CertificateLifetimes,
     /// Value of the annotation that requests new CAs.
     pub rotation_request: Option<String>,
     /// The other namespaces whose mirrors may use the cluster, as the annotation lists them.
@@ -119,7 +119,7 @@ impl Desired {
         let (mut spec, restore) = spec_with_restore_order(object);
         let (restore, restore_stage) = restore.unzip();
         let is_new = object.cluster_id().is_none() && !Record::of(object.status.as_ref()).gives_data_up();
-        let Parsed { release, quota_bytes, progress_deadline, lives, replicas, invalid } =
+        let Parsed { release, quota_bytes, progress_deadline, lifetimes, replicas, invalid } =
             Parsed::of(object, &mut spec)?;
         if is_new && let Some(first) = invalid.into_iter().next() {
             return Err(first);
@@ -151,7 +151,7 @@ impl Desired {
                 .cloned(),
             begins_empty: object.annotations().get(names::ADOPT).is_some_and(|uid| uid == names::NONE)
                 || spec.storage.existing_volumes == ExistingVolumes::Ignore,
-            lives,
+            lifetimes,
             data_choice: object.annotations().get(names::KEEP_DATA_OF).cloned(),
             rotation_request: object.annotations().get(names::ROTATE_AUTHORITY).cloned(),
             mirror_consent: object.annotations().get(names::ALLOW_MIRRORS_FROM).cloned(),

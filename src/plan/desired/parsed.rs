@@ -26,7 +26,7 @@ const MAX_VALIDITY: SignedDuration = SignedDuration::from_hours(24 * 365 * 300);
 
 /// Validity periods of certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lives {
+pub struct CertificateLifetimes {
     /// A leaf certificate is renewed this long before it expires.
     pub renew_before: SignedDuration,
     /// Validity period of a leaf certificate.
@@ -49,7 +49,7 @@ pub(super) struct Parsed {
     pub(super) release: Release,
     pub(super) quota_bytes: u64,
     pub(super) progress_deadline: Duration,
-    pub(super) lives: Lives,
+    pub(super) lifetimes: CertificateLifetimes,
     pub(super) replicas: usize,
     /// The settings for which a fallback is used.
     pub(super) invalid: Vec<InvalidSpec>,
@@ -81,7 +81,7 @@ impl Parsed {
             fallbacks.take("progressDeadline", parse_duration(&spec.progress_deadline), || {
                 Some(FALLBACK_PROGRESS_DEADLINE)
             })?;
-        let lives = certificate_lifetimes(&spec.tls.rotation, &mut fallbacks)?;
+        let lifetimes = certificate_lifetimes(&spec.tls.rotation, &mut fallbacks)?;
 
         let count = usize::try_from(spec.replicas).unwrap_or_default();
         let replicas = match count {
@@ -101,7 +101,7 @@ impl Parsed {
                 fallbacks.used.push(InvalidSpec { field: "access.aliases", message });
             }
         }
-        Ok(Self { release, quota_bytes, progress_deadline, lives, replicas, invalid: fallbacks.used })
+        Ok(Self { release, quota_bytes, progress_deadline, lifetimes, replicas, invalid: fallbacks.used })
     }
 }
 
@@ -127,7 +127,10 @@ impl Fallbacks {
     }
 }
 
-fn certificate_lifetimes(rotation: &RotationSpec, fallbacks: &mut Fallbacks) -> Result<Lives, InvalidSpec> {
+fn certificate_lifetimes(
+    rotation: &RotationSpec,
+    fallbacks: &mut Fallbacks,
+) -> Result<CertificateLifetimes, InvalidSpec> {
     let of = |text: &str| {
         parse_duration(text)
             .map(|life| SignedDuration::try_from(life).unwrap_or(MAX_VALIDITY).min(MAX_VALIDITY))
@@ -139,5 +142,9 @@ fn certificate_lifetimes(rotation: &RotationSpec, fallbacks: &mut Fallbacks) -> 
         fallbacks.take(field, of(&rotation.authority_life), || of(&default.authority_life).ok())?;
     // With the default, short-lived certificates and CAs would always be due.
     let fitting = || Some(of(&default.renew_before).ok()?.min(leaf / 3).min(authority / 10));
-    Ok(Lives { renew_before: fallbacks.take(field, of(&rotation.renew_before), fitting)?, leaf, authority })
+    Ok(CertificateLifetimes {
+        renew_before: fallbacks.take(field, of(&rotation.renew_before), fitting)?,
+        leaf,
+        authority,
+    })
 }

@@ -32,7 +32,7 @@ pub(crate) fn has_passed(Inputs { desired, observed }: Inputs) -> bool {
 pub(crate) fn verified_template_hash(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     let passes = |pod: &MemberPod| pod.ready && pod.starts_from.is_none() && tries_spec(desired, pod);
-    (has_passed(inputs) || observed.trial.as_ref().is_some_and(passes)).then(|| template_hash(desired))
+    (has_passed(inputs) || observed.canary_pod.as_ref().is_some_and(passes)).then(|| template_hash(desired))
 }
 
 /// Whether a member runs with the current spec, and with the etcd that this names. A Pod that was made anew before the canary Pod

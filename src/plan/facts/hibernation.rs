@@ -31,7 +31,7 @@ pub(crate) fn unfinished_work(inputs: Inputs) -> Option<&'static str> {
         Some("the running replacement has ended")
     } else if joins || record.voters(&desired.name) != desired.replicas {
         Some("the cluster has spec.replicas members")
-    } else if observed.trial.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
+    } else if observed.canary_pod.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
         Some("all members run this spec")
     } else if observed.internal().awaits_backup {
         Some("its schedules have made a backup, or after ten minutes. To do without one, pause the schedules")

@@ -57,7 +57,7 @@ pub(crate) fn failed_template_hash(inputs: Inputs) -> Option<String> {
     let roll_out = observed.roll_out.as_ref()?;
     let template = template_hash(desired);
     let canary = observed
-        .trial
+        .canary_pod
         .as_ref()
         .filter(|pod| !pod.deleting && pod.starts_from.is_none() && tries_spec(desired, pod));
     if canary.is_some_and(|pod| pod.ready) || is_served(inputs) {

@@ -55,7 +55,7 @@ pub fn chain_ends(inputs: Inputs<'_>) -> impl Iterator<Item = (Use, Timestamp)> 
 /// restart for another cause may bring the new CA. A member that has loaded the Secrets' CAs is never among them, so there is no loop.
 pub(crate) fn awaiting_renewed_ca(inputs: Inputs<'_>) -> BTreeMap<&str, Timestamp> {
     let files = &inputs.observed.internal().files;
-    let soon = inputs.observed.now + inputs.desired.lives.renew_before;
+    let soon = inputs.observed.now + inputs.desired.lifetimes.renew_before;
     let outdated_end = |member: &Loaded, chain: &Chain| {
         let loaded = member.files.bundle_for(chain)?;
         let offered = files.in_secrets.as_ref()?.bundle_for(chain)?;

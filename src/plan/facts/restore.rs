@@ -42,7 +42,7 @@ pub(crate) fn is_tested_by(Inputs { desired, observed }: Inputs, pod: &MemberPod
 pub(crate) fn test_failure(inputs: Inputs) -> Option<String> {
     inputs
         .observed
-        .trial
+        .canary_pod
         .as_ref()
         .filter(|pod| !pod.deleting && !pod.ready && is_tested_by(inputs, pod))
         .and_then(failure)

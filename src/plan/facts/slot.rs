@@ -65,7 +65,7 @@ pub fn needs_temporary_slot(inputs: Inputs, plan: &Plan) -> bool {
     let has_slot = desired.slot.as_ref().is_some_and(|slot| slot.since.is_some());
     let restarts = matches!(plan.step, Some(Step::Restart(_)));
     let prepares =
-        plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::Try { .. } | Ensure::Move { .. }));
+        plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::CreateCanary { .. } | Ensure::Move { .. }));
     // No member serves while a backup is tried.
     let is_urgent =
         || restore::wanted(desired, observed).is_some() || nears_quota(inputs) || cannot_wait(inputs);
@@ -78,9 +78,9 @@ pub fn frees_temporary_slot(inputs: Inputs) -> bool {
     let is_moving = |volume: &Volume| volume.state != VolumeState::Retired && volume.is_outdated(desired);
     let is_over = observed.roll_out.is_none() && !observed.volumes.values().any(is_moving);
     let awaits_stored_slot = desired.installation.roll_outs.is_some()
-        && observed.trial.is_none()
+        && observed.canary_pod.is_none()
         && observed.roll_out.as_ref().is_some_and(|roll_out| roll_out.passed.is_some());
-    is_over || awaits_stored_slot || observed.trial.as_ref().and_then(failure).is_some()
+    is_over || awaits_stored_slot || observed.canary_pod.as_ref().and_then(failure).is_some()
 }
 
 /// Whether a user restarts a member that lacks the edit, or the edit may be the remedy for one. A drain or a short outage is no reason.
@@ -134,7 +134,7 @@ fn rolls_out(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let is_due =
         needs_restarts(inputs) || desired.release.next.is_some() || !outdated_volumes(inputs).is_empty();
-    let has_failed = observed.trial.as_ref().and_then(failure).is_some();
+    let has_failed = observed.canary_pod.as_ref().and_then(failure).is_some();
     is_due
         && !has_failed
         && !desired.spec.paused

@@ -88,7 +88,7 @@ pub fn is_controlled_by(uid: &str, object: &Value) -> bool {
 /// Adds a condition to a manifest: the write is refused if the object is no longer as it was `found`. If there was no
 /// object, the manifest gets a resourceVersion that no object has. The apiserver checks it only if an object exists by
 /// then.
-pub fn judged(mut manifest: Value, found: Option<&Value>) -> Value {
+pub fn with_resource_version(mut manifest: Value, found: Option<&Value>) -> Value {
     let version = found.and_then(|found| found.pointer("/metadata/resourceVersion")).cloned();
     if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.insert("resourceVersion".to_owned(), version.unwrap_or_else(|| NO_VERSION.into()));

@@ -33,7 +33,7 @@ use super::overlap::conflict;
 use super::self_heal::GIT_HAS;
 use super::{readiness, root};
 use crate::kind::ObjectKind;
-use crate::manifests::common::{is_as_sealed, judged, name_of};
+use crate::manifests::common::{is_as_sealed, name_of, with_resource_version};
 use crate::names;
 use crate::observed::member_pod::{is_image_trouble, may_be_pulled, may_wait};
 use crate::tls::pem;
@@ -593,7 +593,7 @@ fn stop_agent(desired: &Desired, observed: &Observed, plan: &mut Plan) {
         return;
     }
     // Without a Pod the Deployment needs no Secrets.
-    let manifest = judged(deployment(desired, &[], 0), Some(agent));
+    let manifest = with_resource_version(deployment(desired, &[], 0), Some(agent));
     plan.ensure.push(MirrorWrite::Apply { kind: ObjectKind::Deployment, manifest });
 }
 
@@ -621,7 +621,7 @@ fn ensure_object(
         return false;
     }
     if found.is_none_or(|found| !is_as_sealed(&manifest, found)) {
-        plan.ensure.push(MirrorWrite::Apply { kind, manifest: judged(manifest, found) });
+        plan.ensure.push(MirrorWrite::Apply { kind, manifest: with_resource_version(manifest, found) });
     }
     true
 }

@@ -73,7 +73,7 @@ pub struct Observed {
     /// Before a minor upgrade: the cluster's schedules that are not paused, each with the revision of its last backup of this cluster ID.
     pub schedules: BTreeMap<String, Option<i64>>,
     /// The canary Pod, which tries an edited spec. It exists only while there is a roll-out.
-    pub trial: Option<MemberPod>,
+    pub canary_pod: Option<MemberPod>,
     /// Certificates from Secrets.
     pub credentials: Credentials,
     /// Services, PodDisruptionBudget and ConfigMap of the cluster, by kind and name.
@@ -82,13 +82,13 @@ pub struct Observed {
     pub taken: BTreeMap<(ObjectKind, String), Holder>,
     /// Hashes of manifests that were applied without effect to the objects in their current version, because an
     /// admission policy reverts them.
-    pub futile: BTreeMap<(ObjectKind, String), u64>,
+    pub reverted_manifests: BTreeMap<(ObjectKind, String), u64>,
     /// The storage class of a volume, if that class does not exist.
     pub missing_storage_class: Option<String>,
     /// Storage classes that EtcdMemberReplacements request and that do not exist.
     pub missing_classes: BTreeSet<String>,
     /// Names of EtcdMemberReplacements that request node labels which no node has.
-    pub placeless: BTreeSet<String>,
+    pub replacements_without_node: BTreeSet<String>,
     /// Storage classes that allow expansion, among those of volumes that should grow.
     pub expandable_classes: BTreeSet<String>,
     /// Address of each running member.
@@ -104,7 +104,7 @@ pub struct Observed {
     pub out_of_sight: BTreeSet<String>,
     /// Whether no node matches `spec.placement`. Only checked if a member would be replaced because it finds
     /// no node.
-    pub homeless: bool,
+    pub matches_no_node: bool,
     /// A member that refuses its peers because their addresses are translated on the way.
     pub translated: Option<Translated>,
     /// The members that each serving voter is connected with. Only asked if a member in `out_of_sight` would be
@@ -152,7 +152,7 @@ pub enum Inquiry {
     Schedules,
     /// [`Observed::out_of_sight`] and [`Observed::peers`].
     SilentNodes,
-    /// [`Observed::homeless`].
+    /// [`Observed::matches_no_node`].
     MatchingNode,
     /// [`Observed::room`].
     Capacity,

@@ -31,7 +31,7 @@ pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
     let backup = awaited_backup(summary.inputs);
     let goes_on = !waiting.is_empty()
         || backup.is_some()
-        || observed.trial.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
+        || observed.canary_pod.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
         || just_ended;
     let failed = last_good::failed_template_hash(summary.inputs);
     goes_on.then_some(RollOutStatus {

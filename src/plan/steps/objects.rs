@@ -35,7 +35,7 @@ pub(crate) fn ensure_object(observed: &Observed, kind: ObjectKind, mut manifest:
     {
         metadata.insert("uid".to_owned(), uid.clone());
     }
-    if observed.futile.get(&key) != Some(&fingerprint(&manifest)) {
+    if observed.reverted_manifests.get(&key) != Some(&fingerprint(&manifest)) {
         plan.ensure.push(Ensure::Apply { kind, manifest });
     }
 }

@@ -80,7 +80,7 @@ pub fn due(desired: &Desired, credentials: &Credentials, members: &[String]) -> 
         members.iter().all(|member| credentials.presented.get(member).is_some_and(seen))
     };
     let now = credentials.looked_at;
-    let before = desired.lives.renew_before;
+    let before = desired.lifetimes.renew_before;
     match authority.stage {
         RotationStage::Settled => {
             let request = desired.rotation_request.clone().filter(|request| !request.is_empty());

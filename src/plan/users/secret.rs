@@ -47,7 +47,7 @@ pub fn is_current(
     ca: &ClientCa,
     now: Timestamp,
 ) -> bool {
-    ca.is_current(fields, desired.lives.renew_before, now)
+    ca.is_current(fields, desired.lifetimes.renew_before, now)
         && fields.get("tls.crt").is_some_and(|certificate| is_own(user, certificate))
 }
 

@@ -18,7 +18,7 @@ pub mod credentials { pub use quorate_plan::tls::credentials::{Auth, CLOCK_SKEW,
     RotationStage as Stage, SecretProblem, SecretProblem as Problem, SecretState, Signer, authority, brought_version, end_of, is_of,
     lacking_name, leaf, operator_identity, stored, wanted}; }
 pub mod desired {
-    pub use quorate_plan::desired::{Desired, InvalidSpec, Lives, mebibytes, volume_for};
+    pub use quorate_plan::desired::{Desired, InvalidSpec, CertificateLifetimes, mebibytes, volume_for};
     pub mod quota { pub use quorate_plan::desired::quota::{fitting, in_force, largest_database, of_members, smallest_volume}; }
     pub mod restore_order { pub use quorate_plan::desired::restore_order::{RestoreOrder, RestoreStage}; }
     pub mod settings { pub use quorate_plan::desired::settings::hash; }

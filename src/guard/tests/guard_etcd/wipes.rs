@@ -125,9 +125,9 @@ fn old_data_go_when_their_time_is_over() {
 
 /// The ID that a member gets with a token, found out on another volume.
 fn id_by_token(token: &'static str, member: &Member) -> String {
-    let trial = member.clone().flag("initial-cluster-token", token).on_another_volume();
-    drop(trial.serve().stop());
-    trial.stamp()["memberID"].as_str().unwrap().to_owned()
+    let canary = member.clone().flag("initial-cluster-token", token).on_another_volume();
+    drop(canary.serve().stop());
+    canary.stamp()["memberID"].as_str().unwrap().to_owned()
 }
 
 /// A bootstrap that starts over with another token: wiped on a volume with data, and killed at many moments.

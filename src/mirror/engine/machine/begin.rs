@@ -142,7 +142,7 @@ impl Machine {
     }
 
     /// Both sides have a key `site` now, so both are read again.
-    pub(super) fn on_sited(&mut self) {
+    pub(super) fn on_site_key_written(&mut self) {
         if self.stage == Stage::ReadingOwnKeys {
             self.link = Link::Down;
         }

@@ -16,7 +16,7 @@ impl Machine {
         foreign.number += 1;
         foreign.check_at = self.ticks + CHECK_TICKS;
         foreign.checking = Some((foreign.number, through));
-        self.commands.push(Command::Look { number: foreign.number, from, through });
+        self.commands.push(Command::CheckGap { number: foreign.number, from, through });
     }
 
     pub(super) fn on_gap_checked(&mut self, number: u64, gap: GapCheck) {

@@ -99,7 +99,7 @@ impl Machine {
         }
         let ids = self.leases.due_for_check();
         if !ids.is_empty() {
-            self.commands.push(Command::Lease(LeaseRequest::Look(ids)));
+            self.commands.push(Command::Lease(LeaseRequest::FindExpired(ids)));
         }
     }
 
@@ -123,7 +123,7 @@ impl Machine {
                     self.leases.learn(id, seconds, asked + keep_alive_interval(seconds));
                 }
             }
-            LeaseAnswer::Looked(gone, revision) => {
+            LeaseAnswer::Expired(gone, revision) => {
                 self.leases.asking.end(now, whole);
                 self.leases.on_checked(&gone, revision);
             }

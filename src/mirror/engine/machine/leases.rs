@@ -50,8 +50,8 @@ pub enum LeaseRequest {
     /// Renew these leases in the target. Each comes with its TTL in seconds, or 0 if that is unknown:
     /// [`LeaseAnswer::Kept`].
     Keep(Vec<(i64, i64)>),
-    /// Find out which of these leases the source no longer has: [`LeaseAnswer::Looked`].
-    Look(Vec<i64>),
+    /// Find out which of these leases the source no longer has: [`LeaseAnswer::Expired`].
+    FindExpired(Vec<i64>),
 }
 
 /// Results of a request. Leases that are missing in them were not answered.
@@ -62,7 +62,7 @@ pub enum LeaseAnswer {
     /// New TTLs in seconds; 0 if the target no longer has the lease.
     Kept(Vec<(i64, i64)>),
     /// The source no longer had these leases at this revision or earlier.
-    Looked(Vec<i64>, i64),
+    Expired(Vec<i64>, i64),
 }
 
 /// All known leases and the running requests.

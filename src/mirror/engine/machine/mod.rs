@@ -92,9 +92,9 @@ pub enum Command {
     ReadTarget(u64, Span, usize),
     /// Count the keys of the mapped part of the target: [`Event::TargetCount`].
     CountTarget,
-    /// Find other clients' writes in these target revisions: [`Event::Looked`] with this number, or
+    /// Find other clients' writes in these target revisions: [`Event::GapChecked`] with this number, or
     /// [`Event::LookLost`].
-    Look {
+    CheckGap {
         /// Tells its answer from that of an older request.
         number: u64,
         /// First revision.
@@ -102,8 +102,8 @@ pub enum Command {
         /// Last revision.
         through: i64,
     },
-    /// Make sure that the holding lease exists: [`Event::Parked`].
-    Park,
+    /// Make sure that the holding lease exists: [`Event::HoldingLeaseGranted`].
+    GrantHoldingLease,
     /// Make a linearizable read of the source, and then get its status, on the same connection: [`Event::Sample`].
     Probe {
         /// Whether to use another endpoint and a new connection.
@@ -122,7 +122,7 @@ pub enum Command {
     },
     /// Request the progress of the watch.
     Progress,
-    /// Write the source's key `site` unless it exists: [`Event::Sited`].
+    /// Write the source's key `site` unless it exists: [`Event::SiteKeyWritten`].
     WriteSite(Vec<u8>),
     /// A request about leases, independent of all other requests: [`Event::Lease`].
     Lease(LeaseRequest),
@@ -161,11 +161,11 @@ pub enum Event {
     /// Number of keys in the mapped part of the target.
     TargetCount(u64),
     /// Other clients' writes in a gap.
-    Looked(u64, GapCheck),
+    GapChecked(u64, GapCheck),
     /// A gap could not be checked yet.
     LookLost(u64),
     /// The holding lease exists.
-    Parked,
+    HoldingLeaseGranted,
     /// The current state of the source.
     Sample(SourceSample),
     /// A page of the source.
@@ -173,7 +173,7 @@ pub enum Event {
     /// A page of the source exceeds the maximal message size.
     SourcePageTooLarge(u64),
     /// The source has a key `site`: this mirror's, or another one.
-    Sited,
+    SiteKeyWritten,
     /// The connection to the source has failed; all requests on it stay without an answer.
     SourceSilent,
     /// An answer of a watch.
@@ -249,7 +249,7 @@ enum Asked {
     Claim,
     Data,
     Count,
-    Park,
+    GrantHoldingLease,
 }
 
 /// State of the machine.
@@ -577,7 +577,7 @@ impl Machine {
     /// Whether a write is outstanding that the target has not accepted yet. Successful reads say nothing about that.
     pub fn owes(&self) -> bool {
         let writes = |asked: &Asked| match asked {
-            Asked::Take | Asked::Claim | Asked::Data | Asked::Park => true,
+            Asked::Take | Asked::Claim | Asked::Data | Asked::GrantHoldingLease => true,
             Asked::Own | Asked::Count => false,
         };
         let begins = matches!(self.stage, Stage::ReadingOwnKeys | Stage::Taking);
@@ -632,13 +632,13 @@ impl Machine {
             Event::TargetPageTooLarge(number) => self.on_target_page_too_large(number),
             Event::TargetPageLost(number) => self.on_target_page_lost(number),
             Event::TargetCount(count) => self.on_target_count(count),
-            Event::Looked(number, gap) => self.on_gap_checked(number, gap),
+            Event::GapChecked(number, gap) => self.on_gap_checked(number, gap),
             Event::LookLost(number) => self.on_gap_check_lost(number),
-            Event::Parked => self.on_parked(),
+            Event::HoldingLeaseGranted => self.on_parked(),
             Event::Sample(sample) => self.on_sample(sample),
             Event::SourcePage(number, page) => self.on_source_page(number, page),
             Event::SourcePageTooLarge(number) => self.on_source_page_too_large(number),
-            Event::Sited => self.on_sited(),
+            Event::SiteKeyWritten => self.on_site_key_written(),
             Event::SourceSilent => self.on_source_silent(),
             Event::Watched(number, response) if number == self.watch => self.on_watched(response),
             Event::WatchEnded(number) if number == self.watch => self.on_source_silent(),

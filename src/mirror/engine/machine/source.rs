@@ -287,7 +287,7 @@ impl Event {
         matches!(
             self,
             Self::Sample(_)
-                | Self::Sited
+                | Self::SiteKeyWritten
                 | Self::SourcePage(..)
                 | Self::SourcePageTooLarge(_)
                 | Self::SourceSilent

@@ -63,7 +63,7 @@ impl Machine {
         }
         let (Some((stored, previous)), Some(sample)) = (&self.stored, &self.sample) else { return };
         if !self.parked && ops.iter().any(|op| op.lease() == Lease::Parking) {
-            return self.ask(Asked::Park, Command::Park);
+            return self.ask(Asked::GrantHoldingLease, Command::GrantHoldingLease);
         }
         let next = Checkpoint {
             counter: stored.counter + 1,
@@ -305,7 +305,7 @@ impl Machine {
             Some(Asked::Own | Asked::Take | Asked::Data) => self.ask(Asked::Own, Command::ReadOwn),
             Some(Asked::Claim) => self.claim_due = true,
             // Requested again when needed.
-            Some(Asked::Count | Asked::Park) | None => {}
+            Some(Asked::Count | Asked::GrantHoldingLease) | None => {}
         }
     }
 
@@ -337,7 +337,7 @@ impl Machine {
     }
 
     pub(super) fn on_parked(&mut self) {
-        if self.asked == Some(Asked::Park) {
+        if self.asked == Some(Asked::GrantHoldingLease) {
             self.asked = None;
             self.parked = true;
         }

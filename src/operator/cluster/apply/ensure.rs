@@ -82,7 +82,7 @@ pub(super) async fn apply_ensure(
             let work = resize_pod(context, desired, pod, *after, resources, annotations);
             applied.attempt_write(context, desired, subject, work).await?;
         }
-        Ensure::Try { manifest } => {
+        Ensure::CreateCanary { manifest } => {
             let subject = Subject::of(ObjectKind::Pod, name_of(manifest));
             let work = async {
                 match create_pod(context, desired, manifest).await {
@@ -95,7 +95,7 @@ pub(super) async fn apply_ensure(
             };
             applied.attempt_write(context, desired, subject, work).await?;
         }
-        Ensure::EndTrial { uid } => {
+        Ensure::DeleteCanary { uid } => {
             let name = names::canary_pod(&desired.name);
             let subject = Subject::of(ObjectKind::Pod, &name).part("/deletion");
             let work = async {

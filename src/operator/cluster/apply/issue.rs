@@ -102,7 +102,7 @@ fn new_authority(
 ) -> Result<(CertificateParams, KeyPairPem), IssueError> {
     let made = now.strftime("%Y-%m-%dT%H:%M:%SZ");
     let name = format!("{}/{} {use_} CA {made}", desired.namespace, desired.name);
-    let mut parameters = certificate_parameters(&name, now, now + desired.lives.authority);
+    let mut parameters = certificate_parameters(&name, now, now + desired.lifetimes.authority);
     // An authority may sign one level of other authorities, because it signs its successor when it is replaced.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -140,7 +140,7 @@ pub fn issue_leaf(
         leaf.trust(authority).into_iter().map(|(name, pem)| (name.to_owned(), pem)).collect();
     for (certificate, key, signer) in leaf.pairs(authority) {
         let name = common_name(desired, &leaf.kind);
-        let mut parameters = leaf_parameters(&name, now, desired.lives.leaf, &signer.pair)?;
+        let mut parameters = leaf_parameters(&name, now, desired.lifetimes.leaf, &signer.pair)?;
         // A member connects to itself and to its peers with its server certificates, so these are valid for clients,
         // too.
         if let LeafKind::Member(member) = &leaf.kind {

@@ -93,7 +93,7 @@ async fn own_certificates(
     let kept = desired.spec.tls.ca_secret_ref.as_ref();
     names.extend(kept.map(|kept| kept.name.clone()));
     let mut secrets = read_secrets(context, desired, &names).await?.into_iter();
-    let needed_until = context.now() + desired.lives.renew_before * 3;
+    let needed_until = context.now() + desired.lifetimes.renew_before * 3;
     let kept_ca = kept.map(|_| credentials::kept_ca(secrets.next_back().flatten().as_ref(), needed_until));
     let whose = |secret: &Secret| holder(&desired.name, &desired.uid, &secret.metadata);
     let stored = secrets.next().flatten();
@@ -138,8 +138,13 @@ async fn own_certificates(
         }
         let state = match &found.authority {
             SecretState::Usable(authority) => {
-                let state =
-                    credentials::leaf(leaf, &secret, authority, desired.lives.renew_before, found.looked_at);
+                let state = credentials::leaf(
+                    leaf,
+                    &secret,
+                    authority,
+                    desired.lifetimes.renew_before,
+                    found.looked_at,
+                );
                 // Without an owner it would outlive the cluster that has adopted it.
                 let is_orphan = record.cluster_id.is_some()
                     && secret.owner_references().is_empty()
@@ -170,7 +175,7 @@ async fn supplied_certificates(
     let now = context.now();
     let mut found = Credentials {
         looked_at: now,
-        problems: user_certificates::problems(&supplied, &secrets, desired.lives.renew_before, now),
+        problems: user_certificates::problems(&supplied, &secrets, desired.lifetimes.renew_before, now),
         hints: user_certificates::hints(&supplied, &secrets, now),
         file_warning: user_certificates::file_warning(&supplied, &secrets),
         ..Credentials::default()

@@ -150,7 +150,7 @@ fn combine(
 
         record: objects.record,
         pods: objects.pods,
-        trial: objects.canary_pod,
+        canary_pod: objects.canary_pod,
         addresses: objects.addresses,
         volumes: objects.volumes,
         missing_storage_class: objects.volume_classes.missing,
@@ -158,10 +158,10 @@ fn combine(
         missing_classes: objects.missing_classes,
         children: objects.children,
         taken: objects.foreign_holders,
-        futile: objects.reverted_manifests,
+        reverted_manifests: objects.reverted_manifests,
         credentials: objects.credentials,
         replacements: objects.replacements,
-        placeless: objects.replacements_without_node,
+        replacements_without_node: objects.replacements_without_node,
         nodes: objects.nodes,
 
         survey: answers.survey,
@@ -191,7 +191,7 @@ fn combine(
         is_not_compared: false,
         copied: BTreeSet::new(),
         room: BTreeMap::new(),
-        homeless: false,
+        matches_no_node: false,
         out_of_sight: BTreeSet::new(),
         peers: BTreeMap::new(),
         translated: None,
@@ -224,7 +224,7 @@ async fn ask_follow_up_questions(
     let candidate_nodes = nodes::list_candidate_nodes(context, Inputs { desired, observed }).await;
     observed.room = observed.note(Inquiry::Capacity, candidate_nodes);
     let matches_no_node = nodes::matches_no_node(context, Inputs { desired, observed }).await?;
-    observed.homeless = observed.note(Inquiry::MatchingNode, matches_no_node);
+    observed.matches_no_node = observed.note(Inquiry::MatchingNode, matches_no_node);
     let on_silent_nodes = nodes::find_members_on_silent_nodes(context, Inputs { desired, observed }).await?;
     observed.out_of_sight = observed.note(Inquiry::SilentNodes, on_silent_nodes);
 

@@ -102,7 +102,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         Some(RollOut::LastRestart(name))
     } else if let Some(moving) = other_volumes(inputs) {
         Some(moving)
-    } else if observed.trial.is_none() {
+    } else if observed.canary_pod.is_none() {
         edited_before(desired, &pods)
     } else if due.is_empty() {
         Some(RollOut::CanaryEnds { cluster })
@@ -115,7 +115,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
 fn explain_wait<'a>(Inputs { desired, observed }: Inputs<'a>, wait: &Wait) -> Option<RollOut<'a>> {
     let cluster = desired.name.as_str();
     if *wait == Wait::Canary {
-        let pod = observed.trial.as_ref()?;
+        let pod = observed.canary_pod.as_ref()?;
         let failed = canary::failure(pod).map(|why| RollOut::CanaryFailed {
             cluster,
             why,

@@ -27,22 +27,23 @@ use crate::observed::{Inputs, Observed};
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Inputs { desired, observed } = inputs;
-    match observed.trial.as_ref().filter(|pod| !pod.deleting) {
+    match observed.canary_pod.as_ref().filter(|pod| !pod.deleting) {
         Some(pod) if !is_tested_by(inputs, pod) => {
-            plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
+            plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
         }
         Some(pod) if pod.ready => plan.replace(Some(begin_again(inputs))),
         Some(pod) => {
             plan.report_all(test_failure(inputs).map(|why| Restoring::Failed { why }));
             // An edit of a Secret or of the bucket shows only in another try, and a Pod that was disrupted has shown nothing.
             if pod.ended() {
-                plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
+                plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
             }
         }
         None => {
             let Some(member) = observed.record.members.keys().next() else { return };
-            plan.ensure
-                .push(Ensure::Try { manifest: canary_manifest(desired, member, wanted(desired, observed)) });
+            plan.ensure.push(Ensure::CreateCanary {
+                manifest: canary_manifest(desired, member, wanted(desired, observed)),
+            });
         }
     }
 }
@@ -53,7 +54,7 @@ pub fn failed(observed: &Observed, plan: &Plan) -> Option<String> {
     if former_members_run || !plan.findings.iter().any(|finding| finding.reason == Reason::RestoreFailed) {
         return None;
     }
-    observed.pods.values().chain(&observed.trial).find_map(failure)
+    observed.pods.values().chain(&observed.canary_pod).find_map(failure)
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,7 @@ use crate::observed::Inputs;
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Inputs { desired, observed } = inputs;
-    let Some(pod) = observed.trial.as_ref().filter(|pod| !pod.deleting) else { return };
+    let Some(pod) = observed.canary_pod.as_ref().filter(|pod| !pod.deleting) else { return };
     let current = Some(settings::hash(desired));
     let waits = observed
         .pods
@@ -22,6 +22,6 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let in_vain = pod.ended() && failure(pod).is_none();
     let of_backup = pod.starts_from.is_some();
     if of_backup || !waits || verified || !tries_spec(desired, pod) || in_vain {
-        plan.ensure.push(Ensure::EndTrial { uid: pod.uid.clone() });
+        plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
     }
 }

@@ -88,7 +88,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
 
     // What lasts longest comes first, so that the status does not change with each passing obstacle.
     let is_stuck = |pod: &MemberPod| canary::failure(pod).or_else(|| pod.awaited()).is_some();
-    if !is_verified && observed.trial.as_ref().is_some_and(is_stuck) {
+    if !is_verified && observed.canary_pod.as_ref().is_some_and(is_stuck) {
         return Err(Wait::Canary);
     }
     let Some(next) = next else { return roster.map(drop) };
@@ -257,19 +257,19 @@ fn is_verified(cluster: &Cluster) -> bool {
     let has_run = |pod: &MemberPod| pod.ready && pod.settings == Some(settings::hash(inputs.desired));
     has_passed(inputs)
         || voters.any(|member| member.healthy && runs_spec(inputs, &member.name))
-        || inputs.observed.trial.as_ref().is_some_and(has_run)
+        || inputs.observed.canary_pod.as_ref().is_some_and(has_run)
 }
 
 /// Creates the canary Pod, once the status says that a roll-out has begun.
 fn create_canary(roster: &Roster) -> Option<Ensure> {
     let Inputs { desired, observed } = roster.inputs;
-    if observed.trial.is_some() || observed.roll_out.is_none() {
+    if observed.canary_pod.is_some() || observed.roll_out.is_none() {
         return None;
     }
     let little = canary_manifest(desired, &roster.voters.first()?.name, None);
     let manifest =
         if wants_more(roster.inputs) { with_resources_of_member(desired, &little) } else { little };
-    Some(Ensure::Try { manifest })
+    Some(Ensure::CreateCanary { manifest })
 }
 
 /// Whether the spec requests more of a node than a member has.

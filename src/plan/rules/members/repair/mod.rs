@@ -138,7 +138,7 @@ fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<
         let is_slow = matches!(found.why, Symptom::SlowSince(_));
         return if is_slow { rate_limit(roster.inputs, command) } else { None };
     }
-    if observed.homeless && member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
+    if observed.matches_no_node && member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
         return Some(Obstacle::NoMatchingNode);
     }
     if member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {

@@ -150,7 +150,7 @@ fn run_preflight_checks(
 
 /// The labels that the new member needs, if no node has them.
 fn missing_node(observed: &Observed, replacement: &Replacement) -> Option<NoNode> {
-    if !observed.placeless.contains(&replacement.name) {
+    if !observed.replacements_without_node.contains(&replacement.name) {
         return None;
     }
     let placement = replacement.spec.placement.clone()?;

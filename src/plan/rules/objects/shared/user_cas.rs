@@ -99,7 +99,7 @@ fn first_end_in_secrets(Inputs { desired, observed }: Inputs<'_>) -> Option<CaEn
             CaEnd { secret: &chain.ca_secret, file: "ca.crt", time: anchor.expires }
         })
     });
-    ends.min_by_key(|end| end.time).filter(|end| end.time <= observed.now + desired.lives.renew_before)
+    ends.min_by_key(|end| end.time).filter(|end| end.time <= observed.now + desired.lifetimes.renew_before)
 }
 
 #[derive(Debug)]
