@@ -18,20 +18,21 @@ pub enum InvalidCredentialFile {
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte-order mark, without the mark.
 pub fn text(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
-    let wide = |bytes: &[u8], read: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks(2).filter_map(|pair| pair.try_into().ok()).map(read).collect();
-        String::from_utf16(&units).map_err(|_| InvalidCredentialFile::NoText)
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            String::from_utf8(rest.to_vec()).map_err(|_| InvalidCredentialFile::NoText)
-        }
-    }
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed { Err(InvalidCredentialFile::NoText) } else { Ok(text.into_owned()) }
 }
 
-/// Certificates in PEM.
+/// The password in a file: the text without the line breaks at its end. Spaces and tabs are part of the password.
+pub fn password(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
+    let text = text(bytes)?;
+    // No command line or variable can set a password with NUL, so the file is binary or has an unknown encoding.
+    if text.contains('\0') {
+        return Err(InvalidCredentialFile::NoText);
+    }
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// The text of a PEM file that has a certificate, with LF line ends and no indentation.
 pub fn certificates(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
     let text = normalize_pem(bytes)?;
     if text.contains("-----BEGIN CERTIFICATE-----") {
@@ -41,7 +42,7 @@ pub fn certificates(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
     }
 }
 
-/// A private key in PEM.
+/// The text of a PEM file that has a private key without a passphrase, with LF line ends and no indentation.
 pub fn key(bytes: &[u8]) -> Result<String, InvalidCredentialFile> {
     let text = normalize_pem(bytes)?;
     if text.contains("ENCRYPTED") {
@@ -75,6 +76,34 @@ mod tests {
             ["gehäuse".into(), "\u{feff}gehäuse".into(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)];
         assert_eq!(files.map(|file| text(&file)), [const { "gehäuse" }; 4].map(|text| Ok(text.to_owned())));
         assert_eq!(text(b"geh\xe4use"), Err(InvalidCredentialFile::NoText), "Latin-1 is not guessed");
+    }
+
+    #[test]
+    fn a_password_keeps_everything_but_its_final_line_breaks() {
+        for wanted in
+            ["secret", "gehäuse", " two words ", "tab\t", "\"quoted\"", "# no comment", "two\nlines"]
+        {
+            for line_end in ["", "\n", "\r\n", "\r", "\n\n", "\r\n\r\n"] {
+                let marked = format!("\u{feff}{wanted}{line_end}");
+                let files: [Vec<u8>; 4] = [
+                    format!("{wanted}{line_end}").into(),
+                    marked.clone().into(),
+                    marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                    marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                ];
+                for file in files {
+                    assert_eq!(password(&file).as_deref(), Ok(wanted), "{file:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_password_in_an_unknown_encoding_is_refused() {
+        let without_mark: Vec<u8> = "secret".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [&without_mark[..], b"geh\xe4use", b"\xff\xfes\0e"] {
+            assert_eq!(password(file), Err(InvalidCredentialFile::NoText), "{file:?}");
+        }
     }
 
     #[test]
