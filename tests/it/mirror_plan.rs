@@ -17,7 +17,7 @@ use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::says_all;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{AgentPod, Cluster, ClusterSeen, MirrorOutline, Observed};
-use quorate_plan::mirror::plan::{GIVEN_UP, MirrorWrite, Plan, plan};
+use quorate_plan::mirror::plan::{MirrorWrite, Plan, plan};
 use quorate_plan::mirror::readiness::switchover_warnings;
 use quorate_plan::mirror::status::{differs, status};
 use quorate_plan::mirror::writers::{WRITERS_STOPPED, said};
@@ -1296,7 +1296,7 @@ fn nothing_of_a_site_that_is_given_up_is_required_and_it_can_return() {
         assert_eq!(file(&plan).gives_up.unwrap().site, lost);
         assert_eq!(mounted_secrets(&plan), secrets, "{:?}", plan.findings);
         assert!(
-            matches!(&plan.findings[..], [only] if only.message.ends_with(GIVEN_UP)),
+            matches!(&plan.findings[..], [only] if only.site_given_up && only.message.ends_with("which is given up.")),
             "{:?}",
             plan.findings
         );

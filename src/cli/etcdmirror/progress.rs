@@ -6,9 +6,9 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kube::api::Api;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use quorate_api::EtcdMirror;
-use quorate_api::mirror::EtcdMirrorStatus;
+use quorate_api::condition::{PAUSED, READY, STALLED, is_true};
+use quorate_api::mirror::{EtcdMirrorSpec, EtcdMirrorStatus, FenceMode};
 use quorate_api::reason::Reason;
-use quorate_plan::mirror::plan::GIVEN_UP;
 
 use crate::connect::Host;
 use crate::exit::Exit;
@@ -18,13 +18,14 @@ use crate::terminal;
 /// What a shell reports for a program that Ctrl-C has ended.
 const EXIT_INTERRUPTED: u8 = 130;
 
-/// Prints every step until the switch has ended. If the wait ends before, `going_on` says what the user can do.
+/// Prints every step until the switchover has ended. Prints `next_steps` if the wait times out or is interrupted.
 pub(super) async fn follow_switchover(
     host: &Host,
     name: &str,
-    (to, before): (&str, &EtcdMirrorStatus),
+    to: &str,
+    before: &EtcdMirrorStatus,
     longest: Duration,
-    going_on: &str,
+    next_steps: &str,
 ) -> anyhow::Result<Exit> {
     let api: Api<EtcdMirror> = Api::namespaced(host.client.clone(), &host.namespace);
     let mut changes = watcher::watch_object(api, name).default_backoff().boxed();
@@ -35,7 +36,7 @@ pub(super) async fn follow_switchover(
                 let what = format!("the EtcdMirror {}/{name} was deleted", host.namespace);
                 return Err(Problem::Other(what).into());
             };
-            let (line, ended) = current_step(object, (to, before));
+            let (line, ended) = current_step(object, to, before);
             if line != last {
                 terminal::print(&line)?;
                 last = line;
@@ -51,26 +52,44 @@ pub(super) async fn follow_switchover(
         () = tokio::time::sleep(longest) => (format!("Not done within {} s.", longest.as_secs_f64()), Exit::Timeout),
         Ok(()) = tokio::signal::ctrl_c() => ("\nInterrupted.".to_owned(), Exit::Program(EXIT_INTERRUPTED)),
     };
-    terminal::print_error(&format!("{why} {going_on}"));
+    terminal::print_error(&format!("{why} {next_steps}"));
     Ok(exit)
 }
 
-/// The same as [`describe_progress`], once the status is of the current spec.
-fn current_step(object: EtcdMirror, (to, before): (&str, &EtcdMirrorStatus)) -> (String, Option<Exit>) {
+/// The line to print and the exit code, if any. A status that is older than the spec is not evaluated.
+fn current_step(object: EtcdMirror, to: &str, before: &EtcdMirrorStatus) -> (String, Option<Exit>) {
     let status = object.status.unwrap_or_default();
     if status.observed_generation < object.metadata.generation {
         return ("Waiting    for the operator\n".to_owned(), None);
     }
-    describe_progress(&status_since(status, before), to)
+    describe_progress(&object.spec, &status_since(status, before), to)
 }
 
 /// Why no step has begun.
 fn why_not_begun(status: &EtcdMirrorStatus) -> &str {
     let reasons =
         [Reason::PausedByUser, Reason::StoppedByUser, Reason::AgentDown].map(|reason| reason.to_string());
-    let mut conditions =
-        status.conditions.iter().filter(|one| ["Paused", "Ready"].contains(&one.type_.as_str()));
-    conditions.find(|one| reasons.contains(&one.reason)).map_or("for the agent", |one| &one.message)
+    let mut conditions = status.conditions.iter().filter(|one| [PAUSED, READY].contains(&one.type_.as_str()));
+    conditions
+        .find(|one| reasons.contains(&one.reason))
+        .or_else(|| status.conditions.iter().find(|one| one.type_ == STALLED))
+        .map_or("for the agent", |one| &one.message)
+}
+
+/// Whether a Stalled condition with this reason may concern only the site in `spec.givesUp`, whose EtcdCluster and Secrets a
+/// failover does not need. A condition has no field for its site, so the command keeps waiting in case of doubt.
+fn may_concern_lost_site(spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus, reason: &str) -> bool {
+    let is = |expected: Reason| Reason::parse(reason) == Some(expected);
+    let Some(lost) = spec.gives_up.as_ref().map(|gives_up| &gives_up.site) else {
+        return is(Reason::SiteMissing);
+    };
+    let is_lost = status.failover.as_ref().is_some_and(|failover| failover.site == *lost)
+        || !status.sites.iter().any(|site| site.name == *lost && site.reachable);
+    let lacks_root_entry = spec.fence.as_ref().is_some_and(|fence| {
+        fence.mode == FenceMode::Roles && fence.root.iter().all(|root| root.site != *lost)
+    });
+    let lacks_credentials = is(Reason::SecretDamaged) || (is(Reason::InvalidSpec) && lacks_root_entry);
+    is(Reason::SiteMissing) || is(Reason::ConsentMissing) || (is_lost && lacks_credentials)
 }
 
 /// Removes what was already in the status before this command: a switch that had ended, because a cancelled one may
@@ -92,19 +111,16 @@ fn status_since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> Etcd
 }
 
 /// A line about the switch to `to`, and the exit code if it has ended.
-fn describe_progress(status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
+fn describe_progress(spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus, to: &str) -> (String, Option<Exit>) {
     let switch = status.switch.clone().filter(|switch| switch.to == to).unwrap_or_default();
-    let stalled = status.conditions.iter().find(|condition| condition.type_ == "Stalled");
-    // The EtcdCluster or the Secrets of a site that is given up may be gone.
-    let holds_up = |reason: &str, message: &str| {
-        reason != Reason::SiteMissing.to_string() && !message.ends_with(GIVEN_UP)
-    };
-    if let Some(stalled) = stalled.filter(|stalled| holds_up(&stalled.reason, &stalled.message)) {
+    let stalled = status.conditions.iter().find(|condition| condition.type_ == STALLED);
+    if let Some(stalled) = stalled
+        && !may_concern_lost_site(spec, status, &stalled.reason)
+    {
         return (format!("Stalled    {}\n", stalled.message), Some(Exit::Unavailable));
     }
     // An agent that was restarted after the switch does not know its steps. The active site is recorded in etcd.
-    let mut conditions = status.conditions.iter();
-    let is_ready = conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    let is_ready = is_true(&status.conditions, READY);
     let is_active = status.source.as_deref() == Some(to);
     match switch.step.as_str() {
         "Done" if is_active => (format!("Done       {to} is active\n"), Some(Exit::Done)),
@@ -125,7 +141,8 @@ mod tests {
 
     #[test]
     fn the_steps_of_a_switch_are_shown_until_it_is_over() {
-        let of = |status: Value| describe_progress(&serde_json::from_value(status).unwrap(), "north");
+        let spec = mirror(&json!({}), json!({})).spec;
+        let of = |status: Value| describe_progress(&spec, &serde_json::from_value(status).unwrap(), "north");
         let at = |step: &str, source: &str| {
             of(json!({"source": source, "switch": {"from": "south", "to": "north", "step": step}}))
         };
@@ -145,12 +162,12 @@ mod tests {
         {
             let told = || status(told.clone());
             assert_eq!(
-                describe_progress(&status_since(told(), &told()), "north").1,
+                describe_progress(&spec, &status_since(told(), &told()), "north").1,
                 None,
                 "the status had this before"
             );
             assert_eq!(
-                describe_progress(&status_since(told(), &status(json!({}))), "north").1,
+                describe_progress(&spec, &status_since(told(), &status(json!({}))), "north").1,
                 Some(Exit::Unavailable)
             );
         }
@@ -168,13 +185,37 @@ mod tests {
             let mut object =
                 mirror(&json!({}), json!({"observedGeneration": observed, "conditions": [condition]}));
             object.metadata.generation = Some(2);
-            current_step(object, ("north", &EtcdMirrorStatus::default()))
+            current_step(object, "north", &EtcdMirrorStatus::default())
         };
         let damaged = |message: &str| condition("Stalled", "True", "SecretDamaged", message);
         assert_eq!(of(1, damaged("Gone.")), ("Waiting    for the operator\n".to_owned(), None));
         assert_eq!(of(2, damaged("Gone.")).1, Some(Exit::Unavailable));
-        assert_eq!(of(2, damaged(&format!("Gone. {GIVEN_UP}"))).1, None);
         let paused = condition("Paused", "True", "PausedByUser", "It is paused.");
         assert_eq!(of(2, paused), ("Waiting    It is paused.\n".to_owned(), None));
+    }
+
+    #[test]
+    fn a_failover_is_awaited_although_the_lost_site_lacks_something() {
+        let failover = json!({"active": "north", "givesUp": {"site": "south", "term": 1}});
+        let step = |spec: &Value, reason: &str, reachable: bool| {
+            let status = json!({
+                "source": "south", "sites": [{"name": "south", "reachable": reachable}],
+                "conditions": [condition("Stalled", "True", reason, "Why.")],
+            });
+            current_step(mirror(spec, status), "north", &EtcdMirrorStatus::default())
+        };
+        let waits = ("Waiting    Why.\n".to_owned(), None);
+        let ends = ("Stalled    Why.\n".to_owned(), Some(Exit::Unavailable));
+        for reason in ["SiteMissing", "ConsentMissing", "SecretDamaged"] {
+            assert_eq!(step(&failover, reason, false), waits, "{reason}");
+        }
+        for reason in ["FailoverRefused", "WritersKeptOut", "InvalidSpec"] {
+            assert_eq!(step(&failover, reason, false), ends, "{reason}");
+        }
+        assert_eq!(step(&failover, "SecretDamaged", true), ends, "the site answers");
+        assert_eq!(step(&json!({"active": "north"}), "SecretDamaged", false), ends, "no site is given up");
+        let mut fenced = failover;
+        fenced["fence"] = json!({"mode": "Roles"});
+        assert_eq!(step(&fenced, "InvalidSpec", false), waits, "fence.root lacks the lost site");
     }
 }

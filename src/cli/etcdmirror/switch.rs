@@ -59,14 +59,8 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
                 && is_under_way(&object)
             {
                 let to = &object.spec.active;
-                return follow_switchover(
-                    &host,
-                    name,
-                    (to, &earlier_status(&object)),
-                    longest,
-                    &going_on(to),
-                )
-                .await;
+                return follow_switchover(&host, name, to, &earlier_status(&object), longest, &going_on(to))
+                    .await;
             }
             let (message, exit) = asked_already(&object);
             terminal::print(&format!("{message}\n"))?;
@@ -104,7 +98,7 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
     }
     let Some(longest) = wait else { return Ok(Exit::Done) };
     let before = object.status.clone().unwrap_or_default();
-    follow_switchover(&host, name, (&to, &before), longest, &going_on(&to)).await
+    follow_switchover(&host, name, &to, &before, longest, &going_on(&to)).await
 }
 
 /// Whether a switchover or failover was requested and has not ended.

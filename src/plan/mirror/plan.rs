@@ -41,9 +41,6 @@ use crate::tls::pem;
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
 const HAND_OVER_AGAIN_SECONDS: i64 = 10;
 
-/// Ends the message of a finding that holds nothing up, because its site is given up.
-pub const GIVEN_UP: &str = "That is only needed for the return of this site, which is given up.";
-
 /// The changes to make, and the findings to report.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
@@ -95,6 +92,8 @@ pub struct MirrorFinding {
     pub message: String,
     /// Whether the user has to act.
     pub stalled: bool,
+    /// Whether the finding concerns only the site in `spec.givesUp`, which the agent runs without.
+    pub site_given_up: bool,
 }
 
 impl MirrorFinding {
@@ -106,15 +105,17 @@ impl MirrorFinding {
     }
 
     fn of_site_given_up(self) -> Self {
-        Self { message: format!("{} {GIVEN_UP}", self.message), ..self }
+        let message =
+            format!("{} That is only needed for the return of this site, which is given up.", self.message);
+        Self { message, site_given_up: true, ..self }
     }
 
     fn waiting(reason: Reason, message: String) -> Self {
-        Self { reason, message, stalled: false }
+        Self { reason, message, stalled: false, site_given_up: false }
     }
 
     fn stalled(reason: Reason, message: String) -> Self {
-        Self { reason, message, stalled: true }
+        Self { reason, message, stalled: true, site_given_up: false }
     }
 }
 
@@ -203,7 +204,7 @@ fn reverted_finding(desired: &Desired, old: &str) -> MirrorFinding {
 }
 
 fn sort_findings(mut plan: Plan) -> Plan {
-    plan.findings.sort_by_key(|finding| (!finding.stalled, finding.message.ends_with(GIVEN_UP)));
+    plan.findings.sort_by_key(|finding| (!finding.stalled, finding.site_given_up));
     plan
 }
 

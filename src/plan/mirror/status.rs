@@ -19,7 +19,7 @@ use quorate_report::mirror::status::{
 
 use super::desired::{Desired, invalid_duration};
 use super::observed::Observed;
-use super::plan::{GIVEN_UP, MirrorFinding, Plan, active};
+use super::plan::{MirrorFinding, Plan, active};
 use super::readiness;
 use super::reason::api_reason;
 
@@ -331,7 +331,7 @@ impl StatusInputs<'_> {
         let holds_up = |(reason, _): &(Reason, String)| {
             [Reason::FailoverRefused, Reason::WritersKeptOut].contains(reason)
         };
-        if finding.is_some_and(|finding| finding.message.ends_with(GIVEN_UP))
+        if finding.is_some_and(|finding| finding.site_given_up)
             && let Some(problem) = lasting().filter(holds_up)
         {
             return Some(problem);
