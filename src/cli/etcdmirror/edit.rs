@@ -51,20 +51,10 @@ pub(super) async fn read_mirror(host: &Host, name: &str) -> Result<EtcdMirror, P
 
 pub(super) async fn patch_mirror(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
     let host = change.named.connection.open().await?;
-    let object = get_if_allowed(&host, &change.named.name).await?;
+    let object = read_mirror(&host, &change.named.name).await?;
     write_change(&host, change, what).await?;
-    if let Some(object) = object {
-        warn_of_git(&object, what);
-    }
+    warn_of_git(&object, what);
     Ok(Exit::Done)
-}
-
-/// `None` without the permission, which these commands did not need in earlier releases.
-async fn get_if_allowed(host: &Host, name: &str) -> Result<Option<EtcdMirror>, Problem> {
-    match read_mirror(host, name).await {
-        Err(Problem::Forbidden(_)) => Ok(None),
-        object => object.map(Some),
-    }
 }
 
 pub(super) fn warn_of_git(before: &EtcdMirror, what: &Value) {
@@ -80,9 +70,8 @@ pub(super) async fn annotate_for_agent(
     value: &str,
 ) -> anyhow::Result<Host> {
     let host = change.named.connection.open().await?;
-    let object = get_if_allowed(&host, &change.named.name).await?;
-    let observer = object.filter(|object| object.status.as_ref().is_some_and(|status| status.observes));
-    if let Some(EtcdMirror { spec, .. }) = observer {
+    let EtcdMirror { spec, status, .. } = read_mirror(&host, &change.named.name).await?;
+    if status.is_some_and(|status| status.observes) {
         let other = spec.sites.iter().find(|site| Some(&site.name) != spec.agent.site.as_ref());
         let other = other.map_or("", |site| &site.name);
         let why =
