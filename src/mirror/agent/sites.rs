@@ -7,8 +7,7 @@ use quorate_etcd::ClusterId;
 
 use super::duty::{Records, Sight};
 use super::next_action::SiteKeys;
-use crate::client::connect::{Access, describe_error, reach};
-use crate::client::denial::Denial;
+use crate::client::connect::{Access, reach};
 use crate::client::error::{ErrorKind, RequestError};
 use crate::client::keys::{Keys, read_with};
 use crate::config::MirrorId;
@@ -60,11 +59,14 @@ impl Reading {
             && let Some(at) = next.at
             && at.duration_since(*self.replaced.get_or_insert(at)) < LOST_AFTER_SILENCE
         {
-            return (self.at, self.sight) = (next.at, Sight::Silent);
+            self.at = next.at;
+            self.sight = Sight::Silent;
+            return;
         }
         let Some(trouble) = next.trouble else {
             let recorded = next.recorded.map(|now| self.recorded.unwrap_or(now));
-            return *self = Self { recorded, mirrored_keys: self.mirrored_keys, ..next };
+            *self = Self { recorded, mirrored_keys: self.mirrored_keys, ..next };
+            return;
         };
         let since = self.trouble.as_ref().map_or(trouble.since, |earlier| earlier.since);
         self.at = next.at;
@@ -94,21 +96,17 @@ impl<'a> Reader<'a> {
     /// `attempt` is this agent's last one to switch.
     pub(super) async fn read(&mut self, attempt: Option<&Attempt>) -> Reading {
         let at = Instant::now();
-        let late =
-            || Err(format!("{}: no answer within {}s", self.access.endpoints.join(","), DEADLINE.as_secs()));
-        let late = late();
-        let keys = tokio::time::timeout(DEADLINE, Box::pin(self.keys())).await.unwrap_or(late);
-        let failed = |sight, text: String| {
-            let trouble = Trouble::new(RequestError::new(ErrorKind::of(&text), text), at);
-            Reading { sight, trouble: Some(trouble), ..Reading::default() }
-        };
+        let keys = tokio::time::timeout(DEADLINE, Box::pin(self.keys())).await.unwrap_or_else(|_| {
+            let message = format!("no answer within {}s", DEADLINE.as_secs());
+            Err(RequestError::new(ErrorKind::Timeout, message).at(&self.access.endpoints.join(",")))
+        });
+        let failed =
+            |sight, error| Reading { sight, trouble: Some(Trouble::new(error, at)), ..Reading::default() };
         let reading = match keys.map(|keys| parse_reading(&keys, attempt)) {
             Ok(Ok(reading)) => reading,
-            Ok(Err(damage)) => failed(Sight::Unreadable, damage),
-            Err(text) if matches!(Denial::of(&text), Some(Denial::Permission | Denial::Credentials)) => {
-                failed(Sight::Unreadable, text)
-            }
-            Err(text) => failed(Sight::Silent, text),
+            Ok(Err(damage)) => failed(Sight::Unreadable, RequestError::new(ErrorKind::Other, damage)),
+            Err(error) if error.is_rejected_by_auth() => failed(Sight::Unreadable, error),
+            Err(error) => failed(Sight::Silent, error),
         };
         // An endpoint without records may be a stray one, so the next reading asks all again.
         if reading.sight.records().is_none() {
@@ -117,7 +115,7 @@ impl<'a> Reader<'a> {
         Reading { at: Some(at), ..reading }
     }
 
-    async fn keys(&mut self) -> Result<Keys, String> {
+    async fn keys(&mut self) -> Result<Keys, RequestError> {
         let wanted = KEYS.map(|name| {
             (
                 self.id.key(name),
@@ -130,8 +128,9 @@ impl<'a> Reader<'a> {
         {
             return Ok(keys);
         }
-        let client = self.client.insert(reach(self.access).await.map_err(|error| error.to_string())?);
-        read_with(&client.kv_client(), &wanted).await.map_err(|error| describe_error(self.access, &error))
+        let client = self.client.insert(reach(self.access).await?);
+        let keys = read_with(&client.kv_client(), &wanted).await;
+        keys.map_err(|error| RequestError::etcd(&error).at(&self.access.endpoints.join(",")))
     }
 }
 

@@ -64,27 +64,13 @@ struct Member {
     name: Option<String>,
 }
 
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("{0}")]
-pub struct SideConnectError(pub String);
-
-impl From<RequestError> for SideConnectError {
-    fn from(error: RequestError) -> Self {
-        Self(error.to_string())
-    }
-}
-
 /// A connection that is made by the first request that needs it.
 #[derive(Clone, Default)]
 pub struct Connection(Arc<OnceCell<Client>>);
 
 impl Connection {
     /// The client, connected if necessary.
-    pub async fn client(&self, access: &Access, attempt: usize) -> Result<Client, SideConnectError> {
-        Ok(self.get(access, attempt).await?)
-    }
-
-    pub(crate) async fn get(&self, access: &Access, attempt: usize) -> Result<Client, RequestError> {
+    pub async fn client(&self, access: &Access, attempt: usize) -> Result<Client, RequestError> {
         self.0.get_or_try_init(async || connect(access, attempt).await).await.cloned()
     }
 }
@@ -100,8 +86,8 @@ pub(crate) struct RequestContext {
 
 impl RequestContext {
     pub(crate) async fn client(&self) -> Result<Client, RequestError> {
-        pass(self.wait).await;
-        self.connection.get(&self.access, self.attempt).await
+        sleep_unless_zero(self.wait).await;
+        self.connection.client(&self.access, self.attempt).await
     }
 
     pub(crate) fn request_error(&self, error: &Error) -> RequestError {
@@ -121,7 +107,7 @@ impl RequestContext {
 }
 
 /// Sleeps. A timer of zero would still wait for its next tick, which costs a millisecond or two in every transaction.
-pub(crate) async fn pass(wait: Duration) {
+pub(crate) async fn sleep_unless_zero(wait: Duration) {
     if !wait.is_zero() {
         tokio::time::sleep(wait).await;
     }
@@ -129,7 +115,7 @@ pub(crate) async fn pass(wait: Duration) {
 
 /// A client of the first endpoint that answers with quorum. One-time actions such as a promotion use it, so that a
 /// member that is down does not block them.
-pub async fn reach(access: &Access) -> Result<Client, SideConnectError> {
+pub async fn reach(access: &Access) -> Result<Client, RequestError> {
     let dials: FuturesUnordered<_> =
         access.endpoints.iter().map(|endpoint| reach_at(access, endpoint)).collect();
     first_reached(dials).await.map(|reached| reached.client)
@@ -143,7 +129,7 @@ struct Reached {
 }
 
 /// The same for the members behind one endpoint. Other endpoints do not wait for its SRV records.
-async fn reach_at(access: &Access, endpoint: &str) -> Result<Reached, SideConnectError> {
+async fn reach_at(access: &Access, endpoint: &str) -> Result<Reached, RequestError> {
     let members = list_members(access, endpoint).await?;
     let dials: FuturesUnordered<_> =
         members.iter().map(|member| connect_with_quorum(access, member)).collect();
@@ -152,8 +138,8 @@ async fn reach_at(access: &Access, endpoint: &str) -> Result<Reached, SideConnec
 
 /// The first client, or all errors. A blank endpoint is used only if no other one answers soon.
 async fn first_reached(
-    mut dials: FuturesUnordered<impl Future<Output = Result<Reached, SideConnectError>>>,
-) -> Result<Reached, SideConnectError> {
+    mut dials: FuturesUnordered<impl Future<Output = Result<Reached, RequestError>>>,
+) -> Result<Reached, RequestError> {
     let mut problems = Vec::new();
     while let Some(dialled) = dials.next().await {
         match dialled {
@@ -167,14 +153,14 @@ async fn first_reached(
                     .flatten()
                     .unwrap_or(blank));
             }
-            Err(SideConnectError(problem)) => problems.push(problem),
+            Err(problem) => problems.push(problem),
         }
     }
-    Err(SideConnectError(problems.join("; ")))
+    Err(RequestError::combine(&problems))
 }
 
 /// A client of an endpoint that has a leader and a quorum.
-async fn connect_with_quorum(access: &Access, member: &Member) -> Result<Reached, SideConnectError> {
+async fn connect_with_quorum(access: &Access, member: &Member) -> Result<Reached, RequestError> {
     let client = log_in(access, member).await?;
     let mut kv = client.kv_client();
     let read = kv.get(OWN_KEYS, Some(GetOptions::new().with_prefix().with_count_only()));
@@ -184,8 +170,8 @@ async fn connect_with_quorum(access: &Access, member: &Member) -> Result<Reached
         Ok(Err(error)) if classify(&error) == Some(EtcdError::PermissionDenied) => {
             Ok(Reached { client, is_blank: false })
         }
-        Ok(Err(error)) => Err(RequestError::etcd(&error).at(&member.url).into()),
-        Err(_) => Err(RequestError::timeout(CONNECT_DEADLINE).at(&member.url).into()),
+        Ok(Err(error)) => Err(RequestError::etcd(&error).at(&member.url)),
+        Err(_) => Err(RequestError::timeout(CONNECT_DEADLINE).at(&member.url)),
     }
 }
 
@@ -222,8 +208,8 @@ async fn connect(access: &Access, attempt: usize) -> Result<Client, RequestError
 }
 
 /// Checks that the files have certificates and a key, without a connection.
-pub async fn check_certificates(access: &Access) -> Result<(), SideConnectError> {
-    Ok(tls_options(access, None).await.map(drop)?)
+pub async fn check_certificates(access: &Access) -> Result<(), RequestError> {
+    tls_options(access, None).await.map(drop)
 }
 
 async fn log_in(access: &Access, member: &Member) -> Result<Client, RequestError> {
@@ -242,8 +228,9 @@ async fn log_in(access: &Access, member: &Member) -> Result<Client, RequestError
         UserName::Said(name) => name.clone(),
         UserName::File(file) => read_line(file).await?,
     };
-    let known = options.clone().with_user(name, read_line(file).await?).with_auto_token_refresh(true);
-    match dial_endpoint(endpoint, known).await {
+    let password = read_and_parse(file, credential_files::password, Denial::Credentials).await?;
+    let with_login = options.clone().with_user(name, password).with_auto_token_refresh(true);
+    match dial_endpoint(endpoint, with_login).await {
         // Like etcdctl: auth may be switched off in an emergency.
         Err(error) if error.is(EtcdError::AuthNotEnabled) => {
             tracing::info!("{endpoint}: auth is off, so no user is needed");
@@ -282,22 +269,26 @@ async fn tls_options(access: &Access, name: Option<&str>) -> Result<TlsOptions, 
     Ok(tls)
 }
 
-/// Content of a file without the newline at its end.
+/// Reads the file with a user name, without the white space at its end.
 pub(crate) async fn read_line(file: &Path) -> Result<String, RequestError> {
-    Ok(read_file(file, credential_files::text).await?.trim_end().to_owned())
+    Ok(read_and_parse(file, credential_files::text, Denial::Credentials).await?.trim_end().to_owned())
 }
 
-pub(crate) async fn read_file(
-    file: &Path,
-    parse: fn(&[u8]) -> Result<String, InvalidCredentialFile>,
-) -> Result<String, RequestError> {
+/// Reads a file with certificates or a private key.
+pub(crate) async fn read_file(file: &Path, parse: ParseFile) -> Result<String, RequestError> {
+    read_and_parse(file, parse, Denial::Certificate).await
+}
+
+type ParseFile = fn(&[u8]) -> Result<String, InvalidCredentialFile>;
+
+/// Reads a credential file. Invalid content is reported as `if_invalid`.
+async fn read_and_parse(file: &Path, parse: ParseFile, if_invalid: Denial) -> Result<String, RequestError> {
     let shown = file.display().to_string();
     let file = file.to_owned();
     let read = tokio::task::spawn_blocking(move || std::fs::read(file)).await;
     let content = match read {
-        Ok(Ok(bytes)) => parse(&bytes).map_err(|problem| {
-            RequestError::new(ErrorKind::Denied(Denial::Certificate), problem.to_string())
-        }),
+        Ok(Ok(bytes)) => parse(&bytes)
+            .map_err(|problem| RequestError::new(ErrorKind::Denied(if_invalid), problem.to_string())),
         Ok(Err(error)) => {
             let message = error.to_string();
             Err(RequestError::new(ErrorKind::of(&message), message))

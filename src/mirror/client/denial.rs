@@ -3,7 +3,8 @@
 
 use quorate_etcd::error::EtcdError;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What is denied. If the endpoints of one side deny different things, the earliest variant is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denial {
     /// Writes, because the database is full.
     Space,
@@ -21,18 +22,14 @@ pub enum Denial {
 
 impl Denial {
     /// The denial in an error of etcd, of TLS or of HTTP.
-    pub fn of(text: &str) -> Option<Self> {
-        Self::of_kind(EtcdError::of(text))
-    }
-
-    pub(crate) fn of_kind(error: Option<EtcdError>) -> Option<Self> {
+    pub(crate) fn of(error: EtcdError) -> Option<Self> {
         match error {
-            Some(EtcdError::NoSpace) => Some(Self::Space),
-            Some(EtcdError::PermissionDenied) => Some(Self::Permission),
-            Some(EtcdError::InvalidLogin | EtcdError::Unauthenticated) => Some(Self::Credentials),
-            Some(EtcdError::Certificate) => Some(Self::Certificate),
-            Some(EtcdError::NotHttp2) => Some(Self::Protocol),
-            Some(EtcdError::FileAccess) => Some(Self::File),
+            EtcdError::NoSpace => Some(Self::Space),
+            EtcdError::PermissionDenied => Some(Self::Permission),
+            EtcdError::InvalidLogin | EtcdError::Unauthenticated => Some(Self::Credentials),
+            EtcdError::Certificate => Some(Self::Certificate),
+            EtcdError::NotHttp2 => Some(Self::Protocol),
+            EtcdError::FileAccess => Some(Self::File),
             _ => None,
         }
     }

@@ -25,7 +25,7 @@ impl ErrorKind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RequestError {
+pub struct RequestError {
     pub(crate) kind: ErrorKind,
     /// The endpoint or file concerned.
     pub(crate) location: Option<String>,
@@ -46,6 +46,15 @@ impl RequestError {
         Self::new(ErrorKind::Timeout, error_message(&timeout_error(deadline)))
     }
 
+    /// Combines the errors of several endpoints. The result lists all of them, and has the kind of the most significant one:
+    /// a missing leader, then a denial, then anything else.
+    pub(crate) fn combine(errors: &[Self]) -> Self {
+        let rank =
+            |error: &&Self| (!error.is(EtcdError::Leadership), error.denial().is_none(), error.denial());
+        let kind = errors.iter().min_by_key(rank).map_or(ErrorKind::Other, |error| error.kind);
+        Self::new(kind, errors.iter().map(Self::to_string).collect::<Vec<_>>().join("; "))
+    }
+
     pub(crate) fn at(self, location: &str) -> Self {
         Self { location: Some(location.to_owned()), ..self }
     }
@@ -59,9 +68,15 @@ impl RequestError {
         matches!(self.kind, ErrorKind::Timeout | ErrorKind::Etcd(EtcdError::ResponseTooLarge))
     }
 
+    /// Whether etcd has answered, and has rejected the user, its password or its permissions.
+    pub(crate) fn is_rejected_by_auth(&self) -> bool {
+        matches!(self.kind, ErrorKind::Etcd(_))
+            && matches!(self.denial(), Some(Denial::Permission | Denial::Credentials))
+    }
+
     pub(crate) fn denial(&self) -> Option<Denial> {
         match self.kind {
-            ErrorKind::Etcd(error) => Denial::of_kind(Some(error)),
+            ErrorKind::Etcd(error) => Denial::of(error),
             ErrorKind::Denied(denial) => Some(denial),
             ErrorKind::Timeout | ErrorKind::Other => None,
         }
@@ -76,6 +91,8 @@ impl std::fmt::Display for RequestError {
         }
     }
 }
+
+impl std::error::Error for RequestError {}
 
 /// A missed deadline as an error of the client, for callers that only report it.
 pub(crate) fn timeout_error(deadline: Duration) -> Error {
@@ -96,6 +113,25 @@ mod tests {
     #[test]
     fn the_endpoint_does_not_affect_the_kind() {
         let error = RequestError::etcd(&Error::Internal("connection refused".to_owned()));
-        assert_eq!(error.at("https://certificates.example:2379").denial(), None);
+        let error = error.at("https://certificates.example:2379");
+        assert_eq!(error.denial(), None);
+        assert_eq!(RequestError::combine(&[error]).denial(), None);
+    }
+
+    #[test]
+    fn the_errors_of_several_endpoints_keep_the_most_significant_kind() {
+        let of = |message: &str| RequestError::new(ErrorKind::of(message), message);
+        let down = of("connection refused").at("a:1");
+        let certificate = of("invalid peer certificate").at("b:1");
+        let login = of("etcdserver: authentication failed").at("c:1");
+        let combined = RequestError::combine(&[down, certificate.clone(), login]);
+        assert!(combined.is_rejected_by_auth());
+        assert_eq!(
+            combined.to_string(),
+            "a:1: connection refused; b:1: invalid peer certificate; c:1: etcdserver: authentication failed"
+        );
+        assert_eq!(RequestError::combine(&[certificate, of("etcdserver: no leader")]).denial(), None);
+        let bad_file = RequestError::new(ErrorKind::Denied(Denial::Credentials), "it is empty");
+        assert!(!bad_file.is_rejected_by_auth(), "etcd was not asked");
     }
 }

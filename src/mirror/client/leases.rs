@@ -114,7 +114,7 @@ impl Lessor {
 
 impl SideClient {
     async fn client(&self) -> Result<Client, Failure> {
-        let client = self.connection.get(&self.access, self.attempt).await;
+        let client = self.connection.client(&self.access, self.attempt).await;
         client.map_err(|error| (self.side, error))
     }
 

@@ -5,7 +5,7 @@ pub mod compaction;
 pub mod connect;
 pub mod denial;
 pub mod discover;
-pub(crate) mod error;
+pub mod error;
 pub(crate) mod foreign_writes;
 pub(crate) mod keys;
 pub(crate) mod leases;

@@ -475,7 +475,7 @@ async fn a_failed_srv_lookup_leaves_the_other_endpoints() {
     let access = Access { endpoints: vec![domain.clone(), side.endpoints()], ..Access::default() };
     until("the member is reached", async || reach(&access).await.is_ok()).await;
     let connection = Connection::default();
-    assert!(connection.client(&access, 0).await.is_err_and(|error| error.0.starts_with(&domain)));
+    assert!(connection.client(&access, 0).await.is_err_and(|error| error.to_string().starts_with(&domain)));
     assert!(connection.client(&access, 1).await.is_ok());
 }
 
