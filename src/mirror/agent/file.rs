@@ -38,7 +38,9 @@ pub struct InvalidFile {
 pub fn read(file: &Path) -> Result<AgentConfig, InvalidFile> {
     let invalid = |problem: String| InvalidFile { file: file.to_owned(), problem };
     let bytes = std::fs::read(file).map_err(|error| invalid(error.to_string()))?;
-    let text = credential_files::text(&bytes).map_err(|error| invalid(error.to_string()))?;
+    // UTF-16 without a byte-order mark is valid UTF-8 with NULs, for which the parser's error would not name the cause.
+    let text = credential_files::text(&bytes).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| invalid("it is not a text file in UTF-8; save it as UTF-8".to_owned()))?;
     let config = parse(&text).map_err(invalid)?;
     Ok(if config.fingerprint.is_empty() { config.fingerprinted() } else { config })
 }
@@ -421,13 +423,42 @@ mod tests {
 
     const SITES: &str = "active: a\nsites: [{name: a, endpoints: [x]}, {name: b, endpoints: [z]}]\n";
 
-    #[test]
-    fn a_file_in_utf_16_is_read() {
-        let text = "\u{feff}id: default\r\nactive: a\r\nsites: [{name: a, endpoints: []}, {name: b, endpoints: []}]\r\n";
+    fn read_bytes(bytes: &[u8]) -> Result<AgentConfig, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())
-            .unwrap();
-        assert_eq!(read(file.path()).unwrap().active, "a");
+        std::fs::write(file.path(), bytes).unwrap();
+        read(file.path()).map_err(|error| error.problem)
+    }
+
+    fn utf_16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(to_bytes).collect()
+    }
+
+    #[test]
+    fn a_file_means_the_same_however_an_editor_has_saved_it() {
+        let plain = format!("# Zürich\nid: default\n{SITES}ignore:\n  - /büro/.*\nprune: true\n");
+        let expected = read_bytes(plain.as_bytes()).unwrap();
+        assert_eq!(expected.ignore, ["/büro/.*"]);
+        for line_end in ["\n", "\r\n", "\r", "  \n", " \t\r\n"] {
+            let text = plain.replace('\n', line_end);
+            let with_bom = format!("\u{feff}{text}");
+            for bytes in [
+                text.as_bytes(),
+                text.trim_end().as_bytes(),
+                with_bom.as_bytes(),
+                &utf_16(&with_bom, u16::to_le_bytes),
+                &utf_16(&with_bom, u16::to_be_bytes),
+            ] {
+                assert_eq!(read_bytes(bytes).as_ref(), Ok(&expected), "{bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_unknown_encoding_is_named_as_the_cause() {
+        let latin_1 = [SITES.as_bytes(), b"ignore: [/b\xfcro/.*]\n"].concat();
+        for bytes in [latin_1, utf_16(SITES, u16::to_le_bytes), utf_16(SITES, u16::to_be_bytes)] {
+            assert!(read_bytes(&bytes).unwrap_err().contains("save it as UTF-8"), "{bytes:?}");
+        }
     }
 
     #[test]
