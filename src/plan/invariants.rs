@@ -46,7 +46,7 @@ pub fn allowed(desired: &Desired, observed: &Observed, plan: Plan) -> Plan {
     let message = format!(
         "A bug in the operator: its plan {broken}. Nothing was done, and the members stay as they are. Please report the bug with the operator's log."
     );
-    let finding = Finding { reason: Reason::InvariantViolated, member: None, message, stalled: true };
+    let finding = Finding::stalled(Reason::InvariantViolated, message);
     Plan { findings: vec![finding], ..Plan::default() }
 }
 

@@ -6,7 +6,7 @@
 use quorate_api::reason::Reason;
 
 use crate::actions::wait::Wait;
-use crate::actions::{Ensure, Plan};
+use crate::actions::{Draft, Ensure, Plan};
 use crate::facts::maintenance::{awaits_window, lacks_slot};
 use crate::facts::next_pod::awaits_restart;
 use crate::kind::ObjectKind;
@@ -132,10 +132,10 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
 }
 
 /// Checks that no earlier rule has found a problem that needs a user, and that this interruption could make worse.
-pub(crate) fn check_problems(plan: &Plan, interruption: Interruption) -> Result<(), Wait> {
-    let mut stalled = plan.findings.iter().filter(|finding| finding.stalled).map(|finding| finding.reason);
-    let blocker = stalled.find(|reason| blocked_by_problem(*reason).includes(interruption));
-    blocker.map_or(Ok(()), |reason| Err(Wait::Problem(reason)))
+pub(crate) fn check_problems(plan: &Draft, interruption: Interruption) -> Result<(), Wait> {
+    let blockers =
+        plan.stalled_findings().filter(|finding| blocked_by_problem(finding.reason).includes(interruption));
+    blockers.min_by_key(|finding| finding.rank).map_or(Ok(()), |finding| Err(Wait::Problem(finding.reason)))
 }
 
 /// Checks that no earlier rule has planned something that must be done first.
@@ -177,13 +177,31 @@ pub(crate) fn check_edit(inputs: Inputs) -> Result<(), Wait> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::actions::finding::Finding;
+    use crate::actions::finding::{Finding, Rank};
+
+    #[test]
+    fn a_member_in_repair_blocks_nothing_and_the_rank_orders_the_findings() {
+        let mut draft = Draft::default();
+        draft.member_in_repair = Some("main-0".to_owned());
+        draft.report(Finding::stalled(Reason::DataLost, "repaired").about("main-0"));
+        assert_eq!(check_problems(&draft, Interruption::Restart), Ok(()));
+
+        draft.report(Finding::stalled(Reason::VolumeFull, "ordinary").about("main-1"));
+        draft.report(Finding::stalled(Reason::UnknownMember, "ranked").ranked(Rank::ForeignMembers));
+        assert_eq!(check_problems(&draft, Interruption::Restart), Err(Wait::Problem(Reason::UnknownMember)));
+        let findings = draft.finish().findings;
+        let order: Vec<_> =
+            findings.iter().map(|finding| (finding.message.as_str(), finding.stalled)).collect();
+        assert_eq!(order, [("ranked", true), ("ordinary", true), ("repaired", false)]);
+    }
 
     #[test]
     fn only_a_stalled_reason_blocks_and_the_wait_names_it() {
         for reason in Reason::ALL.iter().copied() {
             let check = |finding: Finding, interruption| {
-                check_problems(&Plan { findings: vec![finding], ..Plan::default() }, interruption)
+                let mut draft = Draft::default();
+                draft.report(finding);
+                check_problems(&draft, interruption)
             };
             for interruption in [Interruption::Restart, Interruption::Defragmentation] {
                 assert_eq!(check(Finding::waiting(reason, ""), interruption), Ok(()));

@@ -56,7 +56,7 @@ fn a_cluster_that_recovers_from_something_else_loses_its_quorum_at_once() {
     let mut first_start = without_pods();
     first_start.record.cluster_id = None;
     let member = Some("main-0".to_owned());
-    let findings = [Finding { reason: Reason::Recovering, member, message: String::new(), stalled: false }];
+    let findings = [Finding { member, ..Finding::waiting(Reason::Recovering, "") }];
     for observed in [not_served, first_start] {
         let before = next(&EtcdClusterStatus::default(), &observed, &findings, 0);
         assert_eq!(reason_of_ready(&before), Reason::Recovering.to_string());

@@ -85,7 +85,7 @@ fn beside_each_stalled_reason_a_remedy_runs_or_the_status_names_the_blocker() {
         let (desired, observed) = prepared(setup());
         let mut blockers = Vec::new();
         for reason in Reason::ALL.iter().copied() {
-            let problem = Finding { reason, member: None, message: "A problem.".to_owned(), stalled: true };
+            let problem = Finding::stalled(reason, "A problem.");
             let plan = plan_beside(&desired, &observed, vec![problem]);
             assert_eq!(violation(&desired, &observed, &plan), None, "{case}, {reason}");
             let defragments = plan.record.as_ref().is_some_and(|record| record.defragmentation.is_some());

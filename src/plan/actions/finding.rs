@@ -23,6 +23,22 @@ pub struct Finding {
     pub message: String,
     /// Whether the operator cannot continue until a user acts.
     pub stalled: bool,
+    pub rank: Rank,
+}
+
+/// Decides which findings a plan lists first, among those that need a user and among those that do not. Conditions show the first
+/// finding that applies to them. Findings of the same rank stay in the order in which they were reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rank {
+    /// Why the operator does not replace a member. The findings about that member only describe its symptom.
+    BlockedRepair,
+    /// The members' data differ.
+    Dispute,
+    /// Foreign members vote, so the remedies of other findings, such as stopping a Pod, may cost the quorum.
+    ForeignMembers,
+    /// Members or their data are gone, so the remedies for single members do not apply.
+    LostMembers,
+    Ordinary,
 }
 
 impl Finding {
@@ -64,13 +80,17 @@ impl Finding {
     }
 
     /// The operator continues by itself.
-    pub(crate) fn waiting(reason: Reason, message: impl Display) -> Self {
-        Self { reason, member: None, message: message.to_string(), stalled: false }
+    pub fn waiting(reason: Reason, message: impl Display) -> Self {
+        Self { reason, member: None, message: message.to_string(), stalled: false, rank: Rank::Ordinary }
     }
 
     /// The operator cannot continue until a user acts.
-    pub(crate) fn stalled(reason: Reason, message: impl Display) -> Self {
+    pub fn stalled(reason: Reason, message: impl Display) -> Self {
         Self { stalled: true, ..Self::waiting(reason, message) }
+    }
+
+    pub(crate) fn ranked(self, rank: Rank) -> Self {
+        Self { rank, ..self }
     }
 
     pub(crate) fn about<'a>(self, member: impl Into<Option<&'a str>>) -> Self {

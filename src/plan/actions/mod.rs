@@ -52,7 +52,7 @@ impl Plan {
     }
 }
 
-/// A plan while the rules make it.
+/// A plan while the rules make it. Rules only add findings; [`Draft::finish`] decides their order, and which of them need a user.
 #[derive(Default)]
 pub(crate) struct Draft {
     plan: Plan,
@@ -61,6 +61,10 @@ pub(crate) struct Draft {
     pub(crate) restart_wait: Option<Wait>,
     /// Why the slow member does not restart, although that would help its clients.
     pub(crate) slow_member_wait: Option<Wait>,
+    /// Name of the member that the operator replaces by itself. Its problems need no user.
+    pub(crate) member_in_repair: Option<String>,
+    /// A step without which the PodDisruptionBudget permits no eviction. It takes the place of a restart or a drain.
+    pub(crate) step_before_eviction: Option<Step>,
 }
 
 impl Draft {
@@ -75,10 +79,26 @@ impl Draft {
         self.is_final
     }
 
-    pub(crate) fn finish(mut self) -> Plan {
-        self.plan.findings.sort_by_key(|finding| !finding.stalled);
-        self.plan
+    /// The findings so far that need a user.
+    pub(crate) fn stalled_findings(&self) -> impl Iterator<Item = &Finding> {
+        self.plan.findings.iter().filter(|finding| needs_user(finding, self.member_in_repair.as_ref()))
     }
+
+    pub(crate) fn finish(self) -> Plan {
+        let mut plan = self.plan;
+        for finding in &mut plan.findings {
+            finding.stalled = needs_user(finding, self.member_in_repair.as_ref());
+        }
+        plan.findings.sort_by_key(|finding| (!finding.stalled, finding.rank));
+        if matches!(plan.step, Some(Step::Drain { .. } | Step::Restart(_))) {
+            plan.step = self.step_before_eviction.or(plan.step);
+        }
+        plan
+    }
+}
+
+fn needs_user(finding: &Finding, member_in_repair: Option<&String>) -> bool {
+    finding.stalled && finding.member.as_ref().is_none_or(|member| Some(member) != member_in_repair)
 }
 
 impl Deref for Draft {

@@ -29,8 +29,8 @@ pub type Planner = fn(&Desired, &Observed) -> Plan;
 
 type Rule = fn(&Cluster, &mut Draft);
 
-/// The rules in their order. A plan has at most one step, that of the first rule that needs one; only `retire` takes the place of
-/// an eviction that cannot succeed before its own step.
+/// The rules in their order. A plan has at most one step, that of the first rule that needs one. A restart or a defragmentation
+/// waits for what the rules before it have planned or found ([`crate::waits`]). Which finding comes first is decided by its rank.
 const RULES: &[(Work, Rule)] = &[
     // A plan that stores a record does nothing else.
     (Work::Restore, restore::rule),

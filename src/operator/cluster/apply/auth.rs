@@ -24,8 +24,7 @@ pub(super) async fn set_auth(
         answer.is_some_and(|answer| answer.quorum.is_some())
     };
     let address = observed.addresses.iter().find(|(name, _)| serves(name)).map(|(_, address)| address);
-    let pending =
-        |message: String| Finding { reason: Reason::AuthPending, member: None, message, stalled: false };
+    let pending = |message: String| Finding::waiting(Reason::AuthPending, message);
     let (Some(address), Some(identity)) = (address, &observed.credentials.operator) else {
         return Ok(Err(pending("spec.auth cannot be applied yet, because no member serves.".to_owned())));
     };

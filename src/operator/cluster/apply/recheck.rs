@@ -125,7 +125,7 @@ pub(super) fn refusal_finding(error: &ChangeError) -> Finding {
             )
         }
     };
-    Finding { reason: Reason::MembershipRefused, member: None, message, stalled: false }
+    Finding::waiting(Reason::MembershipRefused, message)
 }
 
 pub(super) fn unreachable_finding(member: &str) -> Finding {

@@ -13,7 +13,7 @@ use quorate_etcd::quorum::quorum;
 use self::pods::{MemberProblem, other_identity, pod_problem};
 use self::roll_out::roll_out;
 use crate::actions::Draft;
-use crate::actions::finding::Finding;
+use crate::actions::finding::{Finding, Rank};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
 use crate::desired::quota::{largest_database, smallest_volume};
@@ -35,8 +35,7 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
         && repairs_wait.is_none()
         && let Some(loss) = lasting_loss(inputs)
     {
-        // Before what other rules have found about single members, whose remedies need a quorum.
-        plan.findings.insert(0, loss.into());
+        plan.report(loss);
     }
     plan.report_all(storage_class(inputs));
     if finds_members_running(inputs) && desired.restore.is_none() {
@@ -57,8 +56,7 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
 pub(crate) fn report_cluster(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     plan.report_all(quota_that_waits(inputs).or_else(|| growing_volumes(inputs)));
-    // The remedies of other findings, such as stopping a Pod, may cost the quorum while foreign members vote.
-    plan.findings.splice(0..0, foreign_members(cluster).map(Finding::from));
+    plan.report_all(foreign_members(cluster));
     if cluster.deferred_until(Work::RollOut).is_none() {
         let wait = plan.restart_wait.take();
         plan.report_all(roll_out(inputs, wait));
@@ -213,8 +211,11 @@ impl From<ClusterProblem<'_>> for Finding {
     fn from(problem: ClusterProblem) -> Self {
         match problem {
             ClusterProblem::ClassMissing(_) => Self::stalled(Reason::StorageClassMissing, problem),
-            ClusterProblem::QuorumCannotReturn { .. } | ClusterProblem::LostWithForeignVoters { .. } => {
-                Self::stalled(Reason::QuorumLost, problem)
+            ClusterProblem::QuorumCannotReturn { .. } => {
+                Self::stalled(Reason::QuorumLost, problem).ranked(Rank::LostMembers)
+            }
+            ClusterProblem::LostWithForeignVoters { .. } => {
+                Self::stalled(Reason::QuorumLost, problem).ranked(Rank::ForeignMembers)
             }
             ClusterProblem::StillRunning => Self::stalled(Reason::RestoreFailed, problem),
             ClusterProblem::QuotaAwaitsVolume { .. } | ClusterProblem::VolumesGrowing { .. } => {
@@ -222,7 +223,9 @@ impl From<ClusterProblem<'_>> for Finding {
             }
             ClusterProblem::VolumeBelowQuota { .. } => Self::stalled(Reason::VolumeCannotGrow, problem),
             ClusterProblem::QuotaBelowData(_) => Self::stalled(Reason::RollOutStopped, problem),
-            ClusterProblem::UnknownMembers { .. } => Self::stalled(Reason::UnknownMember, problem),
+            ClusterProblem::UnknownMembers { .. } => {
+                Self::stalled(Reason::UnknownMember, problem).ranked(Rank::ForeignMembers)
+            }
             ClusterProblem::NodesUnreadable { .. } => Self::stalled(Reason::RepairRefused, problem),
         }
     }

@@ -100,7 +100,7 @@ pub(crate) fn record_next_member(cluster: &Cluster, plan: &mut Draft) {
     plan.replace(begun);
 }
 
-fn plan_to_begin(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
+fn plan_to_begin(roster: &Roster, plan: &mut Draft) -> Option<Plan> {
     let observed = roster.inputs.observed;
     if observed.record.defragmentation.is_some() {
         return None;
@@ -139,7 +139,7 @@ fn plan_to_begin(roster: &Roster, plan: &mut Plan) -> Option<Plan> {
     Some(plan)
 }
 
-fn check_beginning(roster: &Roster, member: &Member, plan: &Plan) -> Result<(), Wait> {
+fn check_beginning(roster: &Roster, member: &Member, plan: &Draft) -> Result<(), Wait> {
     let interruption =
         if needs_restart(roster, member) { Interruption::Restart } else { Interruption::Defragmentation };
     waits::check_problems(plan, interruption)?;

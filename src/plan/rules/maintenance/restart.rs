@@ -139,7 +139,7 @@ fn is_leader(cluster: &Cluster, name: &str) -> bool {
     leader.is_some() && leader.as_ref() == cluster.inputs.observed.record.members.get(name)
 }
 
-fn check_members<'a>(cluster: &'a Cluster, plan: &Plan) -> Result<&'a Roster<'a>, Wait> {
+fn check_members<'a>(cluster: &'a Cluster, plan: &Draft) -> Result<&'a Roster<'a>, Wait> {
     waits::check_problems(plan, Interruption::Restart)?;
     let roster = cluster.roster_if_changeable().ok_or(Wait::MemberList)?;
     safety::check_disruption(roster, Disruption::Restart)?;

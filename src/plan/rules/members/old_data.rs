@@ -2,6 +2,7 @@
 
 use quorate_api::consistency::RemovalCheckState;
 
+use crate::actions::finding::{Finding, Rank};
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::owned::owns_pod;
@@ -19,7 +20,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if roster.is_some()
         && let Some(dispute) = record.dispute.as_ref()
     {
-        plan.findings.insert(0, Disputed { inputs, dispute }.into());
+        plan.report(Finding::from(Disputed { inputs, dispute }).ranked(Rank::Dispute));
     }
     if record.removal_state() == Some(RemovalCheckState::Waiting) {
         plan.report(removal_waits());

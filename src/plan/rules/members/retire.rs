@@ -47,11 +47,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let leftover_pods = observed.pods.iter().filter(|(name, _)| !stays(name));
     for (name, pod) in leftover_pods {
         if owns_pod(desired, pod) && !pod.deleting {
-            // The budget counts it as missing, and so permits no eviction until it is gone.
-            plan.step.take_if(|step| {
-                pod.in_budget && !pod.ready && matches!(step, Step::Drain { .. } | Step::Restart(_))
-            });
-            plan.step.get_or_insert(Step::DeletePod(pod.precondition(name, PodDeletion::MemberLeft)));
+            let deletion = Step::DeletePod(pod.precondition(name, PodDeletion::MemberLeft));
+            // The budget counts such a Pod as missing, and so permits no eviction until the Pod is gone.
+            if pod.in_budget && !pod.ready {
+                plan.step_before_eviction.get_or_insert(deletion.clone());
+            }
+            plan.step.get_or_insert(deletion);
         }
     }
     for (name, volume) in

@@ -18,7 +18,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::vitals::Slow;
 
 use crate::actions::wait::Wait;
-use crate::actions::{Draft, Plan, Step, plan_to_store};
+use crate::actions::{Draft, Step, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::illness::{PROBATION_PERIOD, SlowMember, SlowRestart, avoided_member, measured_slow_voter};
 use crate::facts::owned::owns_pod;
@@ -113,7 +113,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 }
 
 /// The member's clients are waiting, so other writes of the plan do not delay its restart.
-fn check_restart(roster: &Roster, member: &Member, plan: &Plan) -> Result<(), Wait> {
+fn check_restart(roster: &Roster, member: &Member, plan: &Draft) -> Result<(), Wait> {
     waits::check_problems(plan, Interruption::Restart)?;
     if is_leaving(roster.inputs, plan, &member.name) {
         return Err(Wait::Replacement);

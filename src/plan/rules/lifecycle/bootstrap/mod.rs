@@ -35,7 +35,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let clean_up = || {
         let mut plan = failed::rule(inputs)?;
         // Kubernetes may refuse the deletion for long, and the user has to solve both.
-        plan.findings.extend(taken_names(inputs));
+        plan.report_all(taken_names(inputs));
         Some(plan)
     };
     plan.replace(

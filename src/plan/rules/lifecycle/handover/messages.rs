@@ -2,7 +2,7 @@
 
 use quorate_api::reason::Reason;
 
-use crate::actions::finding::Finding;
+use crate::actions::finding::{Finding, Rank};
 use crate::desired::Desired;
 use crate::facts::roster::Guest;
 use crate::observed::guests::PodName;
@@ -95,7 +95,9 @@ impl From<Stage<'_>> for Finding {
             Stage::Stop { .. } | Stage::DeletionWaits(_) | Stage::AwaitsGuests { .. } => {
                 Self::waiting(Reason::WaitingForGuest, stage)
             }
-            Stage::Removed { .. } | Stage::Unlisted { .. } => Self::stalled(Reason::RemovedByOthers, stage),
+            Stage::Removed { .. } | Stage::Unlisted { .. } => {
+                Self::stalled(Reason::RemovedByOthers, stage).ranked(Rank::LostMembers)
+            }
             Stage::Taken(_) | Stage::Given(_) => Self::waiting(Reason::HandedOver, stage),
         }
     }

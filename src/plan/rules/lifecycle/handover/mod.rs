@@ -93,7 +93,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             } else {
                 Stage::Unlisted { name, namespace }
             };
-            plan.findings.insert(0, stage.into());
+            plan.report(stage);
         }
         (None, None) => plan.report(Stage::NoQuorum(refusal::first_silence(inputs))),
     }
@@ -104,7 +104,7 @@ fn begin_handover(inputs: Inputs, plan: &mut Draft) {
     let Inputs { desired, observed } = inputs;
     let refusals = refusal::before_first_member(desired, &observed.guests);
     let entry = observed.guests.entry.as_ref().and_then(|entry| entry.as_ref().ok());
-    let is_blocked = !refusals.is_empty() || plan.findings.iter().any(|finding| finding.stalled);
+    let is_blocked = !refusals.is_empty() || plan.stalled_findings().next().is_some();
     if !is_blocked
         && observed.guests.keys.is_some()
         && let Some(entry) = entry

@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 use quorate_api::reason::Reason;
 use quorate_etcd::quorum::quorum;
 
-use crate::actions::finding::Finding;
+use crate::actions::finding::{Finding, Rank};
 use crate::facts::diagnosis::Diagnosis;
 use crate::observed::replacement::Replacement;
 
@@ -17,7 +17,7 @@ pub(super) fn common_cause(found: &[Diagnosis]) -> Finding {
         "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace.",
         each.join("; ")
     );
-    Finding::stalled(Reason::RepairRefused, message)
+    Finding::stalled(Reason::RepairRefused, message).ranked(Rank::BlockedRepair)
 }
 
 /// What keeps a member from being replaced. The message follows its name and its symptom; `command` replaces it.
@@ -67,11 +67,13 @@ impl Obstacle<'_> {
             Self::MayVote { .. } => "seems to be down",
         };
         let message = format!("{} {state} ({why}){self}", member.name);
+        // With `spec.repair.mode: Manual` the user expects no repair, so the member's own problem comes first.
+        let rank = if matches!(self, Self::Manual { .. }) { Rank::Ordinary } else { Rank::BlockedRepair };
         // No user has to act for an edit that is on its way.
         if matches!(self, Self::NotAllHealthy { is_edit: true, .. }) {
-            Finding::waiting(Reason::RollingOut, message)
+            Finding::waiting(Reason::RollingOut, message).ranked(rank)
         } else {
-            Finding::stalled(Reason::RepairRefused, message)
+            Finding::stalled(Reason::RepairRefused, message).ranked(rank)
         }
     }
 }

@@ -26,7 +26,7 @@ use quorate_etcd::MemberId;
 use serde_json::json;
 
 use self::messages::{Doubt, Obstacle, REPAIR_RETRY_INTERVAL, common_cause};
-use crate::actions::{Draft, Ensure, Plan};
+use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::canary::has_less;
 use crate::facts::diagnosis::{Diagnosis, Symptom, counts_toward_hourly_limit, diagnose_member, is_urgent};
@@ -65,8 +65,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     found.sort_by_key(|one| (one.member.healthy, one.cause != ReplacementCause::BadData, is_explained(one)));
     if found.iter().filter(|one| one.cause == ReplacementCause::BadData && !is_explained(one)).count() > 1 {
         found.retain(|one| one.cause != ReplacementCause::Down);
-        // This message comes before those about each member.
-        plan.findings.insert(0, common_cause(&found));
+        plan.report(common_cause(&found));
         return;
     }
     let Some(next) = found.first() else { return };
@@ -78,7 +77,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     // The replacement of a healthy member waits for those of unhealthy ones.
     if unfinished.clone().any(|replacement| of_it(replacement) || is_urgent(roster, replacement)) {
         if unfinished.clone().any(of_it) {
-            clear_stall_of_replaced(plan, next.member);
+            plan.member_in_repair = Some(next.member.name.clone());
         }
         return;
     }
@@ -89,13 +88,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         return;
     }
     if let Some(obstacle) = find_obstacle(roster, next) {
-        // With `spec.repair.mode: Manual` the message about the member itself comes first. Otherwise it is the reason
-        // why the operator does not replace it.
-        let place = if desired.spec.repair.mode == RepairMode::Manual { plan.findings.len() } else { 0 };
-        plan.findings.insert(place, obstacle.against(next));
+        plan.report(obstacle.against(next));
         return;
     }
-    clear_stall_of_replaced(plan, next.member);
+    plan.member_in_repair = Some(next.member.name.clone());
     let manifest = replacement_manifest(roster.inputs, next);
     // Many clusters may have the same edit.
     plan.ensure.push(if next.cause == ReplacementCause::StorageEdited {
@@ -103,15 +99,6 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     } else {
         Ensure::Create { kind: ObjectKind::EtcdMemberReplacement, manifest }
     });
-}
-
-/// Members that are being replaced need no user.
-fn clear_stall_of_replaced(plan: &mut Plan, member: &Member) {
-    for finding in
-        plan.findings.iter_mut().filter(|finding| finding.member.as_deref() == Some(member.name.as_str()))
-    {
-        finding.stalled = false;
-    }
 }
 
 /// The reason why the member is not replaced now.
