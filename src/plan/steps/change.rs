@@ -9,7 +9,15 @@ use quorate_etcd::version::Minor;
 use crate::actions::{MemberChange, Plan, Step};
 use crate::facts::roster::{Member, Roster, Unwanted};
 
+/// Makes these calls the step of the plan, unless the plan has a step already or no member can be asked.
 pub(crate) fn plan_membership_change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: impl Display) {
+    if plan.step.is_none() {
+        plan.step = membership_step(roster, calls, why);
+    }
+}
+
+/// The step that sends these calls to etcd. `None` if no member can be asked.
+pub(super) fn membership_step(roster: &Roster, calls: Vec<Call>, why: impl Display) -> Option<Step> {
     // Only the leader can move the leadership, even if its Pod is being deleted.
     let leads = |member: &&Member| Some(member.id) == roster.leader && member.answer.is_some();
     let leader = roster.voters.iter().find(leads);
@@ -19,16 +27,14 @@ pub(crate) fn plan_membership_change(roster: &Roster, plan: &mut Plan, calls: Ve
     let own = own.map(|member| member.name.clone());
     // A follower would pass a promotion on without the caller's credentials.
     let leading_guest = guests().find(|id| Some(*id) == roster.leader).map(|id| id.to_string());
-    let Some(via) = leading_guest.or(own) else { return };
-    let step = Step::Change(MemberChange {
-        via,
+    Some(Step::Change(MemberChange {
+        via: leading_guest.or(own)?,
         calls,
         cluster_id: roster.cluster_id,
         members: roster.listed.to_vec(),
         leader: roster.leader,
         why: why.to_string(),
-    });
-    plan.step.get_or_insert(step);
+    }))
 }
 
 /// Why etcd is called, for the event.

@@ -124,7 +124,7 @@ fn plan_to_begin(roster: &Roster, plan: &mut Draft) -> Option<Plan> {
         }
         return None;
     }
-    if hands_over(roster, next, plan) {
+    if plan_leader_move(roster, next, plan) {
         return None;
     }
     let restarts = needs_restart(roster, next);
@@ -163,8 +163,8 @@ fn check_restart(roster: &Roster, member: &Member) -> Result<(), Wait> {
     waits::check_next_pod(roster.inputs.observed, &member.name)
 }
 
-/// Moves the leadership away from a member, if it leads and is not alone.
-fn hands_over(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
+/// Plans to move the leadership away from a member, if it leads and is not alone. Returns whether the leadership must move.
+fn plan_leader_move(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
     let successor = roster.next_leader(|other| other.id != member.id && Some(member.id) == roster.leader);
     let Some(successor) = successor else { return false };
     let why = ChangeCause::LeaderDefragments { successor: &successor.name, leader: &member.name };
@@ -185,7 +185,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let is_drained = roster.voters.len() == 1
         || member.pod.is_some_and(|pod| !pod.voter_label && !must_restart(observed, &member.name, pod));
     let is_safe = safety::check_disruption(roster, Disruption::Defragmentation(member)).is_ok();
-    if is_drained && is_safe && observed.defragmentation.is_none() && !hands_over(roster, member, plan) {
+    if !is_drained || !is_safe || observed.defragmentation.is_some() {
+        return;
+    }
+    if !plan_leader_move(roster, member, plan) {
         plan.step.get_or_insert(Step::Defragment(member.name.clone()));
     }
 }

@@ -30,6 +30,7 @@ use quorate_etcd::MemberId;
 use quorate_etcd::membership::Call;
 
 use self::messages::{Stage, scale_down};
+use crate::actions::finding::Finding;
 use crate::actions::{Draft, Ensure, Plan, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::bootstrap::{new_bootstrap_record, next_serial};
@@ -170,17 +171,13 @@ fn has_other_data(roster: &Roster, learner: &Member) -> bool {
     of_voters.len() == 1 && keys.get(&learner.id).is_some_and(|hash| !of_voters.contains(hash))
 }
 
-/// Whether all that answer, and this member, have the same keys. If not, that is reported.
-fn are_equal(roster: &Roster, with: Option<MemberId>, plan: &mut Plan) -> bool {
+/// Checks that all guests and members that answer have the same keys, and that the comparison has included the member `with`.
+fn check_equal_keys(roster: &Roster, with: Option<MemberId>) -> Result<(), Finding> {
     let keys = roster.inputs.observed.guests.keys.as_ref();
     let Some(keys) = keys.filter(|keys| with.is_none_or(|id| keys.contains_key(&id))) else {
-        plan.report(comparison_stage(roster.inputs));
-        return false;
+        return Err(comparison_stage(roster.inputs).into());
     };
-    let differ = refusal::refusal_for_differing_keys(keys);
-    let are_equal = differ.is_none();
-    plan.report_all(differ);
-    are_equal
+    refusal::refusal_for_differing_keys(keys).map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 fn advance_handover(roster: &Roster, goal: Goal, plan: &mut Plan) {
@@ -286,8 +283,8 @@ fn promote_learner(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Pla
     if undialled.is_some() || !roster.is_level(learner) {
         return plan.report(joins());
     }
-    if !are_equal(roster, Some(learner.id), plan) {
-        return;
+    if let Err(finding) = check_equal_keys(roster, Some(learner.id)) {
+        return plan.report(finding);
     }
     if goal == Goal::Try && !guests_keep_quorum(roster) {
         return plan.report(Stage::Trying(desired));
@@ -304,8 +301,8 @@ fn remove_guests(roster: &Roster, plan: &mut Plan) {
     if roster.voters.iter().any(|member| !member.healthy) || roster.leader.is_none() {
         return plan.report(unhealthy_stage(roster));
     }
-    if !are_equal(roster, None, plan) {
-        return;
+    if let Err(finding) = check_equal_keys(roster, None) {
+        return plan.report(finding);
     }
     let (Some(next), Some(successor)) = (roster.guests.last(), roster.voters.first()) else { return };
     // Only the leader can tell that a guest is gone. Otherwise the leadership does not move sooner than it must, because the other

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use self::instance::Instance;
 use self::messages::MemberState;
-use self::volume::{update_volume_record, usable_volume};
+use self::volume::{ensure_volume, update_volume_record};
 use crate::actions::deletion::{PodDeletion, VolumeDeletion};
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
@@ -73,7 +73,7 @@ pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
     let mut unreported = Plan::default();
     for name in observed.record.members.keys() {
         let member = Instance::of(cluster.inputs, None, &[], name);
-        if let Some(volume) = usable_volume(&member, &mut unreported) {
+        if let Some(volume) = ensure_volume(&member, &mut unreported) {
             update_volume_record(&member, volume, &mut unreported);
         }
     }
@@ -100,7 +100,7 @@ fn waiting_for_their_turn(roster: &Roster) -> Vec<String> {
 
 fn plan_member(member: &Instance, plan: &mut Plan) {
     // If the volume cannot be used, an existing Pod stays: it may wait in vain, but does no harm.
-    let Some(volume) = usable_volume(member, plan) else { return handle_deleted_volume(member, plan) };
+    let Some(volume) = ensure_volume(member, plan) else { return handle_deleted_volume(member, plan) };
     update_volume_record(member, volume, plan);
     match member.pod {
         // A member that is down and leaves next is not started again.
@@ -258,8 +258,8 @@ fn handle_existing_pod(member: &Instance, pod: &MemberPod, volume: &Volume, plan
             value: mark(desired, pod),
         });
     }
-    if let Some(why) = delete_if_replaceable(member, pod, volume) {
-        plan.step.get_or_insert(why);
+    if let Some(step) = deletion_step(member, pod, volume) {
+        plan.step.get_or_insert(step);
     }
 }
 
@@ -286,7 +286,7 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
 }
 
 /// Plans to delete a Pod that does not serve, if a new one is better.
-fn delete_if_replaceable(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
+fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
     let (Inputs { observed, .. }, name) = (member.inputs, member.name);
     let delete = |why: PodDeletion| Some(Step::DeletePod(pod.precondition(name, why)));
     // Until the status names the version of the data, the Pod may be the only sign of it (I-13).

@@ -16,7 +16,7 @@ use crate::observed::Inputs;
 use crate::observed::member_volume::{Volume, VolumeState};
 
 /// Returns the member's volume if it can run a Pod. Creates it if the member never had one.
-pub(crate) fn usable_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Option<&'a Volume> {
+pub(crate) fn ensure_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Option<&'a Volume> {
     let (Inputs { desired, observed }, name) = (member.inputs, member.name);
     let Some(volume) = member.volume else {
         if member.joins {
@@ -58,7 +58,7 @@ pub(crate) fn usable_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Optio
 pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mut Plan) {
     let desired = member.inputs.desired;
     let name = member.name;
-    let reported = if volume.started { None } else { reported_identity(member, plan) };
+    let reported = if volume.started { None } else { check_reported_identity(member, plan) };
     // The ID of a new member is recorded at once. If the member is removed before it starts, no other member may use
     // its volume.
     let identity = volume.identity.or(reported).or_else(|| member.listed_identity());
@@ -101,7 +101,7 @@ pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mu
 
 /// The IDs that the member reports, if they are the expected ones: by the hash of the bootstrap, or by the member
 /// list.
-fn reported_identity(member: &Instance, plan: &mut Plan) -> Option<(ClusterId, MemberId)> {
+fn check_reported_identity(member: &Instance, plan: &mut Plan) -> Option<(ClusterId, MemberId)> {
     let (Inputs { desired, observed }, name) = (member.inputs, member.name);
     let answer = observed.survey.get(name)?.as_ref().ok()?;
     let expected = if observed.record.cluster_id.is_some() {
