@@ -3,10 +3,10 @@
 
 use jiff::SignedDuration;
 use quorate_api::cluster::EtcdClusterStatus;
-use quorate_api::condition::{ALL_MEMBERS_HEALTHY, READY, STALLED, Statement};
+use quorate_api::condition::{READY, RECONCILING, STALLED, Statement};
 use quorate_api::reason::Reason;
 
-use super::conditions::worst_condition;
+use super::conditions::{lists_unhealthy_members, worst_condition};
 use super::summary::Summary;
 use crate::facts::replacement::Running;
 use crate::facts::restore;
@@ -30,7 +30,7 @@ pub(super) fn choose_headline(
         .or_else(|| replacement_headline(summary, worst))
         .or_else(|| first_start(before, summary, worst.reason))
         .or_else(|| planned_absence(summary, worst.reason))
-        .or_else(|| member_trouble(summary, worst, statements))
+        .or_else(|| unhealthy_members(summary, worst))
         .unwrap_or_else(|| (worst.reason, worst.message.clone()));
     Some(Statement { reason, message, ..worst.clone() })
 }
@@ -154,10 +154,10 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
 }
 
 /// `kubectl get` has a column with the number of healthy members, so the summary says which one is not, and why.
-fn member_trouble(summary: &Summary, worst: &Statement, statements: &[Statement]) -> Headline {
-    let members = statements.iter().find(|statement| statement.type_ == ALL_MEMBERS_HEALTHY)?;
-    let trouble = summary.describe_unhealthy_members();
-    let is_count =
-        members.message == worst.message && !trouble.is_empty() && worst.message.ends_with(&trouble);
-    is_count.then_some((worst.reason, trouble))
+fn unhealthy_members(summary: &Summary, worst: &Statement) -> Headline {
+    // While the cluster is Ready and no write is refused, Reconciling repeats AllMembersHealthy.
+    let repeats_members = worst.type_ == RECONCILING && summary.refused().is_none();
+    let message = summary.describe_unhealthy_members();
+    (repeats_members && lists_unhealthy_members(summary) && !message.is_empty())
+        .then_some((worst.reason, message))
 }

@@ -17,6 +17,10 @@ use crate::observed::nat::Translated;
 const BOOTSTRAP_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 /// Time within which a provisioner creates a volume for the node that the scheduler has chosen.
 const PROVISIONING_GRACE_PERIOD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+/// Part of the scheduler's message about a Pod whose claim should be bound by now. Kubernetes has no field for that cause.
+const UNBOUND_CLAIM: &str = "unbound immediate PersistentVolumeClaims";
+/// The operating system's text for `EACCES`, which the guard passes on.
+const ACCESS_DENIED: &str = "Permission denied";
 
 pub(crate) fn pod_problem<'a>(
     observed: &'a Observed,
@@ -47,7 +51,7 @@ pub(crate) fn pod_problem<'a>(
         });
     }
     if let Some(why) = &pod.unschedulable {
-        let awaits_class = why.contains("unbound immediate PersistentVolumeClaims");
+        let awaits_class = why.contains(UNBOUND_CLAIM);
         return Some(
             unbound_volume_problem(observed, name, awaits_class)
                 .unwrap_or(MemberProblem::Unschedulable { name, why }),
@@ -291,7 +295,7 @@ const REVERT_USER: &str =
 
 fn guard_advice(report: &GuardReport) -> String {
     let is_denied =
-        guard_reason(report) == Reason::VolumeUnwritable && report.sentence().contains("Permission denied");
+        guard_reason(report) == Reason::VolumeUnwritable && report.sentence().contains(ACCESS_DENIED);
     if is_denied { format!("{REVERT_USER} ") } else { String::new() }
 }
 

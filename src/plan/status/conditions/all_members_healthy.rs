@@ -11,50 +11,11 @@ use crate::observed::member_volume::Intent;
 use crate::status::summary::{BesideGuests, Summary, WARNINGS, condition_from_finding, statement_of};
 
 pub(crate) fn all_members(summary: &Summary) -> Statement {
-    if let Some(BesideGuests { stage, healthy, voters, count }) = summary.beside_guests() {
-        let holds = healthy == voters && voters > 0;
-        return statement_of(
-            ALL_MEMBERS_HEALTHY,
-            holds,
-            if holds { Reason::Healthy } else { stage.reason },
-            count,
-        );
+    if let Some(statement) = of_whole_cluster(summary) {
+        return statement;
     }
-    if let Some(stopped) = &summary.stopped {
-        return condition_from_finding(ALL_MEMBERS_HEALTHY, false, stopped);
-    }
-    let desired = summary.inputs.desired;
     let healthy = summary.healthy.len();
-    let wanted = summary.names.len().max(desired.replicas);
-    if healthy == wanted && summary.voters == desired.replicas {
-        if let Some((reason, message)) = in_progress(summary.inputs.observed) {
-            return statement_of(ALL_MEMBERS_HEALTHY, false, reason, message);
-        }
-        let notes =
-            [Reason::DefragmentationFailed, Reason::MemberIll].map(|reason| summary.first_of(&[reason]));
-        let mut sentences = vec![match wanted {
-            1 => "The only member is healthy.".to_owned(),
-            _ => format!("All {wanted} members are healthy."),
-        }];
-        sentences.extend(notes.into_iter().flatten().map(|finding| finding.message.clone()));
-        return statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" "));
-    }
-    if healthy == summary.voters && summary.voters != desired.replicas && healthy > 0 {
-        return statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.describe_scaling());
-    }
-    let of = |reason: Reason| summary.first_of(&[reason]);
-    if let Some(replacing) = of(Reason::Replacing)
-        && summary.stalled().is_none()
-    {
-        let rest =
-            of(Reason::MembershipRefused).map(|refused| format!(" {}", refused.message)).unwrap_or_default();
-        return statement_of(
-            ALL_MEMBERS_HEALTHY,
-            false,
-            Reason::Replacing,
-            format!("{}{rest}", replacing.message),
-        );
-    }
+    let wanted = wanted_members(summary);
     let worst = summary
         .findings
         .iter()
@@ -66,6 +27,64 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         reason,
         format!("{healthy} of {wanted} members are healthy. {}", summary.describe_unhealthy_members()),
     )
+}
+
+/// Whether the condition's message counts the healthy members, and then describes each of the others.
+pub(crate) fn lists_unhealthy_members(summary: &Summary) -> bool {
+    of_whole_cluster(summary).is_none()
+}
+
+fn wanted_members(summary: &Summary) -> usize {
+    summary.names.len().max(summary.inputs.desired.replicas)
+}
+
+/// The condition if all members are healthy, or if an operation on the cluster explains why they are not.
+fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
+    if let Some(BesideGuests { stage, healthy, voters, count }) = summary.beside_guests() {
+        let holds = healthy == voters && voters > 0;
+        return Some(statement_of(
+            ALL_MEMBERS_HEALTHY,
+            holds,
+            if holds { Reason::Healthy } else { stage.reason },
+            count,
+        ));
+    }
+    if let Some(stopped) = &summary.stopped {
+        return Some(condition_from_finding(ALL_MEMBERS_HEALTHY, false, stopped));
+    }
+    let desired = summary.inputs.desired;
+    let healthy = summary.healthy.len();
+    let wanted = wanted_members(summary);
+    if healthy == wanted && summary.voters == desired.replicas {
+        if let Some((reason, message)) = in_progress(summary.inputs.observed) {
+            return Some(statement_of(ALL_MEMBERS_HEALTHY, false, reason, message));
+        }
+        let notes =
+            [Reason::DefragmentationFailed, Reason::MemberIll].map(|reason| summary.first_of(&[reason]));
+        let mut sentences = vec![match wanted {
+            1 => "The only member is healthy.".to_owned(),
+            _ => format!("All {wanted} members are healthy."),
+        }];
+        sentences.extend(notes.into_iter().flatten().map(|finding| finding.message.clone()));
+        return Some(statement_of(ALL_MEMBERS_HEALTHY, true, Reason::Healthy, sentences.join(" ")));
+    }
+    if healthy == summary.voters && summary.voters != desired.replicas && healthy > 0 {
+        return Some(statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.describe_scaling()));
+    }
+    let of = |reason: Reason| summary.first_of(&[reason]);
+    if let Some(replacing) = of(Reason::Replacing)
+        && summary.stalled().is_none()
+    {
+        let rest =
+            of(Reason::MembershipRefused).map(|refused| format!(" {}", refused.message)).unwrap_or_default();
+        return Some(statement_of(
+            ALL_MEMBERS_HEALTHY,
+            false,
+            Reason::Replacing,
+            format!("{}{rest}", replacing.message),
+        ));
+    }
+    None
 }
 
 /// The condition while all members serve, and one is slow or short of memory. The operator has no work left that could end that, so

@@ -17,6 +17,7 @@ use quorate_api::condition::{
 };
 use quorate_api::reason::Reason;
 
+pub(super) use self::all_members_healthy::lists_unhealthy_members;
 use self::all_members_healthy::{all_members, with_warning};
 use self::certificates_valid::certificates_condition;
 use self::foreign_volumes::foreign_volumes;
