@@ -98,8 +98,11 @@ fn check_bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
     // A user may discard the data of a hibernated cluster for a backup that was tried.
     let may_begin_again = desired.spec.start_from.as_ref().is_some_and(|from| {
         let consents = from.gives_up.is_some() && from.gives_up == record.cluster_id.map(|id| id.to_string());
-        let tried =
-            observed.canary_pod.as_ref().filter(|pod| pod.ready && pod.starts_from == Some(mark(from)));
+        let tried = observed
+            .objects
+            .canary_pod
+            .as_ref()
+            .filter(|pod| pod.ready && pod.starts_from == Some(mark(from)));
         consents && tried.is_some() && observed.pods.is_empty()
     });
     let rewrites = next.is_some_and(|next| {
@@ -227,7 +230,7 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
         return true;
     }
     let Some(id) = member.map(|member| member.id.to_string()) else { return false };
-    observed.replacements.iter().any(|replacement| {
+    observed.objects.replacements.iter().any(|replacement| {
         let status = &replacement.status;
         let first = status.strategy == Some(ReplacementStrategy::RemoveFirst);
         replacement.phase() == Phase::Running && first && status.member_id.as_deref() == Some(&id)
@@ -289,10 +292,11 @@ fn check_restart(desired: &Desired, observed: &Observed, precondition: &Precondi
         .is_some_and(|record| record.restart_pod_uid.as_ref() == Some(&pod.uid));
     let expands =
         observed.volumes.get(&precondition.name).is_some_and(|volume| volume.resize_pending.is_some());
-    let files = &observed.internal().files;
-    let has_older_cas = files.loaded.get(&precondition.name).zip(files.in_secrets.as_ref()).is_some_and(
-        |(note, in_secrets)| !note.files(Some(in_secrets), pod.running_since).has_same_cas(in_secrets),
-    );
+    let files = &observed.objects.files;
+    let has_older_cas =
+        pod.loaded_files.as_ref().zip(files.in_secrets.as_ref()).is_some_and(|(note, in_secrets)| {
+            !note.files(Some(in_secrets), pod.running_since).has_same_cas(in_secrets)
+        });
     let wanted = desired.version.minor;
     let runs_higher = |(_, answer): (_, &Answer)| Minor::of(&answer.version) > Some(wanted);
     let is_newer = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
@@ -372,8 +376,9 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
         listed.iter().any(|member| member.name == name && member.learner)
     };
     plan.ensure.iter().find_map(|ensure| {
-        let (Ensure::Apply { kind, manifest } | Ensure::Create { kind: kind @ ObjectKind::Pod, manifest }) =
-            ensure
+        let (Ensure::Apply { kind, manifest }
+        | Ensure::Patch { kind, patch: manifest }
+        | Ensure::Create { kind: kind @ ObjectKind::Pod, manifest }) = ensure
         else {
             return None;
         };
@@ -436,7 +441,7 @@ fn check_disconnections(_: &Desired, observed: &Observed, plan: &Plan) -> Option
     });
     let (member, witnesses) = orders.next()?;
     let is_ready = observed.pods.get(member).is_none_or(|pod| pod.ready);
-    let votes = observed.serves(member) || is_ready && !observed.unheard.contains(member);
+    let votes = observed.serves(member) || is_ready && !observed.inquiries.is_unheard(member);
     let voters = observed.listed().unwrap_or_default().iter().filter(|listed| !listed.learner).count();
     let serving = witnesses.iter().filter(|witness| observed.serves(witness)).collect::<BTreeSet<_>>().len();
     violation_if(votes, Violation::VoterDisconnected).or_else(|| {

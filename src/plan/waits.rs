@@ -99,14 +99,14 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
         | Ensure::EndAlias { .. }
         | Ensure::EndAddress { .. }
         | Ensure::Grow { .. } => NOTHING,
-        Ensure::Apply { kind, manifest } if crate::observed::own_keys::is_metadata_patch(*kind, manifest) => {
-            NOTHING
-        }
+        Ensure::Patch { .. } if ensure.is_metadata_patch() => NOTHING,
         Ensure::Annotate { .. } => (Blocks::Restarts, "annotates a member's Pod"),
         Ensure::Disconnect { .. } => (Blocks::Everything, "stops a member that does not serve"),
         Ensure::Resize { .. } => (Blocks::Everything, "resizes a member"),
         Ensure::Move { .. } => (Blocks::Everything, "replaces a member"),
-        Ensure::Apply { kind, manifest } | Ensure::Create { kind, manifest } => match kind {
+        Ensure::Apply { kind, manifest }
+        | Ensure::Patch { kind, patch: manifest }
+        | Ensure::Create { kind, manifest } => match kind {
             ObjectKind::Pod => (Blocks::Everything, "writes a member's Pod"),
             ObjectKind::PersistentVolumeClaim => (Blocks::Everything, "writes a member's volume"),
             ObjectKind::EtcdMemberReplacement => (Blocks::Everything, "replaces a member"),
@@ -150,7 +150,7 @@ pub(crate) fn check_other_work(inputs: Inputs, plan: &Plan, interruption: Interr
 
 /// Checks that nothing is known against the member's next Pod. The operator finds that out before it carries out a plan with a restart.
 pub(crate) fn check_next_pod(observed: &Observed, member: &str) -> Result<(), Wait> {
-    match observed.internal().next_pods.obstacles.get(member) {
+    match observed.checks.next_pods.obstacles.get(member) {
         Some(obstacle) => Err(Wait::NextPod { member: member.to_owned(), obstacle: obstacle.clone() }),
         None => Ok(()),
     }
@@ -164,7 +164,7 @@ pub(crate) fn check_no_edit_waits(inputs: Inputs) -> Result<(), Wait> {
 
 /// Checks that members may restart or move for an edit that can wait.
 pub(crate) fn check_edit(inputs: Inputs) -> Result<(), Wait> {
-    let holders = &inputs.observed.slot_holders;
+    let holders = &inputs.observed.checks.slot_holders;
     if awaits_window(inputs) {
         Err(Wait::Window)
     } else if lacks_slot(inputs) || !holders.is_empty() {

@@ -15,9 +15,10 @@ use quorate_plan::manifests::pod::template_hash;
 use quorate_plan::manifests::volume::{VolumeRecord, record};
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::{Volume, VolumeState};
+use quorate_plan::observed::node::NodeState;
 use quorate_plan::observed::record::INCARNATIONS;
 use quorate_plan::observed::replacement::Replacement;
-use quorate_plan::observed::{Inputs, NodeState, Observed};
+use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::ownership::Holder;
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
@@ -39,7 +40,9 @@ fn finding(plan: &Plan, reason: Reason) -> &Finding {
 /// The objects that a plan writes, as `Kind name`.
 fn written(plan: &Plan) -> Vec<String> {
     let written = plan.ensure.iter().filter_map(|ensure| match ensure {
-        Ensure::Create { kind, manifest } | Ensure::Apply { kind, manifest } => Some((*kind, manifest)),
+        Ensure::Create { kind, manifest }
+        | Ensure::Apply { kind, manifest }
+        | Ensure::Patch { kind, patch: manifest } => Some((*kind, manifest)),
         Ensure::Grow { manifest } => Some((ObjectKind::PersistentVolumeClaim, manifest)),
         Ensure::Move { manifest } => Some((ObjectKind::EtcdMemberReplacement, manifest)),
         Ensure::Authority
@@ -79,8 +82,8 @@ fn a_foreign_object_in_the_way_is_reported_and_left_alone() {
     let mut found = healthy();
     let whose = Holder::Other("the Helm release web".to_owned());
     for kind in [ObjectKind::Service, ObjectKind::PodDisruptionBudget] {
-        found.children.remove(&(kind, "main".to_owned()));
-        found.taken.insert((kind, "main".to_owned()), whose.clone());
+        found.objects.children.remove(&(kind, "main".to_owned()));
+        found.objects.taken.insert((kind, "main".to_owned()), whose.clone());
     }
     let (desired, found, plan) = of(found);
     let written = written(&plan);
@@ -101,7 +104,7 @@ fn a_foreign_object_in_the_way_is_reported_and_left_alone() {
 #[test]
 fn objects_of_an_earlier_cluster_with_the_same_name_need_no_action_of_the_user() {
     let mut found = healthy();
-    found.taken.insert((ObjectKind::Service, "main".to_owned()), Holder::Earlier);
+    found.objects.taken.insert((ObjectKind::Service, "main".to_owned()), Holder::Earlier);
     assert!(!finding(&of(found).2, Reason::NameTaken).stalled);
 }
 
@@ -127,7 +130,7 @@ fn the_budget_of_the_first_release_keeps_its_selector_until_every_pod_has_the_ne
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"quorate.dev/cluster": "main", "quorate.dev/role": "voter"}}},
     });
     let mut found = healthy();
-    found.children.insert((ObjectKind::PodDisruptionBudget, "main".to_owned()), old);
+    found.objects.children.insert((ObjectKind::PodDisruptionBudget, "main".to_owned()), old);
     found.pods.values_mut().for_each(|pod| pod.in_budget = false);
     let first = of(found.clone()).2;
     assert_eq!(budget(&first), (2, "quorate.dev/role".to_owned()));
@@ -146,7 +149,7 @@ fn the_budget_of_the_first_release_keeps_its_selector_until_every_pod_has_the_ne
 #[test]
 fn a_voter_without_clients_is_still_in_the_budget() {
     let mut found = healthy();
-    found.children.remove(&(ObjectKind::PodDisruptionBudget, "main".to_owned()));
+    found.objects.children.remove(&(ObjectKind::PodDisruptionBudget, "main".to_owned()));
     found.pods.get_mut("main-2").unwrap().voter_label = false;
     assert_eq!(budget(&of(found).2), (2, "quorate.dev/in-budget".to_owned()));
 }
@@ -415,7 +418,8 @@ fn crowded(nodes: &[(&str, bool)]) -> Observed {
         found.pods.get_mut(name).unwrap().node = Some(node.to_owned());
     }
     let open = |cordoned: bool| NodeState { cordoned, ..NodeState::default() };
-    found.room = nodes.iter().map(|(name, cordoned)| ((*name).to_owned(), open(*cordoned))).collect();
+    found.inquiries.candidate_nodes =
+        Some(nodes.iter().map(|(name, cordoned)| ((*name).to_owned(), open(*cordoned))).collect());
     found
 }
 
@@ -441,7 +445,7 @@ fn a_member_that_shares_a_node_moves_only_to_a_better_node_and_is_tried_once_a_d
     let mut replacement = created(&first, ObjectKind::EtcdMemberReplacement)[0].clone();
     replacement["status"] = json!({"phase": "Running", "member": "main-1", "memberID": MemberId(1).to_string(),
         "strategy": "AddFirst", "volume": "New"});
-    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement.clone()).unwrap())];
+    found.objects.replacements = vec![Replacement::of(&serde_json::from_value(replacement.clone()).unwrap())];
     found.record.next_serial = 4;
     found
         .volumes
@@ -451,7 +455,7 @@ fn a_member_that_shares_a_node_moves_only_to_a_better_node_and_is_tried_once_a_d
     assert_eq!(places.nodes.iter().collect::<Vec<_>>(), ["n1", "n2"]);
     found.volumes.remove("main-3");
     replacement["status"]["phase"] = "Failed".into();
-    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
+    found.objects.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
     assert!(created(&plan(&desired, &found), ObjectKind::EtcdMemberReplacement).is_empty());
     found.now += jiff::SignedDuration::from_hours(25);
     assert_eq!(created(&plan(&desired, &found), ObjectKind::EtcdMemberReplacement).len(), 1);
@@ -461,7 +465,7 @@ fn a_member_that_shares_a_node_moves_only_to_a_better_node_and_is_tried_once_a_d
 fn a_volume_is_kept_when_the_user_removes_its_deletion_time() {
     let mut found = healthy();
     let hash = quorate_etcd::hash::KeyHash::of_keys(7);
-    found.hashes = Some(found.record.members.values().map(|id| (*id, hash)).collect());
+    found.comparison.hashes = Some(found.record.members.values().map(|id| (*id, hash)).collect());
     found.record.next_serial = 4;
     let identity = Some((quorate_etcd::ClusterId(0xc1), MemberId(77)));
     let delete_after = found.now.checked_sub(jiff::SignedDuration::from_hours(1)).ok();
@@ -496,7 +500,7 @@ fn a_replacement_ends_with_the_deletion_of_its_cluster() {
         "spec": {"clusterRef": {"name": "main"}, "member": "main-0"},
         "status": {"phase": "Running", "step": "AddLearner", "member": "main-0"},
     });
-    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
+    found.objects.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
     let mut desired = desired(&json!({}), &json!({}));
     desired.deleting = true;
     let plan = plan(&desired, &found);
@@ -513,7 +517,7 @@ fn phases_while_one_is_late(member: &str, strategy: &str) -> [Option<Phase>; 3] 
         "spec": {"clusterRef": {"name": "main"}, "member": member, "strategy": strategy},
     });
     let mut found = healthy();
-    found.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
+    found.objects.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
     found.survey.insert("main-1".to_owned(), Err("no answer within 3s".to_owned()));
     let desired = desired(&json!({}), &json!({}));
     let phase = |found: &Observed| plan(&desired, found).replacements[0].status.phase;

@@ -106,8 +106,8 @@ fn clients_do_not_reach_a_member_that_answers_as_another() {
     observed.survey.insert("main-1".to_owned(), Ok(foreign));
     let plan = plan(&desired(&json!({}), &json!({})), &observed);
     let applied = plan.ensure.iter().filter_map(|ensure| {
-        let Ensure::Apply { kind: ObjectKind::Pod, manifest } = ensure else { return None };
-        Some(manifest)
+        let Ensure::Patch { kind: ObjectKind::Pod, patch } = ensure else { return None };
+        Some(patch)
     });
     let labels: Vec<(&str, &Value)> =
         applied.map(|pod| (name_of(pod), &pod["metadata"]["labels"][names::ROLE])).collect();
@@ -250,7 +250,7 @@ fn any_cluster(random: &mut StdRng) -> (Desired, Observed) {
     }
     any_replacements(random, &mut observed);
     if random.random_bool(0.1) {
-        observed.missing_storage_class = Some("standard".to_owned());
+        observed.objects.missing_storage_class = Some("standard".to_owned());
     }
     (desired, observed)
 }
@@ -276,7 +276,7 @@ fn any_replacements(random: &mut StdRng, observed: &mut Observed) {
             "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdMemberReplacement",
             "metadata": {"name": format!("ask-{number}")}, "spec": spec, "status": status,
         });
-        observed.replacements.push(Replacement::of(&serde_json::from_value(object).unwrap()));
+        observed.objects.replacements.push(Replacement::of(&serde_json::from_value(object).unwrap()));
     }
     for volume in observed.volumes.values_mut() {
         let Some((_, id)) = volume.identity else { continue };
@@ -290,7 +290,7 @@ fn any_replacements(random: &mut StdRng, observed: &mut Observed) {
     if random.random_bool(0.2) {
         let mut hash =
             |id: &MemberId| (*id, KeyHash { hash: random.random_range(0..2), compact_revision: 0 });
-        observed.hashes = Some(observed.record.members.values().map(&mut hash).collect());
+        observed.comparison.hashes = Some(observed.record.members.values().map(&mut hash).collect());
     }
 }
 
@@ -305,7 +305,7 @@ fn almost_well(random: &mut StdRng, mut observed: Observed) -> Observed {
             3 => drop(observed.volumes.insert(name.clone(), volume(&name, None))),
             4 => drop(observed.record.members.remove(&name)),
             5 => observed.record.joining.clear(),
-            6 => observed.children.clear(),
+            6 => observed.objects.children.clear(),
             7 => {
                 let retired =
                     Volume { state: VolumeState::Retired, ..volume(&name, Some((CLUSTER, MemberId(77)))) };
@@ -588,7 +588,8 @@ const BUGS: [(Violation, Bug); 51] = [
     (Violation::UnrecordedMemberServes, |_, observed, plan| {
         let voter = json!({names::ROLE: names::VOTER});
         let metadata = observed.pods.keys().map(|name| json!({"metadata": {"name": name, "labels": voter}}));
-        apply(plan, ObjectKind::Pod, metadata.collect())
+        let patches = metadata.map(|patch| Ensure::Patch { kind: ObjectKind::Pod, patch });
+        Plan { ensure: patches.collect(), ..plan }
     }),
     (Violation::VolumeNotObserved, |_, _, plan| Plan {
         step: Some(Step::DeleteVolume(precondition("main-9", "volume-main-9", "7"), None)),

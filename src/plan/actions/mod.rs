@@ -20,6 +20,7 @@ use self::wait::Wait;
 use crate::kind::ObjectKind;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::Volume;
+use crate::observed::own_keys;
 use crate::observed::record::Record;
 use crate::observed::silence::SilenceNote;
 use crate::tls::credentials::Leaf;
@@ -166,12 +167,14 @@ pub enum Ensure {
     Revocations(crate::tls::revocation::Ledger),
     /// Turns etcd's auth on or off.
     Auth(bool),
-    /// Server-side apply to an object of this cluster; a merge patch if the manifest names no kind.
+    /// Server-side apply to an object of this cluster.
     Apply {
         kind: ObjectKind,
         /// The fields to set.
         manifest: Value,
     },
+    /// A merge patch for an object of this cluster. Unlike an apply, it can remove what was set when the object was created.
+    Patch { kind: ObjectKind, patch: Value },
     /// Server-side apply of a volume's record that only requests more space, because a quota may refuse that.
     Grow {
         /// The record.
@@ -181,6 +184,14 @@ pub enum Ensure {
     Move { manifest: Value },
     /// Creates an object. An existing object of that name is not changed.
     Create { kind: ObjectKind, manifest: Value },
+}
+
+impl Ensure {
+    /// Whether this write only tidies the labels, annotations or data keys of a Service, ConfigMap or volume. If it is refused, the
+    /// object still has all that a member needs.
+    pub fn is_metadata_patch(&self) -> bool {
+        matches!(self, Self::Patch { kind, .. } if own_keys::KINDS.contains(kind))
+    }
 }
 
 /// An action that deletes something or changes the member list, with the observation for which it is right.

@@ -8,14 +8,15 @@ use quorate_plan::manifests::canary::with_resources_of_member;
 use quorate_plan::manifests::common::name_of;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
-use quorate_plan::observed::own_keys::is_metadata_patch;
 use quorate_plan::tls::credentials::{CertificateAuthority, LeafState, SecretState};
 use serde_json::json;
 
 use super::applied::{Applied, Subject};
 use super::auth::set_auth;
 use super::issue::change_authority;
-use super::objects::{Done, apply_object, create_object, create_pod, fields_patch, merge_patch, put_leaf};
+use super::objects::{
+    Done, apply_object, create_object, create_pod, fields_patch, merge_patch, patch_object, put_leaf,
+};
 use super::pods::resize_pod;
 use super::recheck::all_commit;
 use super::revocations::put_list;
@@ -62,19 +63,13 @@ pub(super) async fn apply_ensure(
             }
         }
         Ensure::Annotate { pod, uid, annotation, value } => {
-            annotate_pod(context, inputs, (pod, uid), (annotation, value), &mut applied).await?;
+            applied = annotate_pod(context, inputs, pod, uid, annotation, value).await?;
         }
         Ensure::Disconnect { member, uid, order, witnesses } => {
             context.may_write()?;
             if all_commit(context, inputs, witnesses).await {
-                annotate_pod(
-                    context,
-                    inputs,
-                    (member, uid),
-                    (names::DISCONNECT, &order.text()),
-                    &mut applied,
-                )
-                .await?;
+                applied =
+                    annotate_pod(context, inputs, member, uid, names::DISCONNECT, &order.text()).await?;
             }
         }
         Ensure::Resize { pod, after, resources, annotations } => {
@@ -128,9 +123,14 @@ pub(super) async fn apply_ensure(
             Err(refused) => applied.refused = Some(refused),
         },
         Ensure::Apply { kind, manifest } => {
-            let part = if is_metadata_patch(*kind, manifest) { "/metadata" } else { "" };
-            let subject = Subject::of(*kind, name_of(manifest)).part(part);
+            let subject = Subject::of(*kind, name_of(manifest));
             let work = apply_object(context, inputs, *kind, manifest);
+            applied.attempt_write(context, desired, subject, work).await?;
+        }
+        Ensure::Patch { kind, patch } => {
+            let part = if item.is_metadata_patch() { "/metadata" } else { "" };
+            let subject = Subject::of(*kind, name_of(patch)).part(part);
+            let work = patch_object(context, inputs, *kind, patch);
             applied.attempt_write(context, desired, subject, work).await?;
         }
         Ensure::Grow { manifest } => {
@@ -163,12 +163,15 @@ pub(super) async fn apply_ensure(
 async fn annotate_pod(
     context: &Context,
     inputs: Inputs<'_>,
-    (pod, uid): (&str, &str),
-    (annotation, value): (&str, &str),
-    applied: &mut Applied,
-) -> Result<(), ApplyError> {
+    pod: &str,
+    uid: &str,
+    annotation: &str,
+    value: &str,
+) -> Result<Applied, ApplyError> {
+    let mut applied = Applied::default();
     let patch = json!({"metadata": {"uid": uid, "annotations": {annotation: value}}});
     let subject = Subject::of(ObjectKind::Pod, pod).part("/annotations");
     let work = merge_patch(context, inputs.desired, ObjectKind::Pod, pod, &patch);
-    applied.attempt_write(context, inputs.desired, subject, work).await.map(drop)
+    applied.attempt_write(context, inputs.desired, subject, work).await?;
+    Ok(applied)
 }

@@ -161,7 +161,8 @@ pub fn issue_leaf(
 /// Creates the certificate of an EtcdUser or a mirror. Returns its fields in the Secret. `unit` names the holder, unless the common name does.
 pub fn issue_client(
     ca: &ClientCa,
-    (common_name, unit): (Option<&str>, &str),
+    common_name: Option<&str>,
+    unit: &str,
     life: SignedDuration,
     now: Timestamp,
 ) -> Result<BTreeMap<String, String>, IssueError> {

@@ -90,7 +90,8 @@ fn substitute_voters(observed: &Observed, change: &MemberChange) -> Vec<String> 
 pub(super) async fn request_resignation(
     context: &Context,
     inputs: Inputs<'_>,
-    (member, successor): (&str, MemberId),
+    member: &str,
+    successor: MemberId,
     why: &str,
     applied: &mut Applied,
 ) -> Result<(), ApplyError> {

@@ -120,6 +120,20 @@ pub(crate) async fn apply_object(
     Ok(if changed { Done::Changed } else { Done::Unchanged })
 }
 
+/// A merge patch for an observed object. It is not repeated if an admission policy reverts it.
+pub(crate) async fn patch_object(
+    context: &Context,
+    inputs: Inputs<'_>,
+    kind: ObjectKind,
+    patch: &Value,
+) -> Result<Done, ApplyError> {
+    let Inputs { desired, observed } = inputs;
+    let before = observed.version_of(kind, &name_of(patch));
+    let api = dynamic_api(context, &desired.namespace, kind);
+    let changed = write::patch_unless_reverted(context, &api, &desired.uid, kind, patch, before).await?;
+    Ok(if changed { Done::Changed } else { Done::Unchanged })
+}
+
 /// A patch for the fields of a Secret, if the Secret still has this version; `None` removes a field.
 pub(crate) fn fields_patch(version: &str, fields: &BTreeMap<String, Option<String>>) -> Value {
     let removed = fields.iter().filter(|(_, value)| value.is_none());

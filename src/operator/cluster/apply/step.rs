@@ -120,7 +120,7 @@ pub(super) async fn take_step(
             applied.delete(context, desired, subject, delete_object(context, desired, kind, volume)).await
         }
         Step::Resign { member, successor, why } => {
-            request_resignation(context, inputs, (member, *successor), why, applied).await
+            request_resignation(context, inputs, member, *successor, why, applied).await
         }
         Step::Change(change) => send_membership_change(context, inputs, change, applied).await,
     }

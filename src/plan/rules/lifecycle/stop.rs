@@ -36,8 +36,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let pods: Vec<_> = observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod)).collect();
     let in_service: Vec<_> = pods.iter().filter(|(_, pod)| pod.voter_label && !pod.deleting).collect();
     for (name, pod) in &in_service {
-        let manifest = role_labels(desired, name, pod, false, pod.in_budget);
-        plan.ensure.push(Ensure::Apply { kind: ObjectKind::Pod, manifest });
+        let patch = role_labels(desired, name, pod, false, pod.in_budget);
+        plan.ensure.push(Ensure::Patch { kind: ObjectKind::Pod, patch });
     }
     // A replacement that begins in this plan has counted on the member that would stop.
     let begins = plan.replacements.iter().any(|update| update.status.phase == Some(Phase::Running));

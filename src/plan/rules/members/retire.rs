@@ -76,8 +76,8 @@ fn record_next_serial(roster: &Roster, plan: &mut Plan) {
     }
     for name in roster.voters.iter().map(|voter| &voter.name) {
         if let Some(volume) = observed.volumes.get(name).filter(|volume| is_ours(desired, volume)) {
-            let manifest = volumes::with_next_serial(name, volume, next_serial);
-            plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
+            let patch = volumes::with_next_serial(name, volume, next_serial);
+            plan.ensure.push(Ensure::Patch { kind: ObjectKind::PersistentVolumeClaim, patch });
         }
     }
 }
@@ -155,7 +155,8 @@ fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestam
 /// Whether the old volume of a replaced member is no longer needed, because all voters exist, are healthy and have the same data.
 fn is_whole(roster: &Roster) -> bool {
     let Inputs { desired, observed } = roster.inputs;
-    let are_equal =
-        observed.record.dispute.is_none() && !observed.is_not_compared && roster.has_equal_voters();
+    let are_equal = observed.record.dispute.is_none()
+        && !observed.comparison.is_not_compared
+        && roster.has_equal_voters();
     are_equal && roster.all_healthy() && roster.voters.len() >= desired.replicas
 }

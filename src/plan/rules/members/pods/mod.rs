@@ -133,8 +133,8 @@ fn update_labels(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut
     let serves = member.serves(volume).unwrap_or(pod.voter_label || starts_alone);
     let counts = pod.in_budget || member.must_be_counted();
     if (serves, counts) != (pod.voter_label, pod.in_budget) {
-        let manifest = pods::role_labels(member.inputs.desired, member.name, pod, serves, counts);
-        plan.ensure.push(Ensure::Apply { kind: ObjectKind::Pod, manifest });
+        let patch = pods::role_labels(member.inputs.desired, member.name, pod, serves, counts);
+        plan.ensure.push(Ensure::Patch { kind: ObjectKind::Pod, patch });
     }
 }
 
@@ -196,7 +196,7 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
         placed: volume.bound,
         starts_from: backup_to_start_from(member, volume),
     };
-    Some(match observed.internal().next_pods.memory_limits.get(name) {
+    Some(match observed.checks.next_pods.memory_limits.get(name) {
         Some(admitted) => pods::pod_for_memory_limit(member.desired(), &identity, *admitted),
         None => pods::pod(member.desired(), &identity),
     })
@@ -229,8 +229,8 @@ fn adopt_orphaned_pod(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bo
         .is_some_and(|uid| *uid == desired.uid || Some(uid) == desired.adopt.as_ref());
     let is_orphan = pod.owner_uid.is_none() && was_ours && !pod.deleting;
     if is_orphan && would_select(member.inputs) {
-        let manifest = pods::adoption_patch(desired, member.name, pod);
-        plan.ensure.push(Ensure::Apply { kind: ObjectKind::Pod, manifest });
+        let patch = pods::adoption_patch(desired, member.name, pod);
+        plan.ensure.push(Ensure::Patch { kind: ObjectKind::Pod, patch });
     }
     is_orphan
 }
@@ -267,8 +267,8 @@ fn handle_existing_pod(member: &Instance, pod: &MemberPod, volume: &Volume, plan
 fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
     let Inputs { desired, observed } = inputs;
     let wanted = desired.spec.storage.storage_class_name.as_ref();
-    let missing =
-        observed.missing_storage_class.is_some() && observed.missing_storage_class == volume.storage_class;
+    let missing = observed.objects.missing_storage_class.is_some()
+        && observed.objects.missing_storage_class == volume.storage_class;
     // An empty class is never the default one, so the spec had it before, and has it no longer.
     let empty = volume.storage_class.as_deref() == Some("");
     let differs = volume.storage_class.as_ref() != wanted && (wanted.is_some() || missing || empty);

@@ -78,9 +78,8 @@ pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mu
             || volume.metadata.is_some() && desired.spec.storage.metadata.is_none());
     if unchanged && volume.requested == size {
         let patch = volumes::without_former_metadata(member.inputs, name, volume);
-        plan.ensure.extend(
-            patch.map(|manifest| Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest }),
-        );
+        plan.ensure
+            .extend(patch.map(|patch| Ensure::Patch { kind: ObjectKind::PersistentVolumeClaim, patch }));
         return;
     }
     // A larger size is requested separately, because a quota may refuse it, and then the record must be written all the
@@ -125,10 +124,9 @@ fn check_reported_identity(member: &Instance, plan: &mut Plan) -> Option<(Cluste
 fn size_to_request(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan) -> String {
     let Inputs { desired, observed } = inputs;
     let has = parse_bytes(&volume.requested).unwrap_or(u64::MAX);
-    let refused = observed.internal().volumes.get(name).and_then(|details| details.refused_bytes);
     let of_spec_bytes = parse_bytes(&desired.spec.storage.size).unwrap_or(has);
     let needed = of_spec_bytes.max(quota_growth::needed_volume_bytes(inputs).unwrap_or(0));
-    if refused == Some(has) && needed <= has {
+    if volume.refused_bytes == Some(has) && needed <= has {
         return size_after_refusal(name, volume, needed, plan);
     }
     let for_quota = quota_growth::needed_volume_bytes(inputs).filter(|bytes| *bytes > has).map(mebibytes);
@@ -142,7 +140,7 @@ fn size_to_request(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan)
         return volume.requested.clone();
     };
     let class = volume.storage_class.as_deref().unwrap_or_default();
-    if observed.expandable_classes.contains(class) {
+    if observed.objects.expandable_classes.contains(class) {
         plan.report(MemberState::VolumeGrows { name, volume, wanted: &wanted });
         return wanted;
     }
