@@ -3,6 +3,7 @@
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::facts::defragmentation::is_requested;
 use crate::facts::hibernation::unfinished_work;
 use crate::facts::restart_cause::find_restart_cause;
@@ -169,6 +170,6 @@ pub(crate) enum Stopped<'a> {
 impl From<Stopped<'_>> for Finding {
     fn from(stopped: Stopped) -> Self {
         // The reason is released for restores, too.
-        Self::waiting(Reason::Hibernated, stopped)
+        Self::waiting(ClusterReason::Hibernated, stopped)
     }
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use quorate_api::handover::Goal;
-use quorate_api::reason::Reason;
 use quorate_api::replacement::{Phase, ReplacementStrategy};
 use quorate_etcd::MemberId;
 use quorate_etcd::membership::Call;
@@ -16,6 +15,7 @@ use quorate_etcd::version::Minor;
 use serde_json::Value;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Ensure, MemberChange, Plan, Precondition, Step, Unlisted};
 use crate::desired::{Desired, settings};
 use crate::facts::owned::is_ours;
@@ -46,7 +46,7 @@ pub fn allowed(desired: &Desired, observed: &Observed, plan: Plan) -> Plan {
     let message = format!(
         "A bug in the operator: its plan {broken}. Nothing was done, and the members stay as they are. Please report the bug with the operator's log."
     );
-    let finding = Finding::stalled(Reason::InvariantViolated, message);
+    let finding = Finding::stalled(ClusterReason::InvariantViolated, message);
     Plan { findings: vec![finding], ..Plan::default() }
 }
 

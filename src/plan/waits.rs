@@ -1,10 +1,9 @@
 //! What holds back a restart or a defragmentation, beside the state of the members ([`crate::facts::safety`]).
 //!
-//! A problem blocks only the work that it makes unsafe. The tables here are exhaustive, so a new reason or write does not compile until
-//! it has its row, and a new message changes nothing that other rules do.
+//! A problem blocks only the work that it makes unsafe. Each reason is declared with what it blocks ([`crate::actions::reason`]), and the
+//! table of writes here is exhaustive. So a new reason or write needs a decision, and a new message changes nothing that other rules do.
 
-use quorate_api::reason::Reason;
-
+use crate::actions::reason::Blocks;
 use crate::actions::wait::Wait;
 use crate::actions::{Draft, Ensure, Plan};
 use crate::facts::maintenance::{awaits_window, lacks_slot};
@@ -22,64 +21,9 @@ pub(crate) enum Interruption {
     Defragmentation,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Blocks {
-    Nothing,
-    Restarts,
-    Everything,
-}
-
 impl Blocks {
     fn includes(self, interruption: Interruption) -> bool {
         self == Self::Everything || (self, interruption) == (Self::Restarts, Interruption::Restart)
-    }
-}
-
-/// What is blocked while the cluster is stalled for this reason.
-#[rustfmt::skip]
-#[expect(clippy::match_same_arms, reason = "a table")]
-fn blocked_by_problem(reason: Reason) -> Blocks {
-    use Reason as R;
-    match reason {
-        // A member, or its data, are in doubt. So the cluster cannot do without another one.
-        R::QuorumLost | R::NoLeader | R::Unreachable | R::AllMembersLost | R::VolumeMissing | R::ForeignVolume
-        | R::DataLost | R::RolledBack | R::WalDamaged | R::VolumeInUse | R::VolumeUnwritable | R::VolumeFull
-        | R::EtcdFailed | R::ClusterIDMismatch | R::UnknownMember | R::RemovedByOthers | R::CorruptAlarm | R::DataDiffer
-        | R::InvariantViolated
-            => Blocks::Everything,
-        // A running member serves, but a new Pod might lack its files, its volume or its peers.
-        R::SecretDamaged | R::CertificateExpired | R::CertificateRefused | R::NameTaken | R::VolumeTerminating
-        | R::NameUnresolved | R::AddressTranslated | R::BadConfiguration
-            => Blocks::Restarts,
-        // Members that serve are not affected, or the interruption is the remedy.
-        R::Healthy | R::Bootstrapping | R::Recovering | R::MemberDown | R::MemberIll | R::MemberSlow | R::MemoryLow
-        | R::RestoreFailed | R::Unschedulable | R::ImagePullFailed | R::StorageClassMissing | R::VolumeUnbound
-        | R::CertificateExpiring | R::AuthorityRotating | R::AuthorityRotated | R::AuthPending | R::AuthEnabled
-        | R::AuthDisabled | R::InvalidSpec | R::Scaling | R::MembershipRefused | R::MembershipChanged | R::VolumeGrowing
-        | R::VolumeCannotGrow | R::VolumeRetired | R::Replacing | R::Replaced | R::ReplacementPending
-        | R::ReplacementRejected | R::ReplacementFailed | R::RepairStarted | R::RepairRefused | R::RollingOut
-        | R::RollOutStopped | R::RollOutPending | R::Defragmenting | R::Defragmented | R::DefragmentationFailed
-        | R::Hibernated | R::Hibernating | R::ProgressDeadlineExceeded | R::HandingOver | R::Trying | R::WaitingForGuest
-        | R::HandedOver | R::HandoverRefused | R::OthersBehindAlias | R::NothingToAdopt | R::NoSpaceAlarm
-        | R::DataNotCompared | R::ComparingData | R::OneFailureFromOutage | R::PausedByUser | R::Deleting
-        | R::ReconcileError | R::Bootstrapped | R::BootstrapRestarted | R::PodCreated | R::PodDeleted | R::VolumeDeleted
-        | R::CertificateRenewed | R::LeaderChanged | R::QuorumRegained | R::VolumesAdopted
-            => Blocks::Nothing,
-        // These are reasons of other kinds.
-        R::AgentStarting | R::AgentDown | R::AnotherAgent | R::InitialSync | R::InitialSyncDone | R::Resyncing
-        | R::Resynced | R::LagHigh | R::HistoryAtRisk | R::StoppedByUser | R::Switching | R::Switched | R::NeverVerified
-        | R::MismatchFound | R::SiteMissing | R::SiteNotReady | R::ConsentMissing | R::SameCluster | R::MirrorLoop
-        | R::ClaimOverlaps | R::MappingInvalid | R::PatternInvalid | R::UnknownSite | R::SourceUnreachable
-        | R::TargetUnreachable | R::CredentialsRefused | R::PermissionDenied | R::TargetDiffers | R::SourceEmpty
-        | R::SourceChanged | R::SourceRewound | R::ActiveMismatch | R::ValueTooLarge | R::TargetNoSpace
-        | R::TooFewOperations | R::TooManyLeases | R::CheckpointDamaged | R::PruneRefused | R::FenceMissing
-        | R::FenceRefused | R::SwitchRefused | R::SwitchUnfinished | R::WritersKeptOut | R::SiteReturned
-        | R::ForeignWrites | R::FailoverRefused | R::SiteGivenUp | R::PairIncomplete | R::EndpointsDisagree
-        | R::ClusterMissing | R::BackupRunning | R::BackupDone | R::BackupFailed | R::BackupUnproven
-        | R::RecoveryBlocked | R::StartedEmpty | R::OlderStateRestored | R::RestoreRunning | R::RestoreDone
-        | R::RestoreChecked | R::RestoreRejected | R::NotEnforced | R::OverBudget | R::Fenced | R::ClusterNotReady
-        | R::TlsDisabled
-            => Blocks::Nothing,
     }
 }
 
@@ -133,8 +77,7 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
 
 /// Checks that no earlier rule has found a problem that needs a user, and that this interruption could make worse.
 pub(crate) fn check_problems(plan: &Draft, interruption: Interruption) -> Result<(), Wait> {
-    let blockers =
-        plan.stalled_findings().filter(|finding| blocked_by_problem(finding.reason).includes(interruption));
+    let blockers = plan.stalled_findings().filter(|finding| finding.reason.blocks().includes(interruption));
     blockers.min_by_key(|finding| finding.rank).map_or(Ok(()), |finding| Err(Wait::Problem(finding.reason)))
 }
 
@@ -178,17 +121,21 @@ pub(crate) fn check_edit(inputs: Inputs) -> Result<(), Wait> {
 mod tests {
     use super::*;
     use crate::actions::finding::{Finding, Rank};
+    use crate::actions::reason::ClusterReason;
 
     #[test]
     fn a_member_in_repair_blocks_nothing_and_the_rank_orders_the_findings() {
         let mut draft = Draft::default();
         draft.member_in_repair = Some("main-0".to_owned());
-        draft.report(Finding::stalled(Reason::DataLost, "repaired").about("main-0"));
+        draft.report(Finding::stalled(ClusterReason::DataLost, "repaired").about("main-0"));
         assert_eq!(check_problems(&draft, Interruption::Restart), Ok(()));
 
-        draft.report(Finding::stalled(Reason::VolumeFull, "ordinary").about("main-1"));
-        draft.report(Finding::stalled(Reason::UnknownMember, "ranked").ranked(Rank::ForeignMembers));
-        assert_eq!(check_problems(&draft, Interruption::Restart), Err(Wait::Problem(Reason::UnknownMember)));
+        draft.report(Finding::stalled(ClusterReason::VolumeFull, "ordinary").about("main-1"));
+        draft.report(Finding::stalled(ClusterReason::UnknownMember, "ranked").ranked(Rank::ForeignMembers));
+        assert_eq!(
+            check_problems(&draft, Interruption::Restart),
+            Err(Wait::Problem(ClusterReason::UnknownMember))
+        );
         let findings = draft.finish().findings;
         let order: Vec<_> =
             findings.iter().map(|finding| (finding.message.as_str(), finding.stalled)).collect();
@@ -197,7 +144,7 @@ mod tests {
 
     #[test]
     fn only_a_stalled_reason_blocks_and_the_wait_names_it() {
-        for reason in Reason::ALL.iter().copied() {
+        for reason in ClusterReason::ALL.iter().copied() {
             let check = |finding: Finding, interruption| {
                 let mut draft = Draft::default();
                 draft.report(finding);
@@ -209,7 +156,9 @@ mod tests {
                     assert!(wait.to_string().contains(&reason.to_string()) && !wait.is_routine(), "{wait}");
                     assert!(!matches!(
                         reason,
-                        Reason::NoSpaceAlarm | Reason::CertificateExpiring | Reason::MemberSlow
+                        ClusterReason::NoSpaceAlarm
+                            | ClusterReason::CertificateExpiring
+                            | ClusterReason::MemberSlow
                     ));
                 }
             }

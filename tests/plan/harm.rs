@@ -3,11 +3,11 @@
 
 use jiff::Timestamp;
 use quorate_api::cluster::EtcdClusterStatus;
-use quorate_api::reason::Reason;
 use quorate_api::replacement::Phase;
 use quorate_etcd::MemberId;
 use quorate_fixtures::{created, desired, healthy, nothing, volume};
 use quorate_plan::actions::finding::Finding;
+use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::actions::{Ensure, Plan, Step};
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
@@ -33,7 +33,7 @@ fn of(found: Observed) -> (Desired, Observed, Plan) {
     (desired, found, plan)
 }
 
-fn finding(plan: &Plan, reason: Reason) -> &Finding {
+fn finding(plan: &Plan, reason: ClusterReason) -> &Finding {
     plan.findings.iter().find(|finding| finding.reason == reason).unwrap()
 }
 
@@ -95,7 +95,7 @@ fn a_foreign_object_in_the_way_is_reported_and_left_alone() {
         written.iter().any(|object| object == "Service main-peers"),
         "the other objects are still created: {written:?}"
     );
-    let reported = finding(&plan, Reason::NameTaken);
+    let reported = finding(&plan, ClusterReason::NameTaken);
     assert!(reported.stalled && reported.message.contains("the Helm release web"), "{reported:?}");
     let (status, reason, _) = condition(&desired, &found, &plan, "Stalled");
     assert_eq!((status.as_str(), reason.as_str()), ("True", "NameTaken"));
@@ -105,7 +105,7 @@ fn a_foreign_object_in_the_way_is_reported_and_left_alone() {
 fn objects_of_an_earlier_cluster_with_the_same_name_need_no_action_of_the_user() {
     let mut found = healthy();
     found.objects.taken.insert((ObjectKind::Service, "main".to_owned()), Holder::Earlier);
-    assert!(!finding(&of(found).2, Reason::NameTaken).stalled);
+    assert!(!finding(&of(found).2, ClusterReason::NameTaken).stalled);
 }
 
 /// `minAvailable` of the planned budget, and the label that it selects.
@@ -190,7 +190,7 @@ fn a_volume_that_may_hold_data_is_kept() {
     assert!(deletes(&of(left_by_a_joiner(false)).2), "a volume that was provisioned for its claim is empty");
     let kept = of(left_by_a_joiner(true)).2;
     assert!(!deletes(&kept), "{kept:?}");
-    assert!(finding(&kept, Reason::VolumeRetired).message.contains("may hold other data"), "{kept:?}");
+    assert!(finding(&kept, ClusterReason::VolumeRetired).message.contains("may hold other data"), "{kept:?}");
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn a_new_cluster_beside_kept_data_waits_for_the_users_decision() {
     kept.volumes.insert("main-0".to_owned(), earlier.clone());
     let asks = of(kept.clone()).2;
     assert!(asks.record.is_none() && asks.ensure.is_empty(), "{asks:?}");
-    assert!(finding(&asks, Reason::ForeignVolume).message.contains("spec.storage.existingVolumes"));
+    assert!(finding(&asks, ClusterReason::ForeignVolume).message.contains("spec.storage.existingVolumes"));
     let ignores = plan(&desired(&json!({"quorate.dev/adopt": "none"}), &json!({})), &kept);
     assert_eq!(ignores.record.unwrap().bootstrap.unwrap().beside, ["main-0"]);
 
@@ -315,7 +315,7 @@ fn a_closed_service_names_what_has_failed() {
     (found.credentials.auth, found.credentials.awaits_users) = (Some(Auth::On), true);
     found.credentials.users_failure = Some("the user shop/app cannot be changed".to_owned());
     let findings = plan(&desired, &found).findings;
-    let said = &findings.iter().find(|finding| finding.reason == Reason::AuthPending).unwrap().message;
+    let said = &findings.iter().find(|finding| finding.reason == ClusterReason::AuthPending).unwrap().message;
     assert!(
         said.contains("shop/app cannot be changed") && said.contains("kubectl quorate users main"),
         "{said}"
@@ -407,7 +407,7 @@ fn a_member_whose_disk_is_full_is_not_wiped() {
     found.survey.insert("main-1".to_owned(), Err("no answer within 3s".to_owned()));
     let plan = of(found).2;
     assert!(created(&plan, ObjectKind::EtcdMemberReplacement).is_empty(), "{plan:?}");
-    let reported = &finding(&plan, Reason::VolumeFull).message;
+    let reported = &finding(&plan, ClusterReason::VolumeFull).message;
     assert!(reported.starts_with("The volume main-1 is full: raise spec.storage.size."), "{reported}");
 }
 
@@ -480,7 +480,7 @@ fn a_volume_is_kept_when_the_user_removes_its_deletion_time() {
         matches!(of(retired.clone()).step, Some(Step::DeleteVolume(precondition, _)) if precondition.name == "main-3")
     );
     let relabelled = of(Volume { owned: false, ..retired.clone() });
-    let said = &finding(&relabelled, Reason::VolumeRetired).message;
+    let said = &finding(&relabelled, ClusterReason::VolumeRetired).message;
     assert!(said.contains("because the time in its annotation"), "{said}");
     let kept = of(Volume { delete_after: None, ..retired });
     assert!(

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 
 use quorate_api::illness::Illness;
-use quorate_api::reason::Reason;
 use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::membership::Call;
@@ -17,6 +16,7 @@ use quorate_etcd::{ClusterId, MemberId};
 use quorate_fixtures::{
     CLUSTER, UID, answer, bootstrap, cluster, created, desired, healthy, learner, list, nothing, pod, volume,
 };
+use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::actions::{Ensure, MemberChange, Plan, Precondition, Step};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::invariants::{Violation, allowed, check};
@@ -46,7 +46,7 @@ fn name_of(manifest: &Value) -> &str {
     manifest["metadata"]["name"].as_str().unwrap()
 }
 
-fn reasons(plan: &Plan) -> Vec<Reason> {
+fn reasons(plan: &Plan) -> Vec<ClusterReason> {
     plan.findings.iter().map(|finding| finding.reason).collect()
 }
 
@@ -112,7 +112,7 @@ fn clients_do_not_reach_a_member_that_answers_as_another() {
     let labels: Vec<(&str, &Value)> =
         applied.map(|pod| (name_of(pod), &pod["metadata"]["labels"][names::ROLE])).collect();
     assert_eq!(labels, [("main-1", &Value::Null)]);
-    assert!(reasons(&plan).contains(&Reason::ClusterIDMismatch));
+    assert!(reasons(&plan).contains(&ClusterReason::ClusterIDMismatch));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_missing_volume_is_not_replaced_by_an_empty_one() {
         created(&one, ObjectKind::PersistentVolumeClaim).is_empty()
             && created(&one, ObjectKind::Pod).is_empty()
     );
-    assert!(reasons(&one).contains(&Reason::VolumeMissing));
+    assert!(reasons(&one).contains(&ClusterReason::VolumeMissing));
     observed.volumes.clear();
     observed.pods.clear();
     let all = plan(&desired, &observed);
@@ -150,7 +150,7 @@ fn a_missing_volume_is_not_replaced_by_an_empty_one() {
         created(&all, ObjectKind::PersistentVolumeClaim).is_empty()
             && created(&all, ObjectKind::Pod).is_empty()
     );
-    assert!(reasons(&all).contains(&Reason::AllMembersLost));
+    assert!(reasons(&all).contains(&ClusterReason::AllMembersLost));
 }
 
 #[test]
@@ -178,7 +178,10 @@ fn a_foreign_volume_is_adopted_only_by_its_uid() {
     assert_eq!(adopt(OTHER_UID).record.unwrap().cluster_id, Some(CLUSTER));
     let wrong = adopt("uid-of-no-volume");
     assert_eq!((wrong.record, wrong.ensure.len()), (None, 0));
-    assert_eq!(reasons(&Plan { findings: wrong.findings, ..Plan::default() }), [Reason::NothingToAdopt]);
+    assert_eq!(
+        reasons(&Plan { findings: wrong.findings, ..Plan::default() }),
+        [ClusterReason::NothingToAdopt]
+    );
 }
 
 fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
@@ -650,7 +653,7 @@ fn nothing_of_a_plan_that_breaks_an_invariant_is_carried_out() {
     let wrong =
         Plan { step: Some(Step::DeletePod(precondition("main-9", "pod-main-9", "9"))), ..Plan::default() };
     let left = allowed(&desired, &nothing(), wrong);
-    assert_eq!(reasons(&left), [Reason::InvariantViolated]);
+    assert_eq!(reasons(&left), [ClusterReason::InvariantViolated]);
     assert!(
         left.findings.iter().all(|finding| finding.message.contains("deletes a Pod that was not observed"))
     );

@@ -1,13 +1,13 @@
 //! Roll-outs of an edited spec, decision by decision.
 
 use quorate_api::cluster::{EtcdClusterStatus, RollOutStatus};
-use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::Alarm;
 use quorate_etcd::version::Minor;
 use quorate_fixtures::{created, desired, healthy, pod, with_status};
 use quorate_plan::actions::finding::Finding;
+use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::actions::{Ensure, Plan, Step};
 use quorate_plan::desired::quota::fitting;
 use quorate_plan::desired::{Desired, settings};
@@ -32,6 +32,7 @@ pub(crate) fn running() -> Observed {
     for ensure in plan(&default, &observed).ensure {
         if let Ensure::Apply { kind, manifest } | Ensure::Create { kind, manifest } = ensure {
             observed
+                .objects
                 .children
                 .insert((kind, manifest["metadata"]["name"].as_str().unwrap().to_owned()), manifest);
         }
@@ -46,7 +47,7 @@ fn edited(spec: &Value) -> Desired {
 /// The roll-out has begun, and the canary Pod has this Pod.
 fn tried(mut observed: Observed, canary: Option<MemberPod>) -> Observed {
     let begun = RollOutStatus { raft_index: Some(100), ..RollOutStatus::default() };
-    (observed.roll_out, observed.canary_pod) = (Some(begun), canary);
+    (observed.objects.roll_out, observed.objects.canary_pod) = (Some(begun), canary);
     observed
 }
 
@@ -82,7 +83,7 @@ fn an_edit_is_tried_then_reaches_the_followers_and_the_leader_last() {
     let tries = |plan: &Plan| plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::CreateCanary { .. }));
     let first = plan(&spec, &running());
     assert!(first.step.is_none() && !tries(&first), "the status must say first that a roll-out begins");
-    assert!(first.findings.iter().any(|finding| finding.reason == Reason::RollingOut));
+    assert!(first.findings.iter().any(|finding| finding.reason == ClusterReason::RollingOut));
     let second = plan(&spec, &tried(running(), None));
     assert!(second.step.is_none() && tries(&second));
     let starting = MemberPod { ready: false, ..with(&spec) };
@@ -92,7 +93,7 @@ fn an_edit_is_tried_then_reaches_the_followers_and_the_leader_last() {
     for name in ["main-1", "main-2"] {
         observed.pods.get_mut(name).unwrap().settings = with(&spec).settings;
     }
-    observed.canary_pod = None;
+    observed.objects.canary_pod = None;
     assert_eq!(calls(&plan(&spec, &observed)), [Call::MoveLeader(MemberId(1))]);
 }
 
@@ -105,7 +106,8 @@ fn a_failed_trial_stops_the_roll_out_with_the_words_of_etcd() {
     let failed = MemberPod { ready: false, running: false, phase, last_exit: Some(end), ..with(&spec) };
     let plan = plan(&spec, &tried(running(), Some(failed)));
     assert!(plan.step.is_none());
-    let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
+    let reported =
+        plan.findings.iter().find(|finding| finding.reason == ClusterReason::RollOutStopped).unwrap();
     assert!(reported.stalled && reported.message.contains("-no-such-flag"), "{}", reported.message);
 }
 
@@ -125,7 +127,8 @@ fn a_member_with_another_minor_version_than_the_spec_proves_nothing() {
     let failed =
         MemberPod { ready: false, running: false, phase, template, last_exit: Some(end), ..with(&spec) };
     let plan = plan(&spec, &tried(observed, Some(failed)));
-    let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
+    let reported =
+        plan.findings.iter().find(|finding| finding.reason == ClusterReason::RollOutStopped).unwrap();
     assert!(reported.message.contains(sentence), "{}", reported.message);
     assert!(
         !plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::DeleteCanary { .. })),
@@ -182,7 +185,7 @@ fn a_minor_upgrade_waits_for_a_backup_with_all_earlier_writes() {
     let spec = edited(&json!({"version": "3.7"}));
     let mut observed = tried(running(), Some(with(&spec)));
     let mut with_backup = |last: Option<i64>, head| {
-        observed.schedules = [("hourly".to_owned(), last)].into();
+        observed.inquiries.schedules = Some([("hourly".to_owned(), last)].into());
         observed
             .survey
             .values_mut()
@@ -196,7 +199,7 @@ fn a_minor_upgrade_waits_for_a_backup_with_all_earlier_writes() {
             &plan.findings,
             jiff::Timestamp::UNIX_EPOCH,
         );
-        observed.roll_out =
+        observed.objects.roll_out =
             after.roll_out.map(|roll_out| RollOutStatus { raft_index: Some(100), ..roll_out });
         (
             restarts(&plan).is_some(),
@@ -225,7 +228,7 @@ fn a_new_pod_keeps_the_version_while_the_upgrade_waits_for_a_backup() {
     observed.survey.remove("main-1");
     observed.survey.values_mut().flatten().for_each(|answer| answer.applied_index = 20_000);
     for (last, version) in [(None, "v3.6"), (Some(i64::MAX), "v3.7")] {
-        observed.schedules = [("hourly".to_owned(), last)].into();
+        observed.inquiries.schedules = Some([("hourly".to_owned(), last)].into());
         let plan = plan(&spec, &observed);
         let etcd = &created(&plan, ObjectKind::Pod)[0]["spec"]["containers"][0];
         assert!(etcd["image"].as_str().unwrap().contains(version), "{etcd}");
@@ -239,14 +242,14 @@ fn a_new_pod_keeps_the_version_while_the_upgrade_waits_for_a_backup() {
 #[test]
 fn the_backup_before_an_upgrade_is_remembered_while_no_member_runs() {
     let (spec, mut observed) = (edited(&json!({"version": "3.7"})), running());
-    observed.schedules = [("hourly".to_owned(), Some(i64::MAX))].into();
+    observed.inquiries.schedules = Some([("hourly".to_owned(), Some(i64::MAX))].into());
     for _ in 0..3 {
         let after = status(&EtcdClusterStatus::default(), &spec, &observed, &[], jiff::Timestamp::UNIX_EPOCH);
-        observed.roll_out = after.roll_out;
+        observed.objects.roll_out = after.roll_out;
         observed.pods.clear();
         observed.survey.clear();
     }
-    assert!(observed.roll_out.unwrap().backup.unwrap().done);
+    assert!(observed.objects.roll_out.unwrap().backup.unwrap().done);
 }
 
 /// All members run this version, and store their data in the format of `format`.
@@ -309,7 +312,8 @@ fn etcd_3_7_1_is_updated_before_it_goes_down() {
     runs(&mut observed, "3.7.1", Minor::V3_7, None);
     let plan = plan(&desired, &observed);
     assert_eq!(calls(&plan), []);
-    let reported = plan.findings.iter().find(|finding| finding.reason == Reason::RollOutStopped).unwrap();
+    let reported =
+        plan.findings.iter().find(|finding| finding.reason == ClusterReason::RollOutStopped).unwrap();
     assert!(reported.message.contains("Set spec.version to 3.7.5 first"), "{}", reported.message);
     // The user did, and did not wait for the members.
     let status = json!({"clusterID": "c1", "version": {"requested": "3.7.5", "resolved": "3.7.5", "downgrade": "3.6"}});
@@ -439,7 +443,7 @@ fn the_quota_grows_with_the_data_as_far_as_the_spec_permits_and_after_the_volume
     for volume in small.volumes.values_mut() {
         volume.requested = "3Gi".to_owned();
     }
-    small.expandable_classes.insert("standard".to_owned());
+    small.objects.expandable_classes.insert("standard".to_owned());
     let spec = edited(&json!({"maintenance": {"growQuotaTo": "4Gi"}, "storage": {"size": "3Gi"}}));
     let first = plan(&spec, &small);
     assert_eq!(recorded(&first), None, "the volumes are too small");
@@ -456,14 +460,14 @@ fn the_quota_grows_with_the_data_as_far_as_the_spec_permits_and_after_the_volume
     assert_eq!(first.ensure.iter().filter_map(grows).collect::<Vec<_>>(), ["9416Mi"; 3]);
     assert_eq!(plan(&spec, &own).ensure.iter().filter_map(grows).collect::<Vec<_>>(), ["9416Mi"; 3]);
     let mut far = fragmented(6000, 5900);
-    far.expandable_classes.insert("standard".to_owned());
+    far.objects.expandable_classes.insert("standard".to_owned());
     let spec = edited(&json!({"maintenance": {"growQuotaTo": "64Gi"}, "storage": {"size": "3Gi"}}));
     let wanted = plan(&spec, &far).ensure.iter().filter_map(grows).collect::<Vec<_>>();
     assert_eq!(wanted, ["31304Mi"; 3], "in one step, as after a restore");
 }
 
 /// The quota that members get for this spec, and the reason why they are not up to date.
-fn fitted(spec: &Value, observed: &Observed) -> (u64, Option<Reason>) {
+fn fitted(spec: &Value, observed: &Observed) -> (u64, Option<ClusterReason>) {
     let desired = fitting(edited(spec), observed);
     let of_all = |finding: &&Finding| finding.member.is_none();
     let reported = plan(&desired, observed).findings.iter().find(of_all).map(|finding| finding.reason);
@@ -478,16 +482,20 @@ fn members_keep_their_quota_until_the_smallest_volume_can_hold_that_of_the_spec(
         observed.pods.values_mut().for_each(|pod| pod.quota = Some(quota));
     };
     has(&mut observed, 2 << 30);
-    assert_eq!(fitted(&spec, &observed), (2 << 30, Some(Reason::VolumeCannotGrow)));
-    observed.expandable_classes.insert("standard".to_owned());
-    assert_eq!(fitted(&spec, &observed), (2 << 30, Some(Reason::VolumeGrowing)));
+    assert_eq!(fitted(&spec, &observed), (2 << 30, Some(ClusterReason::VolumeCannotGrow)));
+    observed.objects.expandable_classes.insert("standard".to_owned());
+    assert_eq!(fitted(&spec, &observed), (2 << 30, Some(ClusterReason::VolumeGrowing)));
     for volume in observed.volumes.values_mut() {
         (volume.requested, volume.capacity) = ("16Gi".to_owned(), Some(16 << 30));
     }
     observed.volumes.get_mut("main-1").unwrap().capacity = Some(8 << 30);
-    assert_eq!(fitted(&spec, &observed), (2 << 30, Some(Reason::VolumeGrowing)), "one has not grown yet");
+    assert_eq!(
+        fitted(&spec, &observed),
+        (2 << 30, Some(ClusterReason::VolumeGrowing)),
+        "one has not grown yet"
+    );
     observed.volumes.get_mut("main-1").unwrap().capacity = Some(16 << 30);
-    assert_eq!(fitted(&spec, &observed), (10 << 30, Some(Reason::RollingOut)));
+    assert_eq!(fitted(&spec, &observed), (10 << 30, Some(ClusterReason::RollingOut)));
 }
 
 #[test]
@@ -560,9 +568,9 @@ fn members_keep_their_quota_until_the_database_fits_into_a_lower_one() {
         observed.pods.values_mut().for_each(|pod| pod.quota = Some(2 << 30));
         observed
     };
-    assert_eq!(fitted(&spec, &of_size(1200)), (2 << 30, Some(Reason::RollOutStopped)));
+    assert_eq!(fitted(&spec, &of_size(1200)), (2 << 30, Some(ClusterReason::RollOutStopped)));
     assert_eq!(fitting(edited(&spec), &of_size(1200)).grown_quota(), None, "no volume grows for it");
-    assert_eq!(fitted(&spec, &of_size(800)), (1 << 30, Some(Reason::RollingOut)));
+    assert_eq!(fitted(&spec, &of_size(800)), (1 << 30, Some(ClusterReason::RollingOut)));
 }
 
 #[test]
@@ -680,7 +688,7 @@ fn a_roll_out_lasts_while_the_last_old_pod_is_ending() {
     }
     observed.pods.get_mut("main-2").unwrap().deleting = true;
     let findings = plan(&spec, &observed).findings;
-    assert!(findings.iter().any(|finding| finding.reason == Reason::RollingOut), "{findings:?}");
+    assert!(findings.iter().any(|finding| finding.reason == ClusterReason::RollingOut), "{findings:?}");
 }
 
 #[test]
@@ -698,7 +706,7 @@ const TWO_RESIZES: &str = "resizes a member while the resize of another one is p
 /// does not matter.
 fn broken_rule(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<&'static str> {
     let proves = |pod: &MemberPod| pod.ready && pod.settings == Some(settings::hash(desired));
-    if restarts(plan).is_some() && !observed.pods.values().chain(&observed.canary_pod).any(proves) {
+    if restarts(plan).is_some() && !observed.pods.values().chain(&observed.objects.canary_pod).any(proves) {
         return Some(UNTRIED);
     }
     let is_second = |ensure: &Ensure| {
@@ -762,8 +770,8 @@ fn a_planner_that_breaks_a_rule_of_roll_outs_is_found() {
 fn a_missing_object_is_awaited_only_after_an_edit_that_restarts_members() {
     let is_stalled = |spec: &Value, change: fn(&mut MemberPod)| {
         let mut observed = running();
-        observed.roll_out = Some(RollOutStatus::default());
-        observed.examination.next_pods.missing =
+        observed.objects.roll_out = Some(RollOutStatus::default());
+        observed.checks.next_pods.missing =
             vec![Missing::Object { kind: NeededKind::Secret, name: "extra".to_owned() }];
         observed.pods.values_mut().for_each(change);
         let findings = plan(&edited(spec), &observed).findings;

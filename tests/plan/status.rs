@@ -6,6 +6,7 @@ use quorate_api::condition::READY;
 use quorate_api::reason::Reason;
 use quorate_fixtures::{desired, healthy};
 use quorate_plan::actions::finding::Finding;
+use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::observed::Observed;
 use quorate_plan::status::status;
 use serde_json::json;
@@ -56,7 +57,7 @@ fn a_cluster_that_recovers_from_something_else_loses_its_quorum_at_once() {
     let mut first_start = without_pods();
     first_start.record.cluster_id = None;
     let member = Some("main-0".to_owned());
-    let findings = [Finding { member, ..Finding::waiting(Reason::Recovering, "") }];
+    let findings = [Finding { member, ..Finding::waiting(ClusterReason::Recovering, "") }];
     for observed in [not_served, first_start] {
         let before = next(&EtcdClusterStatus::default(), &observed, &findings, 0);
         assert_eq!(reason_of_ready(&before), Reason::Recovering.to_string());

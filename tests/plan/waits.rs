@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use quorate_api::cluster::EtcdClusterStatus;
-use quorate_api::reason::Reason;
 use quorate_api::replacement::Phase;
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::Alarm;
 use quorate_etcd::vitals::{Bottleneck, Slow};
 use quorate_fixtures::desired;
 use quorate_plan::actions::finding::Finding;
+use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::actions::{Ensure, Step};
 use quorate_plan::desired::{Desired, settings};
 use quorate_plan::invariants::violation;
@@ -49,7 +49,7 @@ fn with_raised_quota() -> (Desired, Observed) {
 fn with_slow_member() -> (Desired, Observed) {
     let (desired, mut observed) = (desired(&json!({}), &json!({})), running());
     let (own, others) = (Duration::from_millis(200), Duration::from_millis(2));
-    observed.examination.slow =
+    observed.members.vitals.slow =
         Some(Slow { member: "main-1".to_owned(), bottleneck: Bottleneck::Disk, own, others });
     observed.pods.values_mut().for_each(|pod| pod.takes_orders = true);
     (desired, observed)
@@ -66,7 +66,7 @@ fn prepared((desired, mut observed): (Desired, Observed)) -> (Desired, Observed)
                 && !matches!(kind, ObjectKind::Pod | ObjectKind::PersistentVolumeClaim)
             {
                 let name = manifest["metadata"]["name"].as_str().unwrap().to_owned();
-                observed.children.insert((kind, name), manifest);
+                observed.objects.children.insert((kind, name), manifest);
             }
         }
     }
@@ -84,7 +84,7 @@ fn beside_each_stalled_reason_a_remedy_runs_or_the_status_names_the_blocker() {
     for (case, setup) in cases {
         let (desired, observed) = prepared(setup());
         let mut blockers = Vec::new();
-        for reason in Reason::ALL.iter().copied() {
+        for reason in ClusterReason::ALL.iter().copied() {
             let problem = Finding::stalled(reason, "A problem.");
             let plan = plan_beside(&desired, &observed, vec![problem]);
             assert_eq!(violation(&desired, &observed, &plan), None, "{case}, {reason}");
@@ -104,12 +104,15 @@ fn beside_each_stalled_reason_a_remedy_runs_or_the_status_names_the_blocker() {
         println!(
             "{case}: {} of {} reasons block the remedy: {blockers:?}",
             blockers.len(),
-            Reason::ALL.len()
+            ClusterReason::ALL.len()
         );
-        assert!(blockers.contains(&Reason::ClusterIDMismatch), "{case}");
-        for harmless in
-            [Reason::OthersBehindAlias, Reason::RepairRefused, Reason::NoSpaceAlarm, Reason::RollOutStopped]
-        {
+        assert!(blockers.contains(&ClusterReason::ClusterIDMismatch), "{case}");
+        for harmless in [
+            ClusterReason::OthersBehindAlias,
+            ClusterReason::RepairRefused,
+            ClusterReason::NoSpaceAlarm,
+            ClusterReason::RollOutStopped,
+        ] {
             assert!(!blockers.contains(&harmless), "{case}, {harmless}");
         }
     }
@@ -127,7 +130,10 @@ fn a_broken_secret_for_applications_blocks_no_restart() {
             ends: None,
         });
         let plan = plan(&desired, &observed);
-        assert!(plan.findings.iter().any(|finding| finding.reason == Reason::SecretDamaged), "{plan:#?}");
+        assert!(
+            plan.findings.iter().any(|finding| finding.reason == ClusterReason::SecretDamaged),
+            "{plan:#?}"
+        );
         assert_eq!(matches!(plan.step, Some(Step::Restart(_))), restarts, "{plan:#?}");
     }
 }
@@ -137,7 +143,7 @@ fn a_slow_member_is_not_restarted_by_the_plan_that_begins_its_replacement() {
     let (desired, mut observed) = prepared(with_slow_member());
     assert!(matches!(plan(&desired, &observed).step, Some(Step::Restart(_))));
 
-    observed.replacements = vec![requested(json!({"member": "main-1"}))];
+    observed.objects.replacements = vec![requested(json!({"member": "main-1"}))];
     let plan = plan(&desired, &observed);
     assert_eq!(plan.replacements[0].status.phase, Some(Phase::Running));
     assert!(!matches!(plan.step, Some(Step::Restart(_))), "{plan:#?}");

@@ -2,21 +2,17 @@
 
 use std::fmt::Display;
 
-use quorate_api::reason::Reason;
-
+use crate::actions::reason::ClusterReason;
 use crate::desired::{Desired, InvalidSpec};
 use crate::kind::ObjectKind;
 use crate::names;
 use crate::ownership::Holder;
 
-/// The reasons of a Pod that waits for its node, volume or image.
-pub(crate) const WAITS: [Reason; 3] = [Reason::Unschedulable, Reason::VolumeUnbound, Reason::ImagePullFailed];
-
 /// A message for users.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     /// The reason, which never changes its name.
-    pub reason: Reason,
+    pub reason: ClusterReason,
     /// Name of the member that the message is about, if any.
     pub member: Option<String>,
     /// What is wrong, what the operator does, and what the user can do.
@@ -49,13 +45,13 @@ impl Finding {
             format!("Kubernetes refuses a write: {why}. {remedy} The operator tries again within 30 s.");
         let member = object.strip_suffix("-tls").unwrap_or(object);
         let member = names::serial(&desired.name, member).map(|_| member);
-        Self::waiting(Reason::ReconcileError, message).about(member)
+        Self::waiting(ClusterReason::ReconcileError, message).about(member)
     }
 
     /// The operator works with a fallback for a setting. `Stalled` would hide worse problems, and stop Flux.
     pub fn invalid(setting: &InvalidSpec) -> Self {
         Self::waiting(
-            Reason::InvalidSpec,
+            ClusterReason::InvalidSpec,
             format!("{setting}. Repairs, renewals and backups continue meanwhile."),
         )
     }
@@ -70,22 +66,22 @@ impl Finding {
                 let message = format!(
                     "The {kind} {object} belongs to the deleted EtcdCluster {cluster}. Kubernetes is deleting it, and the operator creates a new one after that."
                 );
-                return Self::waiting(Reason::NameTaken, message).about(member);
+                return Self::waiting(ClusterReason::NameTaken, message).about(member);
             }
         };
         let message = format!(
             "The {kind} {object} belongs to {whose}, so the operator leaves the object as it is. Delete or rename it, or use another name for the EtcdCluster."
         );
-        Self::stalled(Reason::NameTaken, message).about(member)
+        Self::stalled(ClusterReason::NameTaken, message).about(member)
     }
 
     /// The operator continues by itself.
-    pub fn waiting(reason: Reason, message: impl Display) -> Self {
+    pub fn waiting(reason: ClusterReason, message: impl Display) -> Self {
         Self { reason, member: None, message: message.to_string(), stalled: false, rank: Rank::Ordinary }
     }
 
     /// The operator cannot continue until a user acts.
-    pub fn stalled(reason: Reason, message: impl Display) -> Self {
+    pub fn stalled(reason: ClusterReason, message: impl Display) -> Self {
         Self { stalled: true, ..Self::waiting(reason, message) }
     }
 

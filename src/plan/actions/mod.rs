@@ -2,6 +2,7 @@
 
 pub(crate) mod deletion;
 pub mod finding;
+pub mod reason;
 pub(crate) mod retired;
 pub(crate) mod wait;
 

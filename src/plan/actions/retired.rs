@@ -1,9 +1,9 @@
 //! What becomes of a volume that no member uses any more.
 
 use jiff::Timestamp;
-use quorate_api::reason::Reason;
 
 use super::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::names;
 
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +27,6 @@ pub(crate) enum Retired<'a> {
 
 impl From<Retired<'_>> for Finding {
     fn from(state: Retired) -> Self {
-        Self::waiting(Reason::VolumeRetired, state)
+        Self::waiting(ClusterReason::VolumeRetired, state)
     }
 }

@@ -1,8 +1,8 @@
 //! Why a rule does not act yet. The status prints these values.
 
-use quorate_api::reason::Reason;
 use quorate_etcd::quorum::Needed;
 
+use crate::actions::reason::ClusterReason;
 use crate::observed::next_pod::Obstacle;
 
 /// Why a restart or a defragmentation waits. Each message follows the word "because".
@@ -17,7 +17,7 @@ pub(crate) enum Wait {
     #[error("the operator first {0}")]
     OtherWrite(&'static str),
     #[error("it could make the problem {0} worse. Solve that first")]
-    Problem(Reason),
+    Problem(ClusterReason),
     #[error("the next Pod of {member} would not run: {}", .obstacle.to_string().trim_end_matches('.'))]
     NextPod { member: String, obstacle: Obstacle },
     #[error("the spec has not run in the canary Pod yet")]

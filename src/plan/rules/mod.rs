@@ -9,8 +9,6 @@ mod maintenance;
 pub mod members;
 mod objects;
 
-use quorate_api::reason::Reason;
-
 use self::lifecycle::{bootstrap, handover, records, restore, stop};
 use self::maintenance::{alarms, canary, defragmentation, downgrade, restart};
 use self::members::{
@@ -18,6 +16,7 @@ use self::members::{
 };
 use self::objects::{aliases, auth, revocations, shared};
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Plan};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
@@ -91,7 +90,7 @@ pub fn plan_beside(desired: &Desired, observed: &Observed, problems: Vec<Finding
         && cluster.mode == Mode::Paused
         && changes_objects(&cluster)
     {
-        draft.report(Finding::waiting(Reason::RollOutPending, ObjectsWait { until }));
+        draft.report(Finding::waiting(ClusterReason::RollOutPending, ObjectsWait { until }));
     }
     draft.finish()
 }

@@ -1,9 +1,9 @@
 //! `status.handover`.
 
 use quorate_api::handover::{Goal, GuestStatus, HandoverStatus, ReplayStatus};
-use quorate_api::reason::Reason;
 
 use super::summary::Summary;
+use crate::actions::reason::ClusterReason;
 use crate::observed::record::Record;
 
 /// The record, with what was known of each guest before.
@@ -29,7 +29,7 @@ pub(crate) fn handover_record(before: Option<&HandoverStatus>, record: &Record) 
 pub(crate) fn add_guest_answers(summary: &Summary, status: &mut HandoverStatus) {
     let roster = &summary.cluster.roster;
     let is_named = summary.inputs.desired.goal() == Some(Goal::Take)
-        && summary.handover_stage().is_some_and(|stage| stage.reason == Reason::WaitingForGuest);
+        && summary.handover_stage().is_some_and(|stage| stage.reason == ClusterReason::WaitingForGuest);
     status.stop = if is_named {
         roster.as_ref().and_then(|roster| Some(roster.guests.last()?.listed.id.to_string()))
     } else {

@@ -8,6 +8,7 @@ use quorate_api::reason::Reason;
 
 use super::conditions::{lists_unhealthy_members, worst_condition};
 use super::summary::Summary;
+use crate::actions::reason::ClusterReason;
 use crate::facts::replacement::Running;
 use crate::facts::restore;
 use crate::facts::scaling::next_leaving_voters;
@@ -89,13 +90,18 @@ fn replacement_headline(summary: &Summary, worst: &Statement) -> Headline {
 /// Ends the sentence about an operation, with what keeps a new member from joining.
 fn with_obstacle(summary: &Summary, operation: &str) -> String {
     let record = &summary.inputs.observed.record;
-    let routine = [Reason::Scaling, Reason::Recovering, Reason::MemberDown, Reason::Bootstrapping];
+    let routine = [
+        ClusterReason::Scaling,
+        ClusterReason::Recovering,
+        ClusterReason::MemberDown,
+        ClusterReason::Bootstrapping,
+    ];
     let of_joiner = record
         .joining
         .iter()
         .filter_map(|name| summary.finding(name))
         .find(|finding| !routine.contains(&finding.reason));
-    match of_joiner.or_else(|| summary.first_of(&[Reason::MembershipRefused])) {
+    match of_joiner.or_else(|| summary.first_of(&[ClusterReason::MembershipRefused])) {
         Some(obstacle) => format!("{operation}, but: {}", obstacle.message),
         None => format!("{operation}."),
     }
@@ -139,8 +145,12 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
     let restarts = observed.pods.get(name).is_none_or(|pod| {
         let is_new =
             pod.created.is_some_and(|created| observed.now.duration_since(created) < MAX_RESTART_DURATION);
-        let waits =
-            observed.roll_out.iter().flat_map(|roll_out| &roll_out.waiting).any(|waiting| waiting == name);
+        let waits = observed
+            .objects
+            .roll_out
+            .iter()
+            .flat_map(|roll_out| &roll_out.waiting)
+            .any(|waiting| waiting == name);
         pod.deleting || (is_new && !waits && !pod.ended_recently)
     });
     let is_recent = observed
@@ -148,8 +158,8 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
         .unhealthy_since
         .get(name)
         .is_none_or(|since| observed.now.duration_since(*since) < MAX_RESTART_DURATION);
-    let rolls_out = observed.roll_out.is_some()
-        && summary.first_of(&[Reason::RollOutPending, Reason::RollOutStopped]).is_none();
+    let rolls_out = observed.objects.roll_out.is_some()
+        && summary.first_of(&[ClusterReason::RollOutPending, ClusterReason::RollOutStopped]).is_none();
     (rolls_out && restarts && is_recent).then(|| (Reason::RollingOut, format!("{name} restarts.")))
 }
 

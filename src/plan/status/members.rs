@@ -4,6 +4,7 @@ use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate_api::reason::Reason;
 
 use super::summary::{Summary, WARNINGS};
+use crate::actions::reason::ClusterReason;
 use crate::facts::illness;
 use crate::observed::Observed;
 
@@ -36,7 +37,7 @@ pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) 
         Some(_) => "follower",
     };
     let illness = if summary.stopped.is_none() { illness::illness_of(observed, name) } else { None };
-    let probation = if let Some(ill) = summary.first_of(&[Reason::MemberIll])
+    let probation = if let Some(ill) = summary.first_of(&[ClusterReason::MemberIll])
         && illness::avoided_member(summary.inputs) == Some(name)
     {
         Some(ill)
@@ -49,7 +50,7 @@ pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) 
     let health = match finding {
         _ if healthy => Reason::Healthy,
         None if summary.stopped.is_some() => Reason::Hibernated,
-        Some(finding) if !WARNINGS.contains(&finding.reason) => finding.reason,
+        Some(finding) if !WARNINGS.contains(&finding.reason) => finding.reason.into(),
         None if observed.record.cluster_id.is_none() => Reason::Bootstrapping,
         None if observed.record.joining.contains(name) && !observed.record.guests.is_empty() => {
             Reason::HandingOver

@@ -6,6 +6,7 @@ use quorate_etcd::quorum::{margin, quorum};
 use quorate_etcd::survey::Answer;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::cluster::Cluster;
 use crate::facts::foreign;
 use crate::facts::replacement::Running;
@@ -17,7 +18,7 @@ use crate::observed::{Inputs, member_pod};
 const MAX_REFUSALS: usize = 3;
 
 /// The reasons for a member that serves, but should be looked after.
-pub(super) const WARNINGS: [Reason; 2] = [Reason::MemberSlow, Reason::MemoryLow];
+pub(super) const WARNINGS: [ClusterReason; 2] = [ClusterReason::MemberSlow, ClusterReason::MemoryLow];
 
 /// The values from which the conditions are made.
 pub(crate) struct Summary<'a> {
@@ -94,7 +95,7 @@ impl<'a> Summary<'a> {
         if !self.healthy.is_empty() || observed.record.cluster_id.is_none() {
             return None;
         }
-        if let Some(finding) = self.first_of(&[Reason::Defragmenting]) {
+        if let Some(finding) = self.first_of(&[ClusterReason::Defragmenting]) {
             return Some(finding.clone());
         }
         let restarts = observed.pods.get(name).is_none_or(|pod| {
@@ -108,18 +109,18 @@ impl<'a> Summary<'a> {
             "The only member, {name}, restarts on its volume. The cluster serves again when it has started."
         );
         (restarts && self.stalled().or_else(|| self.refused()).is_none())
-            .then(|| Finding::waiting(Reason::Recovering, message))
+            .then(|| Finding::waiting(ClusterReason::Recovering, message))
     }
 
     /// Where a handover stands.
     pub(super) fn handover_stage(&self) -> Option<&'a Finding> {
         self.first_of(&[
-            Reason::RemovedByOthers,
-            Reason::HandoverRefused,
-            Reason::HandingOver,
-            Reason::Trying,
-            Reason::WaitingForGuest,
-            Reason::HandedOver,
+            ClusterReason::RemovedByOthers,
+            ClusterReason::HandoverRefused,
+            ClusterReason::HandingOver,
+            ClusterReason::Trying,
+            ClusterReason::WaitingForGuest,
+            ClusterReason::HandedOver,
         ])
     }
 
@@ -159,13 +160,13 @@ impl<'a> Summary<'a> {
         })
     }
 
-    pub(super) fn first_of(&self, reasons: &[Reason]) -> Option<&'a Finding> {
+    pub(super) fn first_of(&self, reasons: &[ClusterReason]) -> Option<&'a Finding> {
         self.findings.iter().find(|finding| reasons.contains(&finding.reason))
     }
 
     /// Refused writes, and names that belong to other objects.
     pub(super) fn refusals(&self) -> impl Iterator<Item = &'a Finding> {
-        let refused = [Reason::ReconcileError, Reason::NameTaken];
+        let refused = [ClusterReason::ReconcileError, ClusterReason::NameTaken];
         self.findings.iter().filter(move |finding| refused.contains(&finding.reason))
     }
 
@@ -190,11 +191,12 @@ impl<'a> Summary<'a> {
 
     /// Progress towards `spec.replicas` voters, and what it waits for. A replacement changes their number, too.
     pub(super) fn describe_scaling(&self) -> String {
-        let state = self.first_of(&[Reason::Scaling]).map_or_else(
+        let state = self.first_of(&[ClusterReason::Scaling]).map_or_else(
             || format!("{} of {} voters.", self.voters, self.inputs.desired.replicas),
             |finding| finding.message.clone(),
         );
-        let refused = self.first_of(&[Reason::MembershipRefused]).map(|refused| refused.message.clone());
+        let refused =
+            self.first_of(&[ClusterReason::MembershipRefused]).map(|refused| refused.message.clone());
         let replacement = Running::of(self.inputs.observed).map(|Running { object, name, .. }| {
             format!("EtcdMemberReplacement {} for {name} is running.", object.name)
         });
@@ -223,7 +225,7 @@ pub(crate) fn statement_of(type_: &'static str, status: bool, reason: Reason, me
 
 /// A condition with the reason and the message of a finding.
 pub(super) fn condition_from_finding(type_: &'static str, status: bool, finding: &Finding) -> Statement {
-    statement_of(type_, status, finding.reason, finding.message.clone())
+    statement_of(type_, status, finding.reason.into(), finding.message.clone())
 }
 
 pub(super) struct BesideGuests<'a> {

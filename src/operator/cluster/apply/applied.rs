@@ -94,7 +94,7 @@ impl Applied {
                 Err(error) => return Err(error),
             };
             if context.memory.was_refused(desired, &what, finding.clone()) {
-                self.notes.push((finding.reason, finding.message.clone()));
+                self.notes.push((finding.reason.into(), finding.message.clone()));
             }
             finding
         };

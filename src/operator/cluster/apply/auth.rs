@@ -3,6 +3,7 @@
 use quorate_api::reason::Reason;
 use quorate_client::error::chain;
 use quorate_plan::actions::finding::Finding;
+use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
 use quorate_plan::tls::credentials::Auth;
@@ -24,7 +25,7 @@ pub(super) async fn set_auth(
         answer.is_some_and(|answer| answer.quorum.is_some())
     };
     let address = observed.addresses.iter().find(|(name, _)| serves(name)).map(|(_, address)| address);
-    let pending = |message: String| Finding::waiting(Reason::AuthPending, message);
+    let pending = |message: String| Finding::waiting(ClusterReason::AuthPending, message);
     let (Some(address), Some(identity)) = (address, &observed.credentials.operator) else {
         return Ok(Err(pending("spec.auth cannot be applied yet, because no member serves.".to_owned())));
     };

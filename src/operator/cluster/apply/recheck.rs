@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use kube::Api;
 use quorate_api::EtcdCluster;
-use quorate_api::reason::Reason;
 use quorate_etcd::membership::{Call, ChangeError};
 use quorate_plan::actions::Unlisted;
 use quorate_plan::actions::finding::Finding;
+use quorate_plan::actions::reason::ClusterReason;
 use quorate_plan::facts::safety;
 use quorate_plan::facts::safety::DisruptionBlocker;
 use quorate_plan::observed::record::Record;
@@ -93,7 +93,7 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
 }
 
 async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), DisruptionBlocker> {
-    let (now, _) = read_pods(context, inputs.desired).await.map_err(|_| DisruptionBlocker::PodsUnknown)?;
+    let now = read_pods(context, inputs.desired).await.map_err(|_| DisruptionBlocker::PodsUnknown)?;
     safety::same_pods(inputs.observed, &now)
 }
 
@@ -125,7 +125,7 @@ pub(super) fn refusal_finding(error: &ChangeError) -> Finding {
             )
         }
     };
-    Finding::waiting(Reason::MembershipRefused, message)
+    Finding::waiting(ClusterReason::MembershipRefused, message)
 }
 
 pub(super) fn unreachable_finding(member: &str) -> Finding {

@@ -1,12 +1,12 @@
 //! What follows from etcd's alarms.
 
 use quorate_api::quantity::format_bytes;
-use quorate_api::reason::Reason;
 use quorate_etcd::hash::{Comparison, compare};
 use quorate_etcd::survey::Alarm;
 
 use crate::actions::Draft;
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::cluster::Cluster;
 use crate::desired::quota::largest_database;
 use crate::facts::quota_growth;
@@ -57,7 +57,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             Alarm::Corrupt if member == NO_MEMBER => {
                 AlarmState::CorruptUnnamed { cluster, hashes: observed.holdings() }
             }
-            Alarm::Corrupt if observed.hashes.as_ref().map(compare) == Some(Comparison::Equal) => {
+            Alarm::Corrupt if observed.comparison.hashes.as_ref().map(compare) == Some(Comparison::Equal) => {
                 AlarmState::CorruptButEqual { member, cluster }
             }
             Alarm::Corrupt => AlarmState::Corrupt { member },
@@ -106,18 +106,20 @@ enum AlarmState<'a> {
 impl From<AlarmState<'_>> for Finding {
     fn from(state: AlarmState) -> Self {
         match state {
-            AlarmState::QuotaGrows { member } => Self::waiting(Reason::NoSpaceAlarm, state).about(member),
+            AlarmState::QuotaGrows { member } => {
+                Self::waiting(ClusterReason::NoSpaceAlarm, state).about(member)
+            }
             AlarmState::QuotaAtLimit { member, .. }
             | AlarmState::QuotaReached { member }
             | AlarmState::QuotaByHand { member, .. }
             | AlarmState::QuotaDeferred { member, .. } => {
-                Self::stalled(Reason::NoSpaceAlarm, state).about(member)
+                Self::stalled(ClusterReason::NoSpaceAlarm, state).about(member)
             }
             AlarmState::CorruptUnnamed { .. }
             | AlarmState::CorruptByHand { .. }
-            | AlarmState::CorruptDeferred { .. } => Self::stalled(Reason::CorruptAlarm, state),
+            | AlarmState::CorruptDeferred { .. } => Self::stalled(ClusterReason::CorruptAlarm, state),
             AlarmState::CorruptButEqual { member, .. } | AlarmState::Corrupt { member } => {
-                Self::stalled(Reason::CorruptAlarm, state).about(member)
+                Self::stalled(ClusterReason::CorruptAlarm, state).about(member)
             }
         }
     }

@@ -1,11 +1,11 @@
 //! What a running member lacks, what the operator does about it, and what to check.
 
 use quorate_api::illness::Illness;
-use quorate_api::reason::Reason;
 use quorate_etcd::flags::{CATCH_UP, CATCH_UP_ENTRIES};
 
 use crate::actions::Draft;
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::wait::Wait;
 use crate::cluster::Cluster;
 use crate::desired::Desired;
@@ -39,10 +39,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         if let Some((_, cause)) = second_slow(observed).filter(|(slow, _)| slow == name) {
             report(State::SecondSlow { name, node, cause, desired });
         }
-        if observed.internal().vitals.short_of_memory.contains(name) {
+        if observed.members.vitals.short_of_memory.contains(name) {
             report(State::MemoryLow { name, node, desired });
         }
-        if observed.internal().vitals.keeps_copying.contains(name)
+        if observed.members.vitals.keeps_copying.contains(name)
             && let Some(entries) = shortened_log(desired, pod)
         {
             report(State::ShortLog { name, entries, cluster: &desired.name });
@@ -172,10 +172,10 @@ fn advice_for_illness(cause: Illness, desired: &Desired) -> &'static str {
 impl From<State<'_>> for Finding {
     fn from(state: State) -> Self {
         let reason = match state {
-            State::Silent { .. } => Reason::MemberDown,
-            State::Slow { .. } | State::SecondSlow { .. } => Reason::MemberSlow,
-            State::MemoryLow { .. } | State::ShortLog { .. } => Reason::MemoryLow,
-            State::Probation(_) => Reason::MemberIll,
+            State::Silent { .. } => ClusterReason::MemberDown,
+            State::Slow { .. } | State::SecondSlow { .. } => ClusterReason::MemberSlow,
+            State::MemoryLow { .. } | State::ShortLog { .. } => ClusterReason::MemoryLow,
+            State::Probation(_) => ClusterReason::MemberIll,
         };
         Self::waiting(reason, state)
     }

@@ -6,7 +6,6 @@ mod pods;
 mod roll_out;
 
 use quorate_api::quantity::{format_bytes, parse_bytes};
-use quorate_api::reason::Reason;
 use quorate_etcd::failure::Remedy;
 use quorate_etcd::quorum::quorum;
 
@@ -14,6 +13,7 @@ use self::pods::{MemberProblem, other_identity, pod_problem};
 use self::roll_out::roll_out;
 use crate::actions::Draft;
 use crate::actions::finding::{Finding, Rank};
+use crate::actions::reason::ClusterReason;
 use crate::cluster::Cluster;
 use crate::desired::Desired;
 use crate::desired::quota::{largest_database, smallest_volume};
@@ -49,7 +49,11 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
         );
     }
     plan.report_all(
-        observed.translated.as_ref().map(|peer| MemberProblem::RefusesPeer(peer).about(&peer.by, None)),
+        observed
+            .inquiries
+            .translated
+            .as_ref()
+            .map(|peer| MemberProblem::RefusesPeer(peer).about(&peer.by, None)),
     );
 }
 
@@ -64,7 +68,7 @@ pub(crate) fn report_cluster(cluster: &Cluster, plan: &mut Draft) {
     plan.report_all(missing_objects(inputs));
     plan.report_all(quota_below_data(inputs));
     if cluster.permits(Work::Repair)
-        && let Err(why) = &inputs.observed.nodes
+        && let Err(why) = &inputs.observed.objects.nodes
     {
         plan.report(ClusterProblem::NodesUnreadable { why });
     }
@@ -72,7 +76,7 @@ pub(crate) fn report_cluster(cluster: &Cluster, plan: &mut Draft) {
 
 /// Reports objects without which no new Pod of a member can run.
 fn missing_objects(Inputs { desired, observed }: Inputs) -> Option<Finding> {
-    let missing = &observed.internal().next_pods.missing;
+    let missing = &observed.checks.next_pods.missing;
     if missing.is_empty() {
         return None;
     }
@@ -85,10 +89,10 @@ fn missing_objects(Inputs { desired, observed }: Inputs) -> Option<Finding> {
         // A requested restart would hide the edit.
         Drift::of(desired, &MemberPod { restart_requested: false, ..pod.clone() }) == Some(Drift::Edited)
     });
-    Some(if is_edited && observed.roll_out.is_some() {
-        Finding::waiting(Reason::RollingOut, message)
+    Some(if is_edited && observed.objects.roll_out.is_some() {
+        Finding::waiting(ClusterReason::RollingOut, message)
     } else {
-        Finding::stalled(Reason::RollOutStopped, message)
+        Finding::stalled(ClusterReason::RollOutStopped, message)
     })
 }
 
@@ -116,8 +120,8 @@ fn storage_class(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     let Inputs { desired, observed } = inputs;
     let of_spec = desired.spec.storage.storage_class_name.as_ref();
     let moves = || observed.volumes.values().any(|volume| volume.is_outdated(desired));
-    let of_spec = of_spec.filter(|class| observed.missing_classes.contains(*class) && moves());
-    let class = observed.missing_storage_class.as_ref().or(of_spec)?;
+    let of_spec = of_spec.filter(|class| observed.objects.missing_classes.contains(*class) && moves());
+    let class = observed.objects.missing_storage_class.as_ref().or(of_spec)?;
     Some(ClusterProblem::ClassMissing(class))
 }
 
@@ -132,8 +136,8 @@ fn quota_that_waits(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     let volume = observed.volumes.get(name)?;
     let class = volume.storage_class.as_deref().unwrap_or_default();
     let size = &desired.spec.storage.size;
-    let grows =
-        volume.grows() || (volume.is_smaller_than(size) && observed.expandable_classes.contains(class));
+    let grows = volume.grows()
+        || (volume.is_smaller_than(size) && observed.objects.expandable_classes.contains(class));
     let cluster = &desired.name;
     let quota = &desired.spec.quota_backend;
     let limit = format!(
@@ -210,23 +214,25 @@ enum ClusterProblem<'a> {
 impl From<ClusterProblem<'_>> for Finding {
     fn from(problem: ClusterProblem) -> Self {
         match problem {
-            ClusterProblem::ClassMissing(_) => Self::stalled(Reason::StorageClassMissing, problem),
+            ClusterProblem::ClassMissing(_) => Self::stalled(ClusterReason::StorageClassMissing, problem),
             ClusterProblem::QuorumCannotReturn { .. } => {
-                Self::stalled(Reason::QuorumLost, problem).ranked(Rank::LostMembers)
+                Self::stalled(ClusterReason::QuorumLost, problem).ranked(Rank::LostMembers)
             }
             ClusterProblem::LostWithForeignVoters { .. } => {
-                Self::stalled(Reason::QuorumLost, problem).ranked(Rank::ForeignMembers)
+                Self::stalled(ClusterReason::QuorumLost, problem).ranked(Rank::ForeignMembers)
             }
-            ClusterProblem::StillRunning => Self::stalled(Reason::RestoreFailed, problem),
+            ClusterProblem::StillRunning => Self::stalled(ClusterReason::RestoreFailed, problem),
             ClusterProblem::QuotaAwaitsVolume { .. } | ClusterProblem::VolumesGrowing { .. } => {
-                Self::waiting(Reason::VolumeGrowing, problem)
+                Self::waiting(ClusterReason::VolumeGrowing, problem)
             }
-            ClusterProblem::VolumeBelowQuota { .. } => Self::stalled(Reason::VolumeCannotGrow, problem),
-            ClusterProblem::QuotaBelowData(_) => Self::stalled(Reason::RollOutStopped, problem),
+            ClusterProblem::VolumeBelowQuota { .. } => {
+                Self::stalled(ClusterReason::VolumeCannotGrow, problem)
+            }
+            ClusterProblem::QuotaBelowData(_) => Self::stalled(ClusterReason::RollOutStopped, problem),
             ClusterProblem::UnknownMembers { .. } => {
-                Self::stalled(Reason::UnknownMember, problem).ranked(Rank::ForeignMembers)
+                Self::stalled(ClusterReason::UnknownMember, problem).ranked(Rank::ForeignMembers)
             }
-            ClusterProblem::NodesUnreadable { .. } => Self::stalled(Reason::RepairRefused, problem),
+            ClusterProblem::NodesUnreadable { .. } => Self::stalled(ClusterReason::RepairRefused, problem),
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Why a member does not serve.
 
-use quorate_api::reason::Reason;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::survey::Answer;
 use quorate_etcd::tls_failure::TlsFailure;
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::facts::{defragmentation, illness};
 use crate::observed::Observed;
 use crate::observed::guard_report::GuardReport;
@@ -137,7 +137,7 @@ fn silent_member_problem<'a>(
             };
             MemberProblem::NodeSilent { name, error, node: pod.node.as_deref().unwrap_or_default(), remedy }
         }
-        Some(_) | None => match observed.internal().tls_failures.get(name) {
+        Some(_) | None => match observed.members.tls_failures.get(name) {
             Some(failure) => MemberProblem::HandshakeFails { name, failure },
             None => MemberProblem::Silent { name, error },
         },
@@ -236,32 +236,34 @@ impl MemberProblem<'_> {
     pub(super) fn about(self, member: &str, pod: Option<&MemberPod>) -> Finding {
         let may_wait = pod.is_some_and(|pod| pod.may_wait);
         let finding = match self {
-            Self::Unschedulable { .. } if may_wait => Finding::waiting(Reason::Unschedulable, self),
-            Self::Unbound { .. } if may_wait => Finding::waiting(Reason::VolumeUnbound, self),
+            Self::Unschedulable { .. } if may_wait => Finding::waiting(ClusterReason::Unschedulable, self),
+            Self::Unbound { .. } if may_wait => Finding::waiting(ClusterReason::VolumeUnbound, self),
             Self::ImagePull { waiting, .. } if may_wait && may_be_pulled(waiting) => {
-                Finding::waiting(Reason::ImagePullFailed, self)
+                Finding::waiting(ClusterReason::ImagePullFailed, self)
             }
             Self::GuardRefused { report, .. } => match guard_reason(report) {
                 // These need no user: the other process ends, or DNS answers.
-                reason if [Reason::VolumeInUse, Reason::NameUnresolved].contains(&reason) => {
+                reason if [ClusterReason::VolumeInUse, ClusterReason::NameUnresolved].contains(&reason) => {
                     Finding::waiting(reason, self)
                 }
                 reason => Finding::stalled(reason, self),
             },
-            Self::BackupMissing { .. } => Finding::stalled(Reason::RestoreFailed, self),
-            Self::Unschedulable { .. } => Finding::stalled(Reason::Unschedulable, self),
-            Self::NoDefaultClass { .. } => Finding::stalled(Reason::StorageClassMissing, self),
-            Self::EmptyClass { .. } | Self::Unbound { .. } => Finding::stalled(Reason::VolumeUnbound, self),
-            Self::ImagePull { .. } => Finding::stalled(Reason::ImagePullFailed, self),
-            Self::DiskFull { .. } => Finding::stalled(Reason::VolumeFull, self),
-            Self::Exited { exit: Exit::BadFlags, .. } => Finding::stalled(Reason::EtcdFailed, self),
-            Self::Exited { .. } => Finding::waiting(Reason::EtcdFailed, self),
+            Self::BackupMissing { .. } => Finding::stalled(ClusterReason::RestoreFailed, self),
+            Self::Unschedulable { .. } => Finding::stalled(ClusterReason::Unschedulable, self),
+            Self::NoDefaultClass { .. } => Finding::stalled(ClusterReason::StorageClassMissing, self),
+            Self::EmptyClass { .. } | Self::Unbound { .. } => {
+                Finding::stalled(ClusterReason::VolumeUnbound, self)
+            }
+            Self::ImagePull { .. } => Finding::stalled(ClusterReason::ImagePullFailed, self),
+            Self::DiskFull { .. } => Finding::stalled(ClusterReason::VolumeFull, self),
+            Self::Exited { exit: Exit::BadFlags, .. } => Finding::stalled(ClusterReason::EtcdFailed, self),
+            Self::Exited { .. } => Finding::waiting(ClusterReason::EtcdFailed, self),
             Self::Stuck { .. }
             | Self::NodeSilent { .. }
             | Self::Silent { .. }
-            | Self::HandshakeFails { .. } => Finding::waiting(Reason::MemberDown, self),
-            Self::OtherIdentity { .. } => Finding::stalled(Reason::ClusterIDMismatch, self),
-            Self::RefusesPeer(_) => Finding::stalled(Reason::AddressTranslated, self),
+            | Self::HandshakeFails { .. } => Finding::waiting(ClusterReason::MemberDown, self),
+            Self::OtherIdentity { .. } => Finding::stalled(ClusterReason::ClusterIDMismatch, self),
+            Self::RefusesPeer(_) => Finding::stalled(ClusterReason::AddressTranslated, self),
         };
         finding.about(member)
     }
@@ -295,21 +297,21 @@ const REVERT_USER: &str =
 
 fn guard_advice(report: &GuardReport) -> String {
     let is_denied =
-        guard_reason(report) == Reason::VolumeUnwritable && report.sentence().contains(ACCESS_DENIED);
+        guard_reason(report) == ClusterReason::VolumeUnwritable && report.sentence().contains(ACCESS_DENIED);
     if is_denied { format!("{REVERT_USER} ") } else { String::new() }
 }
 
 /// The guard's causes have the names of reasons; an unknown cause is reported as BadConfiguration.
-fn guard_reason(report: &GuardReport) -> Reason {
+fn guard_reason(report: &GuardReport) -> ClusterReason {
     match report.cause.as_deref().unwrap_or_default() {
-        "VolumeInUse" => Reason::VolumeInUse,
-        "ForeignVolume" => Reason::ForeignVolume,
-        "DataLost" => Reason::DataLost,
-        "RolledBack" => Reason::RolledBack,
-        "WalDamaged" => Reason::WalDamaged,
-        "NameUnresolved" => Reason::NameUnresolved,
-        "VolumeUnwritable" => Reason::VolumeUnwritable,
-        "RestoreFailed" => Reason::RestoreFailed,
-        _ => Reason::BadConfiguration,
+        "VolumeInUse" => ClusterReason::VolumeInUse,
+        "ForeignVolume" => ClusterReason::ForeignVolume,
+        "DataLost" => ClusterReason::DataLost,
+        "RolledBack" => ClusterReason::RolledBack,
+        "WalDamaged" => ClusterReason::WalDamaged,
+        "NameUnresolved" => ClusterReason::NameUnresolved,
+        "VolumeUnwritable" => ClusterReason::VolumeUnwritable,
+        "RestoreFailed" => ClusterReason::RestoreFailed,
+        _ => ClusterReason::BadConfiguration,
     }
 }

@@ -1,11 +1,11 @@
 //! What is left to do until all members run the spec.
 
-use quorate_api::reason::Reason;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::version::Version;
 
 use super::pods::{ImageField, image_field};
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::wait::Wait;
 use crate::desired::Desired;
 use crate::desired::window::opens_next;
@@ -102,7 +102,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         Some(RollOut::LastRestart(name))
     } else if let Some(moving) = other_volumes(inputs) {
         Some(moving)
-    } else if observed.canary_pod.is_none() {
+    } else if observed.objects.canary_pod.is_none() {
         edited_before(desired, &pods)
     } else if due.is_empty() {
         Some(RollOut::CanaryEnds { cluster })
@@ -115,7 +115,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
 fn explain_wait<'a>(Inputs { desired, observed }: Inputs<'a>, wait: &Wait) -> Option<RollOut<'a>> {
     let cluster = desired.name.as_str();
     if *wait == Wait::Canary {
-        let pod = observed.canary_pod.as_ref()?;
+        let pod = observed.objects.canary_pod.as_ref()?;
         let failed = canary::failure(pod).map(|why| RollOut::CanaryFailed {
             cluster,
             why,
@@ -230,10 +230,10 @@ impl From<RollOut<'_>> for Finding {
     fn from(state: RollOut) -> Self {
         match state {
             RollOut::CanaryFailed { .. } | RollOut::UnknownTimeZone | RollOut::UnsafeDowngrade { .. } => {
-                Self::stalled(Reason::RollOutStopped, state)
+                Self::stalled(ClusterReason::RollOutStopped, state)
             }
             RollOut::EditedBefore { .. } | RollOut::AwaitsWindow { .. } | RollOut::AwaitsSlot(_) => {
-                Self::waiting(Reason::RollOutPending, state)
+                Self::waiting(ClusterReason::RollOutPending, state)
             }
             RollOut::CanaryRuns { .. }
             | RollOut::CanaryEnds { .. }
@@ -246,7 +246,7 @@ impl From<RollOut<'_>> for Finding {
             | RollOut::Resizes { .. }
             | RollOut::Replaced(_)
             | RollOut::LastRestart(_)
-            | RollOut::NewVolumes(_) => Self::waiting(Reason::RollingOut, state),
+            | RollOut::NewVolumes(_) => Self::waiting(ClusterReason::RollingOut, state),
         }
     }
 }

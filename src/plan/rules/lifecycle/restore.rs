@@ -12,9 +12,8 @@
 //! - The present data stay on their volumes, which no new member uses.
 //! - It happens once: the new cluster has another ID.
 
-use quorate_api::reason::Reason;
-
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure, Plan, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::bootstrap::new_bootstrap_record;
@@ -27,7 +26,7 @@ use crate::observed::{Inputs, Observed};
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Inputs { desired, observed } = inputs;
-    match observed.canary_pod.as_ref().filter(|pod| !pod.deleting) {
+    match observed.objects.canary_pod.as_ref().filter(|pod| !pod.deleting) {
         Some(pod) if !is_tested_by(inputs, pod) => {
             plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
         }
@@ -51,10 +50,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 /// Why the backup cannot be restored, if the plan has found that. The rules would try again and again, while no member serves.
 pub fn failed(observed: &Observed, plan: &Plan) -> Option<String> {
     let former_members_run = observed.record.cluster_id.is_some() && !observed.pods.is_empty();
-    if former_members_run || !plan.findings.iter().any(|finding| finding.reason == Reason::RestoreFailed) {
+    if former_members_run
+        || !plan.findings.iter().any(|finding| finding.reason == ClusterReason::RestoreFailed)
+    {
         return None;
     }
-    observed.pods.values().chain(&observed.canary_pod).find_map(failure)
+    observed.pods.values().chain(&observed.objects.canary_pod).find_map(failure)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -76,9 +77,9 @@ enum Restoring {
 impl From<Restoring> for Finding {
     fn from(state: Restoring) -> Self {
         match state {
-            Restoring::Failed { .. } => Self::stalled(Reason::RestoreFailed, state),
+            Restoring::Failed { .. } => Self::stalled(ClusterReason::RestoreFailed, state),
             Restoring::Begins { .. } | Restoring::BeginsWithoutVolumes { .. } => {
-                Self::waiting(Reason::VolumeRetired, state)
+                Self::waiting(ClusterReason::VolumeRetired, state)
             }
         }
     }

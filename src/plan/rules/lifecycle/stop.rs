@@ -3,11 +3,11 @@
 //! First the members leave the Service, then the followers stop, then the leader. Waking needs no rule: missing Pods are recreated, all
 //! at once, on their volumes.
 
-use quorate_api::reason::Reason;
 use quorate_api::replacement::Phase;
 
 use crate::actions::deletion::PodDeletion;
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure, Step};
 use crate::cluster::Cluster;
 use crate::facts::owned::owns_pod;
@@ -27,7 +27,7 @@ pub(crate) fn report_stop(cluster: &Cluster, plan: &mut Draft) {
         && let Some(until) = cluster.deferred_until(Work::Stop)
     {
         let message = format!("spec.state is Hibernated: the members stop as soon as {until}.");
-        plan.report(Finding::waiting(Reason::Hibernating, message));
+        plan.report(Finding::waiting(ClusterReason::Hibernating, message));
     }
 }
 

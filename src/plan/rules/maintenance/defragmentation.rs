@@ -18,12 +18,12 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::cluster::{Defragment, DefragmentationStatus};
-use quorate_api::reason::Reason;
 use quorate_etcd::flags::much_free_space;
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::Answer;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::wait::Wait;
 use crate::actions::{Draft, Plan, Step};
 use crate::cluster::Cluster;
@@ -185,7 +185,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let is_drained = roster.voters.len() == 1
         || member.pod.is_some_and(|pod| !pod.voter_label && !must_restart(observed, &member.name, pod));
     let is_safe = safety::check_disruption(roster, Disruption::Defragmentation(member)).is_ok();
-    if !is_drained || !is_safe || observed.defragmentation.is_some() {
+    if !is_drained || !is_safe || observed.members.defragmentation.is_some() {
         return;
     }
     if !plan_leader_move(roster, member, plan) {
@@ -210,7 +210,7 @@ fn plan_to_end(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
     let never_restarts = (is_replaced_instead(inputs, name)
         || waits::check_next_pod(observed, name).is_err())
         && observed.pods.get(name).is_some_and(|pod| !pod.deleting && must_restart(observed, name, pod));
-    let outcome = match (&observed.defragmentation, idle) {
+    let outcome = match (&observed.members.defragmentation, idle) {
         _ if !is_voter || desired.stops_members() || never_restarts => None,
         (Some(Request::Done), _) => Some(State::Done(name)),
         (Some(Request::Failed(why)), _) => Some(State::Failed { name, why }),
@@ -258,11 +258,13 @@ enum State<'a> {
 impl From<State<'_>> for Finding {
     fn from(state: State) -> Self {
         match state {
-            State::Begun(name) => Self::waiting(Reason::Defragmenting, state).about(name),
-            State::Done(_) => Self::waiting(Reason::Defragmented, state),
-            State::NoSpace { is_urgent: true, .. } => Self::stalled(Reason::DefragmentationFailed, state),
+            State::Begun(name) => Self::waiting(ClusterReason::Defragmenting, state).about(name),
+            State::Done(_) => Self::waiting(ClusterReason::Defragmented, state),
+            State::NoSpace { is_urgent: true, .. } => {
+                Self::stalled(ClusterReason::DefragmentationFailed, state)
+            }
             State::Failed { .. } | State::NoSpace { .. } | State::Waits { .. } => {
-                Self::waiting(Reason::DefragmentationFailed, state)
+                Self::waiting(ClusterReason::DefragmentationFailed, state)
             }
         }
     }

@@ -5,13 +5,13 @@
 //! leader comes last, after the leadership has moved to a restarted member. A member that is being replaced, or must leave its node,
 //! is not restarted. The status prints the [`Wait`] that this rule returns.
 
-use quorate_api::reason::Reason;
 use quorate_etcd::flags::most_entries_of_a_snapshot;
 use quorate_etcd::membership::Call;
 use quorate_etcd::version::Minor;
 use serde_json::{Value, json};
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::wait::{DisruptionBlocker, Wait};
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
@@ -80,7 +80,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
         if next.is_none() || leaves || next_pod.is_err() {
             plan.ensure.extend(resize_in_place(roster, due));
         }
-        let was_refused_slot = delay.is_err() && !observed.slot_holders.is_empty();
+        let was_refused_slot = delay.is_err() && !observed.checks.slot_holders.is_empty();
         if next.is_some() && can_open && !is_verified && !was_refused_slot {
             plan.ensure.extend(create_canary(roster));
         }
@@ -88,7 +88,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
 
     // What lasts longest comes first, so that the status does not change with each passing obstacle.
     let is_stuck = |pod: &MemberPod| canary::failure(pod).or_else(|| pod.awaited()).is_some();
-    if !is_verified && observed.canary_pod.as_ref().is_some_and(is_stuck) {
+    if !is_verified && observed.objects.canary_pod.as_ref().is_some_and(is_stuck) {
         return Err(Wait::Canary);
     }
     let Some(next) = next else { return roster.map(drop) };
@@ -157,8 +157,8 @@ fn check_delay(inputs: Inputs, Due { name, pod, cause }: Due) -> Result<(), Wait
         Ok(())
     } else if cause == RestartCause::Edited {
         waits::check_edit(inputs)
-    } else if cause.needs_slot() && !observed.slot_holders.is_empty() {
-        Err(Wait::Slot(observed.slot_holders.clone()))
+    } else if cause.needs_slot() && !observed.checks.slot_holders.is_empty() {
+        Err(Wait::Slot(observed.checks.slot_holders.clone()))
     } else {
         Ok(())
     }
@@ -169,7 +169,7 @@ fn prepare_upgrade(roster: &Roster, plan: &mut Plan) -> Result<(), Wait> {
     let Inputs { desired, observed } = roster.inputs;
     let mut answers = roster.voters.iter().filter_map(|member| member.answer);
     let changes_minor = answers.all(|answer| Minor::of(&answer.version) != Some(desired.version.minor));
-    if changes_minor && observed.reads_keys {
+    if changes_minor && observed.comparison.reads_keys {
         return Err(DisruptionBlocker::NotCompared.into());
     }
     if holds_back(roster.inputs) {
@@ -185,12 +185,12 @@ fn prepare_upgrade(roster: &Roster, plan: &mut Plan) -> Result<(), Wait> {
 
 /// Reports the first member whose next Pod would not run. The others usually have the same obstacle.
 fn report_obstacles(Inputs { observed, .. }: Inputs, due: &[Due], plan: &mut Plan) {
-    let obstacles = &observed.internal().next_pods.obstacles;
+    let obstacles = &observed.checks.next_pods.obstacles;
     if let Some((name, obstacle)) = due.iter().find_map(|member| obstacles.get_key_value(member.name)) {
         let message = format!(
             "{name} is not restarted, because its next Pod would not run: {obstacle} The restart then follows by itself. Do not delete the Pod before that: the member would stay down."
         );
-        plan.report(Finding::waiting(Reason::RollingOut, message));
+        plan.report(Finding::waiting(ClusterReason::RollingOut, message));
     }
 }
 
@@ -242,7 +242,8 @@ fn entries_before_3_7(roster: &Roster) -> Option<u32> {
     if desired.version.minor != Minor::V3_7 || !runs("3.6.") {
         return None;
     }
-    let begun = observed.roll_out.as_ref().and_then(|roll_out| u64::try_from(roll_out.raft_index?).ok());
+    let begun =
+        observed.objects.roll_out.as_ref().and_then(|roll_out| u64::try_from(roll_out.raft_index?).ok());
     let lowest = roster.voters.iter().filter_map(|member| Some(member.answer?.applied_index)).min()?;
     // Until the status says where the roll-out began, there is nothing to count from.
     let Some(begun) = begun else { return Some(1) };
@@ -257,13 +258,13 @@ fn is_verified(cluster: &Cluster) -> bool {
     let has_run = |pod: &MemberPod| pod.ready && pod.settings == Some(settings::hash(inputs.desired));
     has_passed(inputs)
         || voters.any(|member| member.healthy && runs_spec(inputs, &member.name))
-        || inputs.observed.canary_pod.as_ref().is_some_and(has_run)
+        || inputs.observed.objects.canary_pod.as_ref().is_some_and(has_run)
 }
 
 /// Creates the canary Pod, once the status says that a roll-out has begun.
 fn create_canary(roster: &Roster) -> Option<Ensure> {
     let Inputs { desired, observed } = roster.inputs;
-    if observed.canary_pod.is_some() || observed.roll_out.is_none() {
+    if observed.objects.canary_pod.is_some() || observed.objects.roll_out.is_none() {
         return None;
     }
     let little = canary_manifest(desired, &roster.voters.first()?.name, None);
@@ -283,5 +284,5 @@ fn waits_for_backup(schedule: &str) -> Finding {
     let message = format!(
         "The upgrade waits until the EtcdBackupSchedule {schedule} has made a backup. To upgrade without one, pause the cluster's schedules."
     );
-    Finding::waiting(Reason::BackupRunning, message)
+    Finding::waiting(ClusterReason::BackupRunning, message)
 }

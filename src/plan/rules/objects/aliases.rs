@@ -11,12 +11,12 @@
 
 use quorate_api::access::Alias;
 use quorate_api::handover::Goal;
-use quorate_api::reason::Reason;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::CLIENT_PORT;
 use serde_json::{Value, json};
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
@@ -71,7 +71,7 @@ fn end_addresses(inputs: Inputs, service: &str, alias: Option<&Alias>, plan: &mu
         .chain(published)
         .map(|hostname| network::address_name(inputs.desired, service, hostname))
         .collect();
-    for ((kind, name), object) in &inputs.observed.children {
+    for ((kind, name), object) in &inputs.observed.objects.children {
         let alias = object.pointer("/metadata/labels").and_then(|labels| labels.get(names::ALIAS)?.as_str());
         if *kind == ObjectKind::Service && alias == Some(service) && !kept.contains(name) {
             plan.ensure.extend(uid_of(object).map(|uid| Ensure::EndAddress { name: name.clone(), uid }));
@@ -169,7 +169,7 @@ fn endpoints_with_hostnames(
         } else {
             network::address_name(desired, &alias.service, hostname)
         };
-        let ip = observed.children.get(&(ObjectKind::Service, name))?.pointer("/spec/clusterIP")?;
+        let ip = observed.objects.children.get(&(ObjectKind::Service, name))?.pointer("/spec/clusterIP")?;
         Some(json!({"addresses": [ip], "hostname": hostname}))
     };
     aliases::wanted_hostnames(inputs, alias, state).into_iter().map(endpoint).collect()
@@ -247,11 +247,11 @@ const MAY_VOTE: &str =
 impl From<AliasProblem<'_>> for Finding {
     fn from(state: AliasProblem) -> Self {
         match state {
-            AliasProblem::Unreadable { .. } => Self::waiting(Reason::ReconcileError, state),
+            AliasProblem::Unreadable { .. } => Self::waiting(ClusterReason::ReconcileError, state),
             AliasProblem::NoPort(_)
             | AliasProblem::NotHeadless(_)
             | AliasProblem::Others { .. }
-            | AliasProblem::CanReturn { .. } => Self::stalled(Reason::OthersBehindAlias, state),
+            | AliasProblem::CanReturn { .. } => Self::stalled(ClusterReason::OthersBehindAlias, state),
         }
     }
 }

@@ -1,8 +1,7 @@
 //! etcd's auth.
 
-use quorate_api::reason::Reason;
-
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::access::is_closed;
@@ -47,7 +46,7 @@ fn pending_finding(wanted: bool, is: &str, is_closed: bool) -> Finding {
     };
     let closed = if is_closed { " Until then no member is in the Service." } else { "" };
     Finding::waiting(
-        Reason::AuthPending,
+        ClusterReason::AuthPending,
         format!("spec.auth.enabled is {wanted}, but etcd's auth is {is}. It is turned {when}.{closed}"),
     )
 }
@@ -65,7 +64,7 @@ fn awaits_users(Inputs { desired, observed }: Inputs) -> Finding {
         desired.namespace
     );
     Finding::waiting(
-        Reason::AuthPending,
+        ClusterReason::AuthPending,
         format!("The members enter the Service as soon as the users in etcd match the EtcdUsers. {next}"),
     )
 }

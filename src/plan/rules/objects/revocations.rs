@@ -1,9 +1,9 @@
 //! The revocation list, and its way into the Pods.
 
-use quorate_api::reason::Reason;
 use serde_json::Value;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::facts::access::{awaits_revocations, revocations_config_map};
@@ -54,7 +54,7 @@ fn notify_kubelets(Inputs { desired, observed }: Inputs, value: &str, plan: &mut
 
 fn damaged_ledger_finding(name: &str) -> Finding {
     Finding::waiting(
-        Reason::SecretDamaged,
+        ClusterReason::SecretDamaged,
         format!(
             "{ISSUED} in the ConfigMap {name} cannot be read, so no further certificate is revoked. Undo the edit. Or delete the ConfigMap, which makes the revoked certificates valid again."
         ),

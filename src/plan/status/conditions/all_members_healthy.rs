@@ -5,6 +5,7 @@ use quorate_api::reason::Reason;
 use quorate_api::repair::Repair;
 use quorate_api::replacement::Phase;
 
+use crate::actions::reason::ClusterReason;
 use crate::facts::replacement::Running;
 use crate::observed::Observed;
 use crate::observed::member_volume::Intent;
@@ -20,7 +21,7 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
         .findings
         .iter()
         .find(|finding| finding.member.is_some() && !WARNINGS.contains(&finding.reason));
-    let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason);
+    let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason.into());
     statement_of(
         ALL_MEMBERS_HEALTHY,
         false,
@@ -45,7 +46,7 @@ fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
         return Some(statement_of(
             ALL_MEMBERS_HEALTHY,
             holds,
-            if holds { Reason::Healthy } else { stage.reason },
+            if holds { Reason::Healthy } else { stage.reason.into() },
             count,
         ));
     }
@@ -59,8 +60,8 @@ fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
         if let Some((reason, message)) = in_progress(summary.inputs.observed) {
             return Some(statement_of(ALL_MEMBERS_HEALTHY, false, reason, message));
         }
-        let notes =
-            [Reason::DefragmentationFailed, Reason::MemberIll].map(|reason| summary.first_of(&[reason]));
+        let notes = [ClusterReason::DefragmentationFailed, ClusterReason::MemberIll]
+            .map(|reason| summary.first_of(&[reason]));
         let mut sentences = vec![match wanted {
             1 => "The only member is healthy.".to_owned(),
             _ => format!("All {wanted} members are healthy."),
@@ -71,12 +72,13 @@ fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
     if healthy == summary.voters && summary.voters != desired.replicas && healthy > 0 {
         return Some(statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.describe_scaling()));
     }
-    let of = |reason: Reason| summary.first_of(&[reason]);
-    if let Some(replacing) = of(Reason::Replacing)
+    let of = |reason: ClusterReason| summary.first_of(&[reason]);
+    if let Some(replacing) = of(ClusterReason::Replacing)
         && summary.stalled().is_none()
     {
-        let rest =
-            of(Reason::MembershipRefused).map(|refused| format!(" {}", refused.message)).unwrap_or_default();
+        let rest = of(ClusterReason::MembershipRefused)
+            .map(|refused| format!(" {}", refused.message))
+            .unwrap_or_default();
         return Some(statement_of(
             ALL_MEMBERS_HEALTHY,
             false,
@@ -96,7 +98,7 @@ pub(super) fn with_warning(summary: &Summary, statement: Statement) -> Statement
     }
     let mut statement = condition_from_finding(ALL_MEMBERS_HEALTHY, false, warning);
     // No other condition has this message.
-    if let Some(defragmentation) = summary.first_of(&[Reason::DefragmentationFailed]) {
+    if let Some(defragmentation) = summary.first_of(&[ClusterReason::DefragmentationFailed]) {
         statement.message = format!("{} {}", statement.message, defragmentation.message);
     }
     statement
@@ -109,7 +111,7 @@ pub(crate) fn in_progress(observed: &Observed) -> Option<(Reason, String)> {
         return Some((Reason::Replacing, message));
     }
     let mut pending =
-        observed.replacements.iter().filter(|one| one.phase() == Phase::Pending && !one.deleting);
+        observed.objects.replacements.iter().filter(|one| one.phase() == Phase::Pending && !one.deleting);
     if let Some(Repair { member, message, .. }) = pending.find_map(|one| one.repair.as_ref()) {
         return Some((Reason::Replacing, format!("{member} waits for its repair: {message}.")));
     }

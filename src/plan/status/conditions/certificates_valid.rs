@@ -4,6 +4,7 @@ use quorate_api::condition::{CERTIFICATES_VALID, Statement};
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::facts::access::describe_auth_bypass;
 use crate::facts::loaded_files::{describe_tls_failures, with_former_token_key};
 use crate::mode::Work;
@@ -17,16 +18,21 @@ pub(crate) fn certificates_condition(summary: &Summary) -> Option<Statement> {
         return None;
     }
     // An expiry is weeks away, so it comes last.
-    let broken =
-        summary.first_of(&[Reason::SecretDamaged, Reason::CertificateRefused, Reason::CertificateExpired]);
+    let broken = summary.first_of(&[
+        ClusterReason::SecretDamaged,
+        ClusterReason::CertificateRefused,
+        ClusterReason::CertificateExpired,
+    ]);
     let of_clients = describe_tls_failures(summary.inputs)
-        .map(|message| Finding::waiting(Reason::CertificateRefused, message))
-        .or_else(|| Some(Finding::waiting(Reason::NotEnforced, describe_auth_bypass(summary.inputs)?)))
-        .or_else(|| Some(Finding::waiting(Reason::SecretDamaged, observed.credentials.file_warning.clone()?)))
+        .map(|message| Finding::waiting(ClusterReason::CertificateRefused, message))
+        .or_else(|| Some(Finding::waiting(ClusterReason::NotEnforced, describe_auth_bypass(summary.inputs)?)))
+        .or_else(|| {
+            Some(Finding::waiting(ClusterReason::SecretDamaged, observed.credentials.file_warning.clone()?))
+        })
         .or_else(|| users_ca(summary.inputs))
         .or_else(|| changed_token_key(summary.inputs));
     if let Some(found) =
-        broken.or(of_clients.as_ref()).or_else(|| summary.first_of(&[Reason::CertificateExpiring]))
+        broken.or(of_clients.as_ref()).or_else(|| summary.first_of(&[ClusterReason::CertificateExpiring]))
     {
         return Some(condition_from_finding(CERTIFICATES_VALID, false, found));
     }
@@ -80,7 +86,7 @@ fn changed_token_key(inputs: Inputs) -> Option<Finding> {
         desired.name,
         desired.namespace
     );
-    Some(Finding::waiting(Reason::SecretDamaged, message))
+    Some(Finding::waiting(ClusterReason::SecretDamaged, message))
 }
 
 /// Why the user's own CA gives EtcdUsers no certificate that works. The members are not affected.
@@ -90,7 +96,7 @@ fn users_ca(Inputs { desired, observed }: Inputs) -> Option<Finding> {
     if let Err(why) = credentials.users_ca.as_ref()? {
         let message =
             format!("EtcdUsers get no certificate from the Secret {secret} of spec.tls.caSecretRef: {why}.");
-        return Some(Finding::waiting(Reason::SecretDamaged, message));
+        return Some(Finding::waiting(ClusterReason::SecretDamaged, message));
     }
     let refusing = credentials.acceptance.iter().filter(|(_, answer)| **answer == Acceptance::Refused);
     let members: Vec<&str> = refusing.map(|(name, _)| name.as_str()).collect();
@@ -109,5 +115,5 @@ fn users_ca(Inputs { desired, observed }: Inputs) -> Option<Finding> {
             desired.namespace
         )
     };
-    Some(Finding::waiting(Reason::CertificateRefused, message))
+    Some(Finding::waiting(ClusterReason::CertificateRefused, message))
 }

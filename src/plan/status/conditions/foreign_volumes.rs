@@ -16,7 +16,7 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     if observed.record.bootstrap.is_none()
         && let Some(question) = ask_about_volumes(inputs)
     {
-        return Some(statement_of(FOREIGN_VOLUMES, true, question.reason, question.message));
+        return Some(statement_of(FOREIGN_VOLUMES, true, question.reason.into(), question.message));
     }
     let of_ours = |volume: &&Volume| is_labelled(desired, volume);
     let foreign = || observed.volumes.iter().filter(|(_, volume)| !of_ours(volume));

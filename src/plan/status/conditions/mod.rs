@@ -73,5 +73,7 @@ pub(crate) fn worst_condition(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(RECONCILING))
         .or_else(|| of(DATA_CONSISTENT).filter(|data| !data.status && data.reason != Reason::ComparingData))
         .or_else(|| of(HANDOVER))
-        .or_else(|| of(ALL_MEMBERS_HEALTHY).filter(|members| WARNINGS.contains(&members.reason)))
+        .or_else(|| {
+            of(ALL_MEMBERS_HEALTHY).filter(|members| WARNINGS.map(Reason::from).contains(&members.reason))
+        })
 }

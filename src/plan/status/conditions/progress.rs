@@ -6,6 +6,7 @@ use quorate_api::condition::{PAUSED, RECONCILING, STALLED, Statement};
 use quorate_api::reason::Reason;
 
 use super::foreign_volumes::undecided_volumes_condition;
+use crate::actions::reason::ClusterReason;
 use crate::observed::Inputs;
 use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
 
@@ -63,18 +64,18 @@ fn current_work(summary: &Summary, ready: &Statement, members: &Statement) -> Op
     let of = |finding| condition_from_finding(RECONCILING, true, finding);
     if let Some(BesideGuests { stage, .. }) = summary.beside_guests() {
         let trouble = summary.findings.iter().find(|finding| {
-            finding.member.is_some() && finding.reason != Reason::Recovering
-                || matches!(finding.reason, Reason::ReconcileError | Reason::MembershipRefused)
+            finding.member.is_some() && finding.reason != ClusterReason::Recovering
+                || matches!(finding.reason, ClusterReason::ReconcileError | ClusterReason::MembershipRefused)
         });
         return trouble
-            .or(Some(stage).filter(|stage| stage.reason == Reason::HandingOver))
+            .or(Some(stage).filter(|stage| stage.reason == ClusterReason::HandingOver))
             .map(|cause| (of(cause), true));
     }
-    let operations: [&[Reason]; 4] = [
-        &[Reason::DataDiffer, Reason::ComparingData],
-        &[Reason::BackupRunning],
-        &[Reason::RollingOut, Reason::Hibernating],
-        &[Reason::VolumeGrowing, Reason::Defragmenting],
+    let operations: [&[ClusterReason]; 4] = [
+        &[ClusterReason::DataDiffer, ClusterReason::ComparingData],
+        &[ClusterReason::BackupRunning],
+        &[ClusterReason::RollingOut, ClusterReason::Hibernating],
+        &[ClusterReason::VolumeGrowing, ClusterReason::Defragmenting],
     ];
     let operation = operations.into_iter().find_map(|reasons| summary.first_of(reasons));
     let problem = || [ready, members].into_iter().find(|condition| !condition.status).cloned();

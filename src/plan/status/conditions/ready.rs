@@ -7,7 +7,8 @@ use quorate_api::reason::Reason;
 use quorate_etcd::quorum::quorum;
 use quorate_report::counted;
 
-use crate::actions::finding::{Finding, WAITS};
+use crate::actions::finding::Finding;
+use crate::actions::reason::{ClusterReason, PENDING_POD};
 use crate::facts::access::is_closed;
 use crate::facts::loaded_files::describe_tls_failures;
 use crate::observed::Inputs;
@@ -36,10 +37,15 @@ fn starting_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timest
                 && now.duration_since(ready.last_transition_time.0) < STARTUP_GRACE_PERIOD
         }
     };
-    let usual = [Reason::Recovering, Reason::MemberDown, Reason::Deleting, Reason::NameTaken];
+    let usual = [
+        ClusterReason::Recovering,
+        ClusterReason::MemberDown,
+        ClusterReason::Deleting,
+        ClusterReason::NameTaken,
+    ];
     let is_usual = |finding: &Finding| match finding.member {
         Some(_) => usual.contains(&finding.reason),
-        None => finding.reason != Reason::ReconcileError,
+        None => finding.reason != ClusterReason::ReconcileError,
     };
     let all_is_usual = summary.stalled().is_none() && summary.findings.iter().all(is_usual);
     (starts && all_is_usual).then(|| statement_of(READY, false, Reason::Recovering, message.to_owned()))
@@ -57,12 +63,12 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
     if let Some(outage) = outage_condition(before, summary, now) {
         return outage;
     }
-    if let Some(alarm) = summary.first_of(&[Reason::NoSpaceAlarm, Reason::CorruptAlarm]) {
+    if let Some(alarm) = summary.first_of(&[ClusterReason::NoSpaceAlarm, ClusterReason::CorruptAlarm]) {
         return condition_from_finding(READY, false, alarm);
     }
     let healthy = summary.healthy.len();
     let voters = summary.voters;
-    if let Some(pending) = summary.first_of(&[Reason::AuthPending])
+    if let Some(pending) = summary.first_of(&[ClusterReason::AuthPending])
         && is_closed(summary.inputs.observed)
     {
         return condition_from_finding(READY, false, pending);
@@ -93,7 +99,7 @@ fn outage_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
         let serves =
             observed.pods.iter().any(|(name, pod)| pod.ready && pod.voter_label && observed.serves(name));
         let is_lost = summary.cluster.roster.is_none() && !observed.record.members.is_empty();
-        let reason = if is_lost { Reason::QuorumLost } else { stage.reason };
+        let reason = if is_lost { Reason::QuorumLost } else { stage.reason.into() };
         return (!serves).then(|| statement_of(READY, false, reason, stage.message.clone()));
     }
     if let Some(stopped) = &summary.stopped {
@@ -106,7 +112,7 @@ fn outage_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
     }
     if observed.record.cluster_id.is_none() {
         let holds_up =
-            |finding: &&Finding| finding.member.is_some() || finding.reason == Reason::SecretDamaged;
+            |finding: &&Finding| finding.member.is_some() || finding.reason == ClusterReason::SecretDamaged;
         let of_member = || summary.findings.iter().find(holds_up);
         let message =
             format!("The bootstrap of {} is under way.", counted(summary.names.len().max(1), "member"));
@@ -127,16 +133,21 @@ fn no_service(summary: &Summary) -> Statement {
     let voters = summary.voters;
     let needed = quorum(voters);
     if let Some(stop) = summary.planned_stop() {
-        return condition_from_finding(READY, false, summary.first_of(&WAITS).unwrap_or(&stop));
+        return condition_from_finding(READY, false, summary.first_of(&PENDING_POD).unwrap_or(&stop));
     }
-    let causes = [Reason::AllMembersLost, Reason::QuorumLost, Reason::CertificateRefused, Reason::VolumeFull];
+    let causes = [
+        ClusterReason::AllMembersLost,
+        ClusterReason::QuorumLost,
+        ClusterReason::CertificateRefused,
+        ClusterReason::VolumeFull,
+    ];
     if let Some(cause) = causes.iter().find_map(|cause| summary.first_of(&[*cause])) {
         return condition_from_finding(READY, false, cause);
     }
     // A slow leader delays the reads of all members. That the others sync shows that they follow it.
-    let examination = &summary.inputs.observed.internal().vitals;
+    let examination = &summary.inputs.observed.members.vitals;
     let has_quorum = examination.slow.is_some() && examination.fast.len() + 1 >= needed;
-    if has_quorum && let Some(slow) = summary.first_of(&[Reason::MemberSlow]) {
+    if has_quorum && let Some(slow) = summary.first_of(&[ClusterReason::MemberSlow]) {
         return condition_from_finding(READY, false, slow);
     }
     if answering >= needed {
@@ -151,7 +162,7 @@ fn no_service(summary: &Summary) -> Statement {
     }
     if summary.ready_pods >= needed {
         let advice = summary
-            .first_of(&[Reason::SecretDamaged, Reason::CertificateExpired])
+            .first_of(&[ClusterReason::SecretDamaged, ClusterReason::CertificateExpired])
             .map(|finding| finding.message.clone())
             .or_else(|| describe_tls_failures(summary.inputs))
             .unwrap_or_else(|| "Check the NetworkPolicies between the operator and port 2379.".to_owned());
@@ -173,7 +184,8 @@ fn lost_quorum(summary: &Summary) -> String {
     let answering = summary.answering;
     let voters = summary.voters;
     let count = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
-    let of_member = |finding: &&Finding| finding.reason == Reason::ReconcileError && finding.member.is_some();
+    let of_member =
+        |finding: &&Finding| finding.reason == ClusterReason::ReconcileError && finding.member.is_some();
     if let Some(refused) = summary.refusals().find(of_member) {
         let others = summary.trouble_beside(refused.member.as_ref());
         return format!("{count}, and {} {others}", refused.message).trim_end().to_owned();

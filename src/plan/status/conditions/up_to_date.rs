@@ -5,6 +5,7 @@ use quorate_api::quantity::parse_bytes;
 use quorate_api::reason::Reason;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::observed::Inputs;
 use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
@@ -13,26 +14,33 @@ use crate::status::summary::{Summary, condition_from_finding, statement_of};
 /// Everything that the spec asks for and that is not done yet, so that one wish hides no other.
 fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
     let Inputs { desired, observed } = summary.inputs;
-    let of = |finding: &Finding| (finding.reason, finding.message.clone());
-    let mut waiting =
-        Vec::from_iter(summary.refused().map(|refused| (refused.reason, summary.all_refusals())));
+    let of = |finding: &Finding| (Reason::from(finding.reason), finding.message.clone());
+    let mut waiting = Vec::from_iter(
+        summary.refused().map(|refused| (Reason::from(refused.reason), summary.all_refusals())),
+    );
     let scales = observed.record.cluster_id.is_some() && summary.voters != desired.replicas;
     waiting.extend(scales.then(|| (Reason::Scaling, summary.describe_scaling())));
-    waiting.extend(summary.findings.iter().filter(|finding| finding.reason == Reason::BackupRunning).map(of));
+    waiting.extend(
+        summary.findings.iter().filter(|finding| finding.reason == ClusterReason::BackupRunning).map(of),
+    );
     let pending = summary.findings.iter().filter(|finding| {
         let rolls_out = matches!(
             finding.reason,
-            Reason::RollingOut | Reason::RollOutStopped | Reason::RollOutPending | Reason::AuthPending
+            ClusterReason::RollingOut
+                | ClusterReason::RollOutStopped
+                | ClusterReason::RollOutPending
+                | ClusterReason::AuthPending
         );
         // That a single volume cannot grow changes nothing for its member.
         let waits_for_volumes = finding.member.is_none()
-            && matches!(finding.reason, Reason::VolumeGrowing | Reason::VolumeCannotGrow);
-        rolls_out || waits_for_volumes || finding.reason == Reason::InvalidSpec
+            && matches!(finding.reason, ClusterReason::VolumeGrowing | ClusterReason::VolumeCannotGrow);
+        rolls_out || waits_for_volumes || finding.reason == ClusterReason::InvalidSpec
     });
     waiting.extend(pending.map(of));
     if !waiting.is_empty() {
         let is_shown = |finding: &&Finding| {
-            finding.reason == Reason::Hibernating || finding.reason == Reason::MembershipRefused && !scales
+            finding.reason == ClusterReason::Hibernating
+                || finding.reason == ClusterReason::MembershipRefused && !scales
         };
         waiting.extend(summary.findings.iter().filter(is_shown).map(of));
     }
@@ -51,7 +59,7 @@ pub(super) fn up_to_date(summary: &Summary) -> Statement {
             statement.message = format!("{} {sentence}", statement.message);
         }
     }
-    let unreadable = &summary.inputs.observed.internal().next_pods.unreadable;
+    let unreadable = &summary.inputs.observed.checks.next_pods.unreadable;
     if !unreadable.is_empty() {
         let kinds = unreadable.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
         statement.message = format!(
@@ -76,7 +84,7 @@ fn of_spec(summary: &Summary) -> Statement {
         return statement_of(
             UP_TO_DATE,
             true,
-            finding.reason,
+            finding.reason.into(),
             "The members start with this spec.".to_owned(),
         );
     }
@@ -87,7 +95,7 @@ fn of_spec(summary: &Summary) -> Statement {
             if observed.record.cluster_id.is_some() { Reason::Recovering } else { Reason::Bootstrapping };
         return statement_of(UP_TO_DATE, false, reason, format!("{pods} of {wanted} Pods exist."));
     }
-    if observed.roll_out.is_some()
+    if observed.objects.roll_out.is_some()
         && summary.healthy.len() < summary.voters
         && observed.record.defragmentation.is_none()
     {

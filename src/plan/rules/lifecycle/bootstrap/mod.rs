@@ -6,10 +6,10 @@ mod pre_bound;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::cluster::BootstrapStatus;
-use quorate_api::reason::Reason;
 use quorate_etcd::{ClusterId, MemberId};
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Plan, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::access;
@@ -202,11 +202,11 @@ enum Start<'a> {
 impl From<Start<'_>> for Finding {
     fn from(start: Start) -> Self {
         match start {
-            Start::FormerDataGone => Self::stalled(Reason::RestoreFailed, start),
-            Start::NothingToAdopt { .. } => Self::stalled(Reason::NothingToAdopt, start),
-            Start::MixedVolumes { .. } => Self::stalled(Reason::ForeignVolume, start),
-            Start::Repeated(_) => Self::waiting(Reason::BootstrapRestarted, start),
-            Start::FailedTooOften(_) => Self::stalled(Reason::BootstrapRestarted, start),
+            Start::FormerDataGone => Self::stalled(ClusterReason::RestoreFailed, start),
+            Start::NothingToAdopt { .. } => Self::stalled(ClusterReason::NothingToAdopt, start),
+            Start::MixedVolumes { .. } => Self::stalled(ClusterReason::ForeignVolume, start),
+            Start::Repeated(_) => Self::waiting(ClusterReason::BootstrapRestarted, start),
+            Start::FailedTooOften(_) => Self::stalled(ClusterReason::BootstrapRestarted, start),
         }
     }
 }

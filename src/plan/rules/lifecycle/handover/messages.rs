@@ -1,8 +1,7 @@
 //! Where a handover stands, and the one next step.
 
-use quorate_api::reason::Reason;
-
 use crate::actions::finding::{Finding, Rank};
+use crate::actions::reason::ClusterReason;
 use crate::desired::Desired;
 use crate::facts::roster::Guest;
 use crate::observed::guests::PodName;
@@ -89,16 +88,16 @@ impl From<Stage<'_>> for Finding {
             | Stage::Election(_)
             | Stage::Unhealthy(..)
             | Stage::NoQuorum(_)
-            | Stage::NotStopped { .. } => Self::waiting(Reason::HandingOver, stage),
-            Stage::Trying(_) => Self::waiting(Reason::Trying, stage),
-            Stage::NotCompared(_) | Stage::Outvoted => Self::stalled(Reason::HandoverRefused, stage),
+            | Stage::NotStopped { .. } => Self::waiting(ClusterReason::HandingOver, stage),
+            Stage::Trying(_) => Self::waiting(ClusterReason::Trying, stage),
+            Stage::NotCompared(_) | Stage::Outvoted => Self::stalled(ClusterReason::HandoverRefused, stage),
             Stage::Stop { .. } | Stage::DeletionWaits(_) | Stage::AwaitsGuests { .. } => {
-                Self::waiting(Reason::WaitingForGuest, stage)
+                Self::waiting(ClusterReason::WaitingForGuest, stage)
             }
             Stage::Removed { .. } | Stage::Unlisted { .. } => {
-                Self::stalled(Reason::RemovedByOthers, stage).ranked(Rank::LostMembers)
+                Self::stalled(ClusterReason::RemovedByOthers, stage).ranked(Rank::LostMembers)
             }
-            Stage::Taken(_) | Stage::Given(_) => Self::waiting(Reason::HandedOver, stage),
+            Stage::Taken(_) | Stage::Given(_) => Self::waiting(ClusterReason::HandedOver, stage),
         }
     }
 }

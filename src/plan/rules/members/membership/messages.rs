@@ -1,8 +1,7 @@
 //! How far a change of the member list has come.
 
-use quorate_api::reason::Reason;
-
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::facts::safety::DisruptionBlocker;
 use crate::steps::change::Departure;
 
@@ -32,13 +31,13 @@ pub(crate) enum Scaling<'a> {
 impl From<Scaling<'_>> for Finding {
     fn from(state: Scaling) -> Self {
         match state {
-            Scaling::ReplacedLeaves(_) => Self::waiting(Reason::Replacing, state),
-            Scaling::PeerUrls => Self::waiting(Reason::RollingOut, state),
+            Scaling::ReplacedLeaves(_) => Self::waiting(ClusterReason::Replacing, state),
+            Scaling::PeerUrls => Self::waiting(ClusterReason::RollingOut, state),
             Scaling::CannotGrow { .. }
             | Scaling::Growing { .. }
             | Scaling::CannotShrink { .. }
             | Scaling::Held { .. }
-            | Scaling::Shrinking { .. } => Self::waiting(Reason::Scaling, state),
+            | Scaling::Shrinking { .. } => Self::waiting(ClusterReason::Scaling, state),
         }
     }
 }

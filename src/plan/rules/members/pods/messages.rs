@@ -1,10 +1,10 @@
 //! What users read about the volume and the Pod of a member.
 
-use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::Answer;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::observed::member_volume::Volume;
 
 #[derive(Debug, thiserror::Error)]
@@ -56,26 +56,30 @@ impl From<MemberState<'_>> for Finding {
     fn from(state: MemberState) -> Self {
         use MemberState as State;
         match state {
-            State::AllVolumesLost { .. } => Self::stalled(Reason::AllMembersLost, state),
-            State::VolumeGone { name } => Self::stalled(Reason::VolumeMissing, state).about(name),
-            State::VolumeForeign { name, .. } => Self::stalled(Reason::ForeignVolume, state).about(name),
+            State::AllVolumesLost { .. } => Self::stalled(ClusterReason::AllMembersLost, state),
+            State::VolumeGone { name } => Self::stalled(ClusterReason::VolumeMissing, state).about(name),
+            State::VolumeForeign { name, .. } => {
+                Self::stalled(ClusterReason::ForeignVolume, state).about(name)
+            }
             State::UnusedVolumeDeleting { name } => {
-                Self::waiting(Reason::VolumeTerminating, state).about(name)
+                Self::waiting(ClusterReason::VolumeTerminating, state).about(name)
             }
             State::VolumeDeleting { name } | State::VolumeDeletingBesideGuests { name } => {
-                Self::stalled(Reason::VolumeTerminating, state).about(name)
+                Self::stalled(ClusterReason::VolumeTerminating, state).about(name)
             }
-            State::VolumeGrows { name, .. } => Self::waiting(Reason::VolumeGrowing, state).about(name),
+            State::VolumeGrows { name, .. } => Self::waiting(ClusterReason::VolumeGrowing, state).about(name),
             State::VolumeBelowQuota { name, .. }
             | State::VolumeBelowSpec { name, .. }
             | State::ExpansionRefused { name, .. } => {
-                Self::stalled(Reason::VolumeCannotGrow, state).about(name)
+                Self::stalled(ClusterReason::VolumeCannotGrow, state).about(name)
             }
-            State::OtherIdentity { name, .. } => Self::stalled(Reason::ClusterIDMismatch, state).about(name),
+            State::OtherIdentity { name, .. } => {
+                Self::stalled(ClusterReason::ClusterIDMismatch, state).about(name)
+            }
             State::PodRecreated { name } | State::PodDeleting { name } => {
-                Self::waiting(Reason::Recovering, state).about(name)
+                Self::waiting(ClusterReason::Recovering, state).about(name)
             }
-            State::PodForeign { name } => Self::waiting(Reason::Deleting, state).about(name),
+            State::PodForeign { name } => Self::waiting(ClusterReason::Deleting, state).about(name),
         }
     }
 }

@@ -7,7 +7,6 @@ mod volume;
 use std::collections::BTreeSet;
 
 use quorate_api::backup::StartFrom;
-use quorate_api::reason::Reason;
 use quorate_etcd::failure::Failure;
 use quorate_etcd::flags::InitialState;
 use serde_json::Value;
@@ -16,6 +15,7 @@ use self::instance::Instance;
 use self::messages::MemberState;
 use self::volume::{ensure_volume, update_volume_record};
 use crate::actions::deletion::{PodDeletion, VolumeDeletion};
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
 use crate::facts::owned::{is_labelled, is_ours, owns_pod};
@@ -79,7 +79,7 @@ pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
     }
     plan.ensure.extend(unreported.ensure);
     plan.report_all(
-        unreported.findings.into_iter().filter(|finding| finding.reason == Reason::VolumeCannotGrow),
+        unreported.findings.into_iter().filter(|finding| finding.reason == ClusterReason::VolumeCannotGrow),
     );
 }
 

@@ -1,10 +1,10 @@
 //! Why a member that should be replaced is not.
 
 use jiff::SignedDuration;
-use quorate_api::reason::Reason;
 use quorate_etcd::quorum::quorum;
 
 use crate::actions::finding::{Finding, Rank};
+use crate::actions::reason::ClusterReason;
 use crate::facts::diagnosis::Diagnosis;
 use crate::observed::replacement::Replacement;
 
@@ -17,7 +17,7 @@ pub(super) fn common_cause(found: &[Diagnosis]) -> Finding {
         "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace.",
         each.join("; ")
     );
-    Finding::stalled(Reason::RepairRefused, message).ranked(Rank::BlockedRepair)
+    Finding::stalled(ClusterReason::RepairRefused, message).ranked(Rank::BlockedRepair)
 }
 
 /// What keeps a member from being replaced. The message follows its name and its symptom; `command` replaces it.
@@ -71,9 +71,9 @@ impl Obstacle<'_> {
         let rank = if matches!(self, Self::Manual { .. }) { Rank::Ordinary } else { Rank::BlockedRepair };
         // No user has to act for an edit that is on its way.
         if matches!(self, Self::NotAllHealthy { is_edit: true, .. }) {
-            Finding::waiting(Reason::RollingOut, message).ranked(rank)
+            Finding::waiting(ClusterReason::RollingOut, message).ranked(rank)
         } else {
-            Finding::stalled(Reason::RepairRefused, message).ranked(rank)
+            Finding::stalled(ClusterReason::RepairRefused, message).ranked(rank)
         }
     }
 }

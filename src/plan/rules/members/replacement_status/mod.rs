@@ -14,7 +14,6 @@ mod preflight;
 mod progress;
 
 use jiff::Timestamp;
-use quorate_api::reason::Reason;
 use quorate_api::replacement::{EtcdMemberReplacementStatus, Phase, ReplacementVolume};
 
 use self::assessment::{Assessment, new_status};
@@ -22,6 +21,7 @@ use self::messages::{Outcome, Rejection, Wait};
 use self::preflight::{assess_pending, is_left_to_a_user};
 use self::progress::{assess_running, new_member, new_member_votes};
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Plan, StatusUpdate};
 use crate::cluster::Cluster;
 use crate::facts::diagnosis::{counts_toward_hourly_limit, is_urgent};
@@ -40,9 +40,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let roster = if cluster.permits(Work::Handover) { None } else { cluster.roster.as_ref() };
     let deferred = cluster.deferred_until(Work::Replacement);
     let Inputs { desired, observed } = inputs;
-    let mut busy = observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
+    let mut busy =
+        observed.objects.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
     let mut replacements: Vec<&Replacement> =
-        observed.replacements.iter().filter(|replacement| !replacement.deleting).collect();
+        observed.objects.replacements.iter().filter(|replacement| !replacement.deleting).collect();
     let urgent = |replacement: &Replacement| roster.is_some_and(|roster| is_urgent(roster, replacement));
     replacements.sort_by_key(|replacement| (!urgent(replacement), !replacement.cause.is_repair()));
     for replacement in replacements {
@@ -83,13 +84,14 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     {
         let progress = object.status.message.as_deref().unwrap_or_default();
         let message = format!("EtcdMemberReplacement {} for {name}: {progress}", object.name);
-        plan.report(Finding::waiting(Reason::Replacing, message));
+        plan.report(Finding::waiting(ClusterReason::Replacing, message));
     }
 }
 
 /// Deletes finished repairs. The newest are kept for users, and all that count for `maxPerHour`.
 fn delete_old_repairs(observed: &Observed, plan: &mut Plan) {
     let over = observed
+        .objects
         .replacements
         .iter()
         .filter(|replacement| replacement.cause.is_repair() && replacement.phase().is_over());
@@ -121,7 +123,7 @@ fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacemen
     let new = new_member(roster, &running);
     let votes = new_member_votes(roster, &running, new.as_deref());
     let begun = running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
-    !is_urgent(roster, replacement) && observed.replacements.iter().any(waits) && !begun
+    !is_urgent(roster, replacement) && observed.objects.replacements.iter().any(waits) && !begun
 }
 
 /// The status of a replacement whose EtcdCluster does not exist; `None` if it stays as it is. Kubernetes
