@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
-use quorate_operator::lease::LeaseTimes;
-use quorate_operator::run::{FurtherConfig, OperatorConfig, run_with};
+use quorate_operator::lease::{LeaseConfig, LeaseTimes};
+use quorate_operator::run::{OperatorConfig, run};
 use quorate_plan::inheritance::{InheritanceRules, KeyPattern};
 use quorate_plan::installation::{ETCD_REPOSITORY, Installation, RollOutLimit};
 
@@ -160,17 +160,22 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             soak: arguments.roll_outs_soak.try_into().unwrap_or(jiff::SignedDuration::MAX),
         }),
     };
-    let config = OperatorConfig {
-        namespaces: without_empty_names(namespaces),
-        listen,
-        lease_namespace,
+    let lease = LeaseConfig {
+        namespace: lease_namespace,
         identity,
-        installation,
+        times: lease_times,
+        labels: arguments.lease_labels,
     };
     let inheritance =
         InheritanceRules { labels: arguments.inherited_labels, annotations: arguments.inherited_annotations };
-    run_with(config, FurtherConfig { lease_times, lease_labels: arguments.lease_labels, inheritance })
-        .await?;
+    run(OperatorConfig {
+        namespaces: without_empty_names(namespaces),
+        listen,
+        lease,
+        installation,
+        inheritance,
+    })
+    .await?;
     Ok(Exit::Done)
 }
 

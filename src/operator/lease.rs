@@ -93,6 +93,18 @@ impl Default for LeaseTimes {
     }
 }
 
+/// Settings of the leader election.
+#[derive(Clone, Debug)]
+pub struct LeaseConfig {
+    /// Namespace of the Lease.
+    pub namespace: String,
+    /// Identity of this replica in the Lease.
+    pub identity: String,
+    pub times: LeaseTimes,
+    /// Labels of the Lease.
+    pub labels: BTreeMap<String, String>,
+}
+
 /// A replica that wants to hold the Lease.
 pub struct Candidate {
     leases: Api<Lease>,
@@ -100,7 +112,8 @@ pub struct Candidate {
     authority: Arc<WritePermit>,
     times: LeaseTimes,
     labels: BTreeMap<String, String>,
-    /// The watched namespaces; all if empty.
+    /// The watched namespaces; all if empty. The Lease names them, so that the command line knows which of several operators
+    /// manages a cluster.
     namespaces: Vec<String>,
     /// The resourceVersion of the Lease when last read, and when this replica saw it first.
     seen: Option<(String, Instant)>,
@@ -118,26 +131,15 @@ enum LeadError {
 
 impl Candidate {
     /// Creates a candidate that does not hold the Lease yet.
-    pub fn new(client: Client, namespace: &str, identity: String, authority: Arc<WritePermit>) -> Self {
-        let leases = Api::namespaced(client, namespace);
-        Self {
-            leases,
-            identity,
-            authority,
-            times: LeaseTimes::default(),
-            labels: BTreeMap::new(),
-            namespaces: Vec::new(),
-            seen: None,
-        }
-    }
-
-    pub(crate) fn with_times(self, times: LeaseTimes) -> Self {
-        Self { times, ..self }
-    }
-
-    /// The Lease names the watched namespaces, so that the command line knows which of several operators cares for a cluster.
-    pub(crate) fn with_metadata(self, labels: BTreeMap<String, String>, namespaces: Vec<String>) -> Self {
-        Self { labels, namespaces, ..self }
+    pub fn new(
+        client: Client,
+        config: LeaseConfig,
+        namespaces: Vec<String>,
+        authority: Arc<WritePermit>,
+    ) -> Self {
+        let LeaseConfig { namespace, identity, times, labels } = config;
+        let leases = Api::namespaced(client, &namespace);
+        Self { leases, identity, authority, times, labels, namespaces, seen: None }
     }
 
     /// Returns when this replica holds the Lease.
@@ -315,8 +317,13 @@ mod tests {
         let silent = tower::service_fn(|_: http::Request<Body>| {
             std::future::pending::<Result<http::Response<Body>, Infallible>>()
         });
-        Candidate::new(Client::new(silent, "test"), "test", identity.to_owned(), Arc::default())
-            .with_times(times(seconds).unwrap())
+        let config = LeaseConfig {
+            namespace: "test".to_owned(),
+            identity: identity.to_owned(),
+            times: times(seconds).unwrap(),
+            labels: BTreeMap::new(),
+        };
+        Candidate::new(Client::new(silent, "test"), config, Vec::new(), Arc::default())
     }
 
     #[test]

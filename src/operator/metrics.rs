@@ -1,10 +1,10 @@
 //! Metrics for Prometheus. Their labels are namespaces, names and a few fixed values; never keys or UIDs.
 //!
-//! Every object has one of each [`Sample`] of its kind. A new one replaces the previous one, so no series of former conditions or
+//! Every object has one [`Sample`]. A new sample replaces the previous one, so no series of former conditions or
 //! deleted objects remain. `docs/reference/metrics.md` is generated from the help texts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -16,6 +16,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+
+use crate::lock::lock;
 
 /// All metrics of the operator.
 pub struct Metrics {
@@ -94,16 +96,9 @@ pub trait Sample: Sized + 'static {
 /// Name and help text of a metric.
 type Heading = (&'static str, &'static str);
 
-/// The metrics of all objects, by the type of their sample.
+/// The metrics of all objects, by their kind.
 #[derive(Debug, Default)]
-struct Objects(Mutex<BTreeMap<SampleKey, OfKind>>);
-
-/// The kind of the objects, and the name of the sample's type.
-type SampleKey = (&'static str, &'static str);
-
-fn sample_key<S: Sample>() -> SampleKey {
-    (S::KIND, std::any::type_name::<S>())
-}
+struct Objects(Mutex<BTreeMap<&'static str, OfKind>>);
 
 /// The metrics of a kind, and the series of each object, by namespace and name. A kind without objects has its metrics, too.
 #[derive(Debug)]
@@ -197,20 +192,20 @@ impl Metrics {
 
     /// Adds the metrics of a kind.
     pub fn introduce<S: Sample>(&self) {
-        self.objects.lock().entry(sample_key::<S>()).or_insert_with(OfKind::new::<S>);
+        lock(&self.objects.0).entry(S::KIND).or_insert_with(OfKind::new::<S>);
     }
 
     /// Replaces the series of an object.
     pub fn tell<S: Sample>(&self, namespace: &str, name: &str, sample: &S) {
         let series = S::GAUGES.iter().map(|(.., series)| series(sample)).collect();
-        let mut objects = self.objects.lock();
-        let of_kind = objects.entry(sample_key::<S>()).or_insert_with(OfKind::new::<S>);
+        let mut objects = lock(&self.objects.0);
+        let of_kind = objects.entry(S::KIND).or_insert_with(OfKind::new::<S>);
         of_kind.objects.insert((namespace.to_owned(), name.to_owned()), series);
     }
 
     /// Removes the series of a deleted object.
     pub fn forget(&self, kind: &str, namespace: &str, name: &str) {
-        for (_, of_kind) in self.objects.lock().iter_mut().filter(|((found, _), _)| *found == kind) {
+        if let Some(of_kind) = lock(&self.objects.0).get_mut(kind) {
             of_kind.objects.remove(&(namespace.to_owned(), name.to_owned()));
         }
     }
@@ -230,16 +225,9 @@ impl OfKind {
     }
 }
 
-impl Objects {
-    /// A panic of another task leaves the map complete, because each change is one step.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SampleKey, OfKind>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Collector for Objects {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
-        for OfKind { headings, objects } in self.lock().values() {
+        for OfKind { headings, objects } in lock(&self.0).values() {
             for (at, (metric, help)) in headings.iter().enumerate() {
                 // The encoder appends the suffix of a counter.
                 let counter = metric.strip_suffix("_total");

@@ -1,6 +1,5 @@
 //! Starts the operator's tasks, and stops them in the right order: first the reconciles, then the lease.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +15,9 @@ use tokio::sync::watch;
 use tower::util::MapResponseLayer;
 
 use crate::clock::ApiserverClock;
-use crate::cluster::metrics::InternalClusterSample;
 use crate::context::Context;
 use crate::control::{Shared, run_controller};
-use crate::lease::{Candidate, LeaseTimes};
+use crate::lease::{Candidate, LeaseConfig};
 use crate::listen::{ListenError, listen};
 use crate::metrics::Metrics;
 use crate::permit::WritePermit;
@@ -34,19 +32,10 @@ pub struct OperatorConfig {
     pub namespaces: Vec<String>,
     /// Address of `/metrics`, `/livez` and `/readyz`; `None` for all addresses.
     pub listen: Option<SocketAddr>,
-    /// Namespace of the Lease.
-    pub lease_namespace: String,
-    /// Identity of this replica in the Lease.
-    pub identity: String,
+    pub lease: LeaseConfig,
     /// Settings of the installation, which apply to all objects.
     pub installation: Installation,
-}
-
-/// The place for new settings. The library exports [`OperatorConfig`], so that type cannot get further fields.
-#[derive(Default)]
-pub struct FurtherConfig {
-    pub lease_times: LeaseTimes,
-    pub lease_labels: BTreeMap<String, String>,
+    /// Which labels and annotations the objects of a custom resource inherit from it.
     pub inheritance: InheritanceRules,
 }
 
@@ -69,17 +58,12 @@ pub enum RunError {
 
 /// Runs until SIGTERM, or until the lease is lost.
 pub fn run(config: OperatorConfig) -> BoxFuture<'static, Result<(), RunError>> {
-    run_with(config, FurtherConfig::default())
+    // An `async fn` is compiled in the crate that polls it. Without the box, each edit of the command line would compile the whole
+    // operator again.
+    Box::pin(run_operator(config))
 }
 
-/// The same with the settings that [`OperatorConfig`] lacks.
-pub fn run_with(config: OperatorConfig, further: FurtherConfig) -> BoxFuture<'static, Result<(), RunError>> {
-    // An `async fn` is compiled in the crate that polls it: without the box, the whole operator would be for each edit of
-    // the command line.
-    Box::pin(run_operator(config, further))
-}
-
-async fn run_operator(config: OperatorConfig, further: FurtherConfig) -> Result<(), RunError> {
+async fn run_operator(config: OperatorConfig) -> Result<(), RunError> {
     raise_file_limit();
     let clock = ApiserverClock::new(Arc::new(jiff::Timestamp::now));
     let (client, watches) = connect_clients(clock.clone()).await.map_err(RunError::Client)?;
@@ -89,25 +73,29 @@ async fn run_operator(config: OperatorConfig, further: FurtherConfig) -> Result<
     let stop = stop_signal()?;
     let server = tokio::spawn(serve(listener, metrics.clone(), wait_for_stop(stop.clone())));
 
+    let identity = config.lease.identity.clone();
     let mut candidate =
-        Candidate::new(client.clone(), &config.lease_namespace, config.identity.clone(), authority.clone())
-            .with_times(further.lease_times)
-            .with_metadata(further.lease_labels, config.namespaces.clone());
-    tracing::info!(identity = config.identity, "waiting for the lease");
+        Candidate::new(client.clone(), config.lease, config.namespaces.clone(), authority.clone());
+    tracing::info!(identity, "waiting for the lease");
     tokio::select! {
         () = candidate.acquire() => {}
         () = wait_for_stop(stop.clone()) => return Ok(()),
     }
-    tracing::info!(identity = config.identity, "holding the lease");
+    tracing::info!(identity, "holding the lease");
     metrics.leader.set(1);
     let clock = clock.clock();
-    let installation = config.installation.clone();
-    let mut context =
-        Context::new(client, Arc::new(Dialled::default()), clock, installation, metrics.clone(), authority);
+    let mut context = Context::new(
+        client,
+        Arc::new(Dialled::default()),
+        clock,
+        config.installation,
+        metrics.clone(),
+        authority,
+    );
     if !config.namespaces.is_empty() {
         context.scopes = config.namespaces.iter().cloned().map(Scope::One).collect();
     }
-    context.set_inheritance_rules(further.inheritance);
+    context.set_inheritance_rules(config.inheritance);
     let context = Arc::new(context);
     let controllers = run_controllers(&context, watches);
     let result = tokio::select! {
@@ -160,7 +148,6 @@ async fn wait_for_stop(mut stop: watch::Receiver<bool>) {
 
 /// Runs the controllers of all kinds, for each watched namespace or for all.
 async fn run_controllers(context: &Arc<Context>, watches: Client) {
-    context.metrics.introduce::<InternalClusterSample>();
     let scopes = &context.scopes;
     let shared = Shared::new(context.clone(), watches);
     let kinds = async |scope: Scope| {

@@ -6,7 +6,7 @@ use expect_test::expect;
 use quorate_etcd::defects::Defect;
 use quorate_mirror::metrics::{METRICS, SWITCHOVER_READY};
 use quorate_operator::backup::metrics::ScheduleSample;
-use quorate_operator::cluster::metrics::{ClusterSample, InternalClusterSample};
+use quorate_operator::cluster::metrics::ClusterSample;
 use quorate_operator::metrics::{Metrics, ReconcileLabels};
 use quorate_operator::mirror::metrics::MirrorSample;
 use quorate_plan::versions::defects::KnownDefects;
@@ -33,6 +33,12 @@ fn sample() -> ClusterSample {
         ]),
         repairs: BTreeMap::from([("DataDiffer".to_owned(), 2)]),
         ill: vec![["main-1", "node-b", "Disk"].map(str::to_owned)],
+        defects: Some(KnownDefects {
+            version: "3.6.16".parse().unwrap(),
+            fixed_in: "3.6.18".parse().unwrap(),
+            defects: vec![Defect::RangeBypassesAuth],
+            affects_users: true,
+        }),
     }
 }
 
@@ -60,13 +66,6 @@ pub(crate) fn all() -> Metrics {
         .get_or_create(&ReconcileLabels { kind: "EtcdCluster".to_owned(), result: "success" })
         .inc();
     metrics.tell("team", "main", &sample());
-    let defects = KnownDefects {
-        version: "3.6.16".parse().unwrap(),
-        fixed_in: "3.6.18".parse().unwrap(),
-        defects: vec![Defect::RangeBypassesAuth],
-        affects_users: true,
-    };
-    metrics.tell("team", "main", &InternalClusterSample { defects: Some(defects) });
     metrics.tell(
         "team",
         "shop",
@@ -184,7 +183,6 @@ fn a_new_sample_replaces_all_earlier_series() {
         quorate_cluster_repairs_total{namespace="team",name="main",cause="VolumeLost"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberDown"} 0
         quorate_cluster_repairs_total{namespace="team",name="main",cause="MemberSlow"} 0
-        quorate_cluster_known_defect{namespace="team",name="main",defect="RangeBypassesAuth",etcd_version="3.6.16",fixed_in="3.6.18",affects_users="true"} 1
     "#]].assert_eq(&of_clusters(&metrics));
 }
 

@@ -2,22 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::cluster::EtcdClusterStatus;
+use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_api::condition::{READY, is_true};
 use quorate_api::reason::Reason;
 use quorate_api::repair::RepairCause;
 use quorate_etcd::quorum;
-use quorate_plan::desired::Desired;
 use quorate_plan::desired::quota::in_force;
 use quorate_plan::facts::access::describe_auth_bypass;
 use quorate_plan::facts::loaded_files::chain_ends;
 use quorate_plan::names;
-use quorate_plan::observed::{Inputs, Observed};
+use quorate_plan::observed::Inputs;
 use quorate_plan::tls::credentials::{Auth, LeafState};
 use quorate_plan::tls::user_certificates::Use;
 use quorate_plan::versions::defects::KnownDefects;
 
-use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth};
+use crate::metrics::{
+    Amount, ConditionLabels, ObjectGauge, Sample, TimeSeries, conditions, labels, one, truth,
+};
 
 /// State of a cluster when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +44,8 @@ pub struct ClusterSample {
     pub ill: Vec<[String; 3]>,
     /// Whether auth and revocations hold. Unless they are known to fail, it is absent while auth is not wanted, or its state is unknown.
     pub access_enforced: Option<bool>,
+    /// Known defects of the cluster's version of etcd.
+    pub defects: Option<KnownDefects>,
 }
 
 impl Sample for ClusterSample {
@@ -110,12 +113,17 @@ impl Sample for ClusterSample {
                 RepairCause::ALL.iter().map(ToString::to_string).map(of).collect()
             },
         ),
+        (
+            "cluster_known_defect",
+            "1 for each known security hole or loss of data in the cluster's etcd. affects_users is true if any of them lets EtcdUsers exceed their permissions.",
+            |sample| sample.defects.as_ref().map(defect_series).unwrap_or_default(),
+        ),
     ];
 }
 
 impl ClusterSample {
-    /// Values that depend on the spec are missing if the spec is invalid.
-    pub fn of(status: &EtcdClusterStatus, seen: Option<(&Desired, &Observed)>) -> Self {
+    /// `inputs` is `None` if the spec is invalid. The values that need an observation are then absent.
+    pub(super) fn of(object: &EtcdCluster, status: &EtcdClusterStatus, inputs: Option<Inputs<'_>>) -> Self {
         let voters = || status.members.iter().filter(|member| !member.joining);
         let healthy = voters().filter(|member| member.health == Reason::Healthy.to_string());
         let margin = quorum::margin(voters().count(), healthy.count());
@@ -126,8 +134,7 @@ impl ClusterSample {
             margin: margin.and_then(|margin| i64::try_from(margin).ok()).unwrap_or(-1),
             conditions: labels(&status.conditions),
             db_size_bytes: status.members.iter().filter_map(|member| member.db_size).max(),
-            db_quota_bytes: seen
-                .and_then(|(desired, observed)| i64::try_from(in_force(Inputs { desired, observed })).ok()),
+            db_quota_bytes: inputs.and_then(|inputs| i64::try_from(in_force(inputs)).ok()),
             ill: status
                 .members
                 .iter()
@@ -140,41 +147,24 @@ impl ClusterSample {
                 })
                 .collect(),
             repairs: status.repairs.as_ref().map(|repairs| repairs.counts.clone()).unwrap_or_default(),
-            access_enforced: seen
-                .and_then(|(desired, observed)| is_enforced(status, Inputs { desired, observed })),
-            certificate_ends: seen
-                .map(|(desired, observed)| certificate_ends(desired, observed))
-                .unwrap_or_default(),
+            access_enforced: inputs.and_then(|inputs| is_enforced(status, inputs)),
+            certificate_ends: inputs.map(certificate_ends).unwrap_or_default(),
+            defects: KnownDefects::of(&object.spec, status),
         }
     }
 }
 
-/// Further metrics of a cluster. The library exports [`ClusterSample`], so that type cannot get further fields.
-pub struct InternalClusterSample {
-    pub defects: Option<KnownDefects>,
-}
-
-impl Sample for InternalClusterSample {
-    const KIND: &'static str = ClusterSample::KIND;
-    const GAUGES: &'static [ObjectGauge<Self>] = &[(
-        "cluster_known_defect",
-        "1 for each known security hole or loss of data in the cluster's etcd. affects_users is true if any of them lets EtcdUsers exceed their permissions.",
-        |sample| {
-            let Some(KnownDefects { version, fixed_in, defects, affects_users }) = &sample.defects else {
-                return Vec::new();
-            };
-            let series = |defect| {
-                let labels = vec![
-                    ("defect", format!("{defect:?}")),
-                    ("etcd_version", version.to_string()),
-                    ("fixed_in", fixed_in.to_string()),
-                    ("affects_users", affects_users.to_string()),
-                ];
-                (labels, Amount::Whole(1))
-            };
-            defects.iter().map(series).collect()
-        },
-    )];
+fn defect_series(KnownDefects { version, fixed_in, defects, affects_users }: &KnownDefects) -> TimeSeries {
+    let series = |defect| {
+        let labels = vec![
+            ("defect", format!("{defect:?}")),
+            ("etcd_version", version.to_string()),
+            ("fixed_in", fixed_in.to_string()),
+            ("affects_users", affects_users.to_string()),
+        ];
+        (labels, Amount::Whole(1))
+    };
+    defects.iter().map(series).collect()
 }
 
 /// `None` if the cluster asks for no auth, or if its state is unknown.
@@ -190,7 +180,8 @@ fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
 }
 
 /// When the first certificate of each use expires. Certificates that are about to be renewed are left out.
-fn certificate_ends(desired: &Desired, observed: &Observed) -> BTreeMap<&'static str, i64> {
+fn certificate_ends(inputs: Inputs<'_>) -> BTreeMap<&'static str, i64> {
+    let Inputs { desired, observed } = inputs;
     let mut ends = BTreeMap::new();
     let operator = names::operator_certificate(&desired.name);
     let client = names::client_certificate(&desired.name);
@@ -204,7 +195,7 @@ fn certificate_ends(desired: &Desired, observed: &Observed) -> BTreeMap<&'static
         let first = ends.entry(usage).or_insert(i64::MAX);
         *first = end.as_second().min(*first);
     }
-    for (use_, end) in chain_ends(Inputs { desired, observed }) {
+    for (use_, end) in chain_ends(inputs) {
         let usage = match use_ {
             Use::Server | Use::Peer => "member",
             Use::Operator => "operator",

@@ -7,16 +7,15 @@ use quorate_api::cluster::{EtcdCluster, EtcdClusterStatus};
 use quorate_api::reason::Reason;
 use quorate_plan::actions::Plan;
 use quorate_plan::actions::finding::Finding;
-use quorate_plan::desired::{Desired, invalid_settings};
+use quorate_plan::desired::invalid_settings;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::status;
-use quorate_plan::versions::defects::KnownDefects;
 
 use super::apply::Applied;
 use super::events;
-use super::metrics::{ClusterSample, InternalClusterSample};
+use super::metrics::ClusterSample;
 use crate::context::Context;
 use crate::failure::ApplyError;
 use crate::reconcile::Action;
@@ -50,7 +49,7 @@ pub(super) async fn report(
     let before = object.status.clone().unwrap_or_default();
     let findings = all_findings(object, plan, applied);
     let mut status = status::status(&before, desired, observed, &findings, context.now());
-    update_metrics(context, object, &status, Some((desired, observed)));
+    update_metrics(context, object, &status, Some(inputs));
 
     let mut events = applied.map(|applied| applied.notes.clone()).unwrap_or_default();
     events.extend(events::new_guard_stops(context, desired, observed));
@@ -107,7 +106,7 @@ fn next_action(inputs: Inputs<'_>, status: &EtcdClusterStatus, findings: &[Findi
     let Inputs { desired, observed } = inputs;
     let has_reason = |reason: Reason| status.reason == Some(reason.to_string());
     let is_hibernated =
-        has_reason(Reason::Hibernated) && observed.pods.is_empty() && observed.canary_pod.is_none();
+        has_reason(Reason::Hibernated) && observed.pods.is_empty() && observed.objects.canary_pod.is_none();
     let has_problems = !findings.is_empty() || !observed.credentials.problems.is_empty();
     if desired.deleting {
         Action::AwaitChange
@@ -130,7 +129,8 @@ fn is_any_pod_starting_or_stopping(observed: &Observed) -> bool {
     };
     // A member that leaves is removed as soon as it has disconnected its clients.
     let is_stopping = |pod: &MemberPod| pod.running && pod.deleted_at.is_some_and(is_recent);
-    let is_canary_starting = observed.canary_pod.as_ref().is_some_and(|pod| pod.running && !pod.ready);
+    let is_canary_starting =
+        observed.objects.canary_pod.as_ref().is_some_and(|pod| pod.running && !pod.ready);
     is_canary_starting || observed.pods.values().any(is_stopping) || observed.pods.iter().any(is_starting)
 }
 
@@ -138,14 +138,9 @@ pub(super) fn update_metrics(
     context: &Context,
     object: &EtcdCluster,
     status: &EtcdClusterStatus,
-    inputs: Option<(&Desired, &Observed)>,
+    inputs: Option<Inputs<'_>>,
 ) {
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
-    context.metrics.tell(&namespace, &name, &ClusterSample::of(status, inputs));
-    context.metrics.tell(
-        &namespace,
-        &name,
-        &InternalClusterSample { defects: KnownDefects::of(&object.spec, status) },
-    );
+    context.metrics.tell(&namespace, &name, &ClusterSample::of(object, status, inputs));
 }
