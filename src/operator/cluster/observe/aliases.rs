@@ -23,59 +23,73 @@ use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{list, read};
 
+/// A missing RBAC permission is reported for the alias, and does not stop the other work on the cluster.
 pub(super) async fn observe_aliases(
     context: &Context,
     desired: &Desired,
     observed: &mut Observed,
 ) -> Result<(), ObserveError> {
-    let services: Api<Service> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let slices: Api<EndpointSlice> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &desired.namespace);
     for name in observed.record.aliases.clone() {
-        let with = |labels: String| ListParams::default().labels(&labels);
-        let what = format!("Service {name}");
-        let of_it = with(format!("{}={name}", names::SERVICE_NAME));
-        let addresses = with(format!("{}={name},{}={}", names::ALIAS, names::CLUSTER, desired.name));
-        let all = ListParams::default();
-        let state = match tokio::try_join!(
-            read(&what, services.get_opt(&name)),
-            list("EndpointSlices", &slices, &of_it),
-            list("Services", &services, &addresses)
-        ) {
+        let state = match observe_alias(context, desired, observed, &name).await {
             Err(error) if error.is_forbidden() => Err(chain(&error)),
-            found => {
-                let (service, mut others, addresses) = found?;
-                let own = names::slice(&desired.name, &name);
-                for slice in others.extract_if(.., |slice| slice.name_any() == own) {
-                    context.inheritance.check_inherited_metadata(ObjectKind::EndpointSlice.name(), &slice);
-                    add_child(desired, observed, ObjectKind::EndpointSlice, &slice);
-                }
-                for address in &addresses {
-                    context.inheritance.check_inherited_metadata(ObjectKind::Service.name(), address);
-                    add_child(desired, observed, ObjectKind::Service, address);
-                }
-                let mut state = AliasState::of(service.as_ref(), &others);
-                if desired.spec.handover.is_none()
-                    && let Some(service) = service
-                {
-                    // A Role of an earlier release lacks this permission, which the alias itself does not need.
-                    let found = match list("StatefulSets", &sets, &all).await {
-                        Err(error) if error.is_forbidden() => Vec::new(),
-                        found => found?,
-                    };
-                    let selected = found.iter().filter(|set| selects_stateful_set(&service, set));
-                    state.stateful_sets = selected.map(ResourceExt::name_any).collect();
-                }
-                if !observed.record.guests.is_empty() {
-                    state.resolved =
-                        resolve_published_names(context, Inputs { desired, observed }, &name).await;
-                }
-                Ok(state)
-            }
+            state => Ok(state?),
         };
         observed.aliases.insert(name, state);
     }
     Ok(())
+}
+
+/// Reads the Service `name`, and adds the objects that the operator has created for this alias to `observed`.
+async fn observe_alias(
+    context: &Context,
+    desired: &Desired,
+    observed: &mut Observed,
+    name: &str,
+) -> Result<AliasState, ObserveError> {
+    let services: Api<Service> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let slices: Api<EndpointSlice> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let with_labels = |labels: String| ListParams::default().labels(&labels);
+    let what = format!("Service {name}");
+    let of_service = with_labels(format!("{}={name}", names::SERVICE_NAME));
+    let of_alias = with_labels(format!("{}={name},{}={}", names::ALIAS, names::CLUSTER, desired.name));
+    let (service, mut found_slices, addresses) = tokio::try_join!(
+        read(&what, services.get_opt(name)),
+        list("EndpointSlices", &slices, &of_service),
+        list("Services", &services, &of_alias)
+    )?;
+    let stateful_sets = match &service {
+        Some(service) if desired.spec.handover.is_none() => {
+            list_selected_sets(context, desired, service).await?
+        }
+        Some(_) | None => Vec::new(),
+    };
+
+    let own = names::slice(&desired.name, name);
+    for slice in found_slices.extract_if(.., |slice| slice.name_any() == own) {
+        context.inheritance.check_inherited_metadata(ObjectKind::EndpointSlice.name(), &slice);
+        add_child(desired, observed, ObjectKind::EndpointSlice, &slice);
+    }
+    for address in &addresses {
+        context.inheritance.check_inherited_metadata(ObjectKind::Service.name(), address);
+        add_child(desired, observed, ObjectKind::Service, address);
+    }
+    let mut state = AliasState::of(service.as_ref(), &found_slices);
+    state.stateful_sets = stateful_sets;
+    if !observed.record.guests.is_empty() {
+        state.resolved = resolve_published_names(context, Inputs { desired, observed }, name).await;
+    }
+    Ok(state)
+}
+
+/// The names of the StatefulSets whose Pods the Service selects.
+async fn list_selected_sets(
+    context: &Context,
+    desired: &Desired,
+    service: &Service,
+) -> Result<Vec<String>, ObserveError> {
+    let api: Api<StatefulSet> = Api::namespaced(context.client.clone(), &desired.namespace);
+    let sets = list("StatefulSets", &api, &ListParams::default()).await?;
+    Ok(sets.iter().filter(|set| selects_stateful_set(service, set)).map(ResourceExt::name_any).collect())
 }
 
 fn add_child<K: ResourceExt + Serialize>(
@@ -86,8 +100,8 @@ fn add_child<K: ResourceExt + Serialize>(
 ) {
     let key = (kind, object.name_any());
     match holder(&desired.name, &desired.uid, object.meta()) {
-        Holder::Cluster => drop(observed.children.insert(key, json!(object))),
-        other @ (Holder::Earlier | Holder::Other(_)) => drop(observed.taken.insert(key, other)),
+        Holder::Cluster => drop(observed.objects.children.insert(key, json!(object))),
+        other @ (Holder::Earlier | Holder::Other(_)) => drop(observed.objects.taken.insert(key, other)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The first stage of an observation: the cluster's objects in Kubernetes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -10,57 +10,35 @@ use quorate_api::EtcdMemberReplacement;
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::CLIENT_PORT;
-use quorate_etcd::read_limits::ReadLimits;
-use quorate_etcd::vitals::PodLimits;
 use quorate_plan::desired::Desired;
 use quorate_plan::json;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::names;
-use quorate_plan::observed::Nodes;
 use quorate_plan::observed::member_pod::{MemberPod, spread_restart_requests};
-use quorate_plan::observed::member_volume::{Volume, VolumeDetails, volume_after_edits};
-use quorate_plan::observed::read_limits::{pod_limits, read_limits};
+use quorate_plan::observed::member_volume::{Volume, volume_after_edits};
+use quorate_plan::observed::objects::Objects;
 use quorate_plan::observed::record::Record;
 use quorate_plan::observed::replacement::Replacement;
 use quorate_plan::ownership::{Holder, holder};
 use quorate_plan::tls::credentials::Credentials;
-use quorate_plan::tls::loaded_files::{LoadedFiles, ObservedFiles};
 use serde_json::Value;
 
 use super::certificates::read_certificates;
 use super::nodes::{read_nodes_of_pods, replacements_without_node};
-use super::storage_classes::{VolumeClasses, find_missing_classes, read_classes_of_volumes};
+use super::storage_classes::{find_missing_classes, read_classes_of_volumes};
 use crate::cache::Reads;
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{list, read, read_child, read_or_use_cache};
 
 /// What Kubernetes has of one cluster. [`quorate_plan::observed::Observed`] describes the fields.
-pub(super) struct Objects {
+pub(super) struct InKubernetes {
     pub(super) record: Record,
     pub(super) pods: BTreeMap<String, MemberPod>,
-    pub(super) pod_details: PodDetails,
-    pub(super) canary_pod: Option<MemberPod>,
     pub(super) addresses: BTreeMap<String, Address>,
     pub(super) volumes: BTreeMap<String, Volume>,
-    pub(super) volume_details: BTreeMap<String, VolumeDetails>,
-    pub(super) volume_classes: VolumeClasses,
-    pub(super) missing_classes: BTreeSet<String>,
-    pub(super) children: BTreeMap<(ObjectKind, String), Value>,
-    pub(super) foreign_holders: BTreeMap<(ObjectKind, String), Holder>,
-    pub(super) reverted_manifests: BTreeMap<(ObjectKind, String), u64>,
     pub(super) credentials: Credentials,
-    pub(super) files: ObservedFiles,
-    pub(super) replacements: Vec<Replacement>,
-    pub(super) replacements_without_node: BTreeSet<String>,
-    pub(super) nodes: Nodes,
-}
-
-/// What the members' Pods show, and the exported [`MemberPod`] has no field for.
-pub(crate) struct PodDetails {
-    pub(super) limits: BTreeMap<String, PodLimits>,
-    pub(super) read_limits: ReadLimits,
-    pub(super) loaded_files: BTreeMap<String, LoadedFiles>,
+    pub(super) objects: Objects,
 }
 
 /// Reads in two rounds, because the second one depends on the Pods, volumes and replacements.
@@ -68,9 +46,9 @@ pub(super) async fn read_objects(
     context: &Context,
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,
-) -> Result<Objects, ObserveError> {
+) -> Result<InKubernetes, ObserveError> {
     let record = Record::of(status);
-    let ((pods, pod_details), (volumes, volume_details), (children, mut foreign_holders), replacements) = tokio::try_join!(
+    let (pods, volumes, (children, mut taken), replacements) = tokio::try_join!(
         read_pods(context, desired),
         read_volumes(context, desired, &record),
         read_children(context, desired),
@@ -98,26 +76,29 @@ pub(super) async fn read_objects(
         context.memory.copy_guard(&desired.namespace);
     }
     for (name, holder) in std::mem::take(&mut credentials.taken) {
-        foreign_holders.insert((ObjectKind::Secret, name), holder);
+        taken.insert((ObjectKind::Secret, name), holder);
     }
-    Ok(Objects {
-        addresses: member_addresses(desired, &pods),
-        reverted_manifests: find_reverted_manifests(context, desired, &children),
-        record,
-        pods,
-        pod_details,
+    let objects = Objects {
+        roll_out: status.and_then(|status| status.roll_out.clone()),
         canary_pod,
-        volumes,
-        volume_details,
-        volume_classes,
-        missing_classes,
+        reverted_manifests: find_reverted_manifests(context, desired, &children),
         children,
-        foreign_holders,
-        credentials,
+        taken,
         files,
+        missing_storage_class: volume_classes.missing,
+        expandable_classes: volume_classes.expandable,
         replacements,
+        missing_classes,
         replacements_without_node,
         nodes,
+    };
+    Ok(InKubernetes {
+        addresses: member_addresses(desired, &pods),
+        record,
+        pods,
+        volumes,
+        credentials,
+        objects,
     })
 }
 
@@ -125,19 +106,15 @@ pub(super) async fn read_objects(
 pub(crate) async fn read_pods(
     context: &Context,
     desired: &Desired,
-) -> Result<(BTreeMap<String, MemberPod>, PodDetails), ObserveError> {
+) -> Result<BTreeMap<String, MemberPod>, ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, desired.name));
     let all = read_or_use_cache(context, "Pod", "", list("Pods", &api, &selector)).await?;
     let now = context.now();
     let members = all.iter().filter(|pod| is_member_name(desired, *pod));
-    let mut pods = members.clone().map(|pod| (pod.name_any(), MemberPod::of(pod, now))).collect();
+    let mut pods = members.map(|pod| (pod.name_any(), MemberPod::of(pod, now))).collect();
     spread_restart_requests(&mut pods, &all);
-    let loaded_files = LoadedFiles::of_pods(members.clone());
-    Ok((
-        pods,
-        PodDetails { limits: pod_limits(members.clone()), read_limits: read_limits(members), loaded_files },
-    ))
+    Ok(pods)
 }
 
 fn may_have_canary_pod(context: &Context, desired: &Desired, status: Option<&EtcdClusterStatus>) -> bool {
@@ -174,7 +151,7 @@ async fn read_volumes(
     context: &Context,
     desired: &Desired,
     record: &Record,
-) -> Result<(BTreeMap<String, Volume>, BTreeMap<String, VolumeDetails>), ObserveError> {
+) -> Result<BTreeMap<String, Volume>, ObserveError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &desired.namespace);
     let claims = async |what: &str, parameters: ListParams| {
         let request = async {
@@ -203,10 +180,7 @@ async fn read_volumes(
                 .extend(claims(&name, ListParams::default().fields(&format!("metadata.name={name}"))).await?);
         }
     }
-    let read = |(name, claim): (String, PersistentVolumeClaim)| {
-        ((name.clone(), volume_after_edits(&claim, desired)), (name, VolumeDetails::of(&claim)))
-    };
-    Ok(found.into_iter().map(read).unzip())
+    Ok(found.into_iter().map(|(name, claim)| (name, volume_after_edits(&claim, desired))).collect())
 }
 
 pub(crate) fn is_member_name<K: ResourceExt>(desired: &Desired, object: &K) -> bool {
@@ -273,7 +247,7 @@ pub(crate) async fn read_replacements(
     let request = async {
         let own = ListParams::default().fields(&format!("spec.clusterRef.name={cluster}"));
         let mut found = match list("EtcdMemberReplacements", &api, &own).await {
-            // The CRD of an earlier release does not offer this selector.
+            // Kubernetes 1.30 refuses this selector, because its feature gate CustomResourceFieldSelectors is off by default.
             Err(ObserveError::Read { source: kube::Error::Api(status), .. }) if status.code == 400 => {
                 list("EtcdMemberReplacements", &api, &ListParams::default()).await?
             }
