@@ -1,9 +1,10 @@
 //! Why a reconcile has failed, and when it is repeated; the same for all kinds.
 
+use std::fmt;
 use std::time::Duration;
 
 use crate::permit::NotLeader;
-use crate::remedy::cure;
+use crate::remedy::{cure, lacks_permission};
 use crate::requests::REQUEST_DEADLINE;
 
 /// First and longest pause after a failure.
@@ -97,6 +98,42 @@ impl ObserveError {
     }
 }
 
+/// What a write does, as an error names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verb {
+    Annotate,
+    Apply,
+    Change,
+    ChangeFinalizers,
+    Create,
+    Delete,
+    Evict,
+    Label,
+    Patch,
+    PublishEvent,
+    Resize,
+    WriteStatus,
+}
+
+impl fmt::Display for Verb {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Annotate => "annotate",
+            Self::Apply => "apply",
+            Self::Change => "change",
+            Self::ChangeFinalizers => "change the finalizers of",
+            Self::Create => "create",
+            Self::Delete => "delete",
+            Self::Evict => "evict",
+            Self::Label => "label",
+            Self::Patch => "patch",
+            Self::PublishEvent => "publish an event of",
+            Self::Resize => "resize",
+            Self::WriteStatus => "write the status of",
+        })
+    }
+}
+
 /// A write has failed. Earlier writes remain, and all of them can be repeated.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
@@ -109,8 +146,7 @@ pub enum ApplyError {
     /// The apiserver has refused the write.
     #[error("cannot {verb} {what}")]
     Refused {
-        /// The verb of the request.
-        verb: &'static str,
+        verb: Verb,
         /// The object.
         what: String,
         source: kube::Error,
@@ -118,8 +154,7 @@ pub enum ApplyError {
     /// The apiserver did not answer, so it is unknown whether the write took effect.
     #[error("no answer within {}s when trying to {verb} {what}", REQUEST_DEADLINE.as_secs())]
     Deadline {
-        /// The verb of the request.
-        verb: &'static str,
+        verb: Verb,
         /// The object.
         what: String,
     },
@@ -136,8 +171,9 @@ impl ApplyError {
 
     /// Whether the object was changed or deleted meanwhile, so that the reconcile must start again at once.
     pub fn is_overtaken(&self) -> bool {
-        let is_gone = |error: &Self| matches!(error, Self::Refused { verb, source: kube::Error::Api(status), .. } if status.code == 404 && *verb != "create");
-        self.is_conflict() || is_gone(self)
+        let Self::Refused { verb, source: kube::Error::Api(status), .. } = self else { return false };
+        let is_deleted = status.code == 404 && *verb != Verb::Create;
+        self.is_conflict() || is_deleted
     }
 
     /// Whether a PodDisruptionBudget does not permit an eviction now.
@@ -149,7 +185,7 @@ impl ApplyError {
     /// validation forbids the change.
     pub fn is_impossible(&self) -> bool {
         matches!(self, Self::Refused { source: kube::Error::Api(status), .. }
-            if matches!(status.code, 404 | 405 | 422) || (status.code == 403 && status.message.contains(" cannot ")))
+            if matches!(status.code, 404 | 405 | 422) || lacks_permission(status))
     }
 
     /// Whether the apiserver has refused only this write, so that other writes may succeed.

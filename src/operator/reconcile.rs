@@ -297,7 +297,7 @@ pub(crate) async fn write_status<K: Kind>(
     let version = object.resource_version();
     context.cache().inspect(|cache| cache.forget(&K::kind(&())));
     let version =
-        put_status::<K>(context, (&namespace, &name), version.as_deref(), &after).await?.resource_version;
+        put_status::<K>(context, &namespace, &name, version.as_deref(), &after).await?.resource_version;
     if only_reports && let Some(object) = context.view.object.as_ref() {
         object.mark_reported(version.clone());
     }

@@ -24,6 +24,11 @@ const FIELDS: [(&str, &str); 18] = [
     ("metadata.annotations", "spec.podTemplate.metadata.annotations"),
 ];
 
+/// Whether RBAC has refused a request. Quotas and admission policies answer with 403, too.
+pub(crate) fn lacks_permission(refusal: &Status) -> bool {
+    refusal.code == 403 && refusal.message.contains(" cannot ")
+}
+
 /// Returns the advice as one sentence.
 pub fn cure(refusal: &Status) -> String {
     let said = refusal.message.as_str();
@@ -89,7 +94,7 @@ pub fn cure(refusal: &Status) -> String {
         return "Another Pod of the cluster is missing, or another PodDisruptionBudget selects this one: `kubectl get pdb` shows them."
             .to_owned();
     }
-    if refusal.code == 403 && said.contains(" cannot ") {
+    if lacks_permission(refusal) {
         return "The operator lacks a right: apply the roles of its release again.".to_owned();
     }
     let is_claim = refusal.details.as_ref().is_some_and(|details| details.kind == "PersistentVolumeClaim");

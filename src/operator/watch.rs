@@ -58,7 +58,7 @@ fn is_refused(error: &watcher::Error) -> bool {
 /// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
 pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
-    Watches::none().and((&K::kind(&()), api), watcher::Config::default(), |object, sight| {
+    Watches::none().and(&K::kind(&()), api, watcher::Config::default(), |object, sight| {
         let key = Key { namespace: object.namespace()?, name: object.name_any() };
         let uid = object.uid()?;
         let resource_version = object.resource_version()?;
@@ -93,7 +93,7 @@ where
     Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
 {
     let ours = watcher::Config::default().labels(K::LABEL);
-    watches.and((&Child::kind(&()), scope.metadata::<Child>(client)), ours, |child, sight| {
+    watches.and(&Child::kind(&()), scope.metadata::<Child>(client), ours, |child, sight| {
         if sight == Sight::Listed {
             return None;
         }
@@ -159,7 +159,8 @@ impl<K: Kind> Watches<K> {
     /// Adds a watch.
     pub(crate) fn and<T, Changes: IntoIterator<Item = Change>>(
         mut self,
-        (kind, api): (&str, Api<T>),
+        kind: &str,
+        api: Api<T>,
         config: watcher::Config,
         change: impl Fn(&T, Sight) -> Changes + Send + 'static,
     ) -> Self
@@ -176,7 +177,7 @@ impl<K: Kind> Watches<K> {
     where
         T: Resource<DynamicType = ()> + Clone + Debug + Send + 'static,
     {
-        self.and((&T::kind(&()), scope.metadata::<T>(client)), watcher::Config::default(), |object, sight| {
+        self.and(&T::kind(&()), scope.metadata::<T>(client), watcher::Config::default(), |object, sight| {
             let kind = T::kind(&()).into_owned();
             let namespace = object.namespace();
             let name = object.name_any();

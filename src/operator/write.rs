@@ -17,13 +17,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::context::Context;
-use crate::failure::ApplyError;
+use crate::failure::{ApplyError, Verb};
 use crate::requests::REQUEST_DEADLINE;
 
 /// Sends a write request, if this reconcile may write. It is boxed for the same reason as in [`crate::read::read`].
 pub(crate) fn write<'a, T>(
     context: &'a Context,
-    verb: &'static str,
+    verb: Verb,
     what: String,
     request: impl Future<Output = kube::Result<T>> + Send + 'a,
 ) -> impl Future<Output = Result<T, ApplyError>> {
@@ -32,7 +32,7 @@ pub(crate) fn write<'a, T>(
 
 async fn write_boxed<T>(
     context: &Context,
-    verb: &'static str,
+    verb: Verb,
     what: String,
     request: BoxFuture<'_, kube::Result<T>>,
 ) -> Result<T, ApplyError> {
@@ -43,7 +43,7 @@ async fn write_boxed<T>(
 /// Sends a status or an event, if this replica still holds the lease.
 async fn send_report<T>(
     context: &Context,
-    verb: &'static str,
+    verb: Verb,
     what: String,
     request: BoxFuture<'_, kube::Result<T>>,
 ) -> Result<T, ApplyError> {
@@ -94,11 +94,13 @@ pub(crate) async fn server_side_apply(
         let name = &name;
         let what = &what;
         let apply = |manifest| async move {
-            write(context, "apply", what.clone(), api.patch(name, parameters, &Patch::Apply(manifest))).await
+            write(context, Verb::Apply, what.clone(), api.patch(name, parameters, &Patch::Apply(manifest)))
+                .await
         };
         with_inherited(context, kind, manifest, apply).await?
     } else {
-        write(context, "apply", what, api.patch(&name, &merge_parameters(), &Patch::Merge(manifest))).await?
+        write(context, Verb::Apply, what, api.patch(&name, &merge_parameters(), &Patch::Merge(manifest)))
+            .await?
     };
     let same = before.filter(|before| after.resource_version().as_deref() == Some(*before));
     if let Some(same) = same {
@@ -118,7 +120,7 @@ pub(crate) async fn create_with_inherited(
     let api = &dynamic_api(context, namespace, kind);
     let what = &format!("{kind} {}", name_of(manifest));
     let create = |manifest| {
-        write(context, "create", what.clone(), async move {
+        write(context, Verb::Create, what.clone(), async move {
             api.create(parameters, &serde_json::from_value(manifest).map_err(kube::Error::SerdeError)?).await
         })
     };
@@ -191,7 +193,9 @@ async fn patch_inherited(
     let parameters = merge_parameters();
     let patch = Patch::Merge(patch);
     let refused =
-        match write(context, "label", format!("{kind} {name}"), api.patch(name, &parameters, &patch)).await {
+        match write(context, Verb::Label, format!("{kind} {name}"), api.patch(name, &parameters, &patch))
+            .await
+        {
             Ok(after) if after.resource_version().as_deref() == Some(version) => None,
             Ok(_) => return Ok(None),
             // The object has changed or is gone, and the next pass compares it again.
@@ -227,8 +231,7 @@ where
         Api::namespaced_with(context.client.clone(), &namespace, &ApiResource::erase::<K>(&()));
     let parameters = merge_parameters();
     let what = format!("{} {name}", K::kind(&()));
-    let patched =
-        write(context, "change the finalizers of", what, api.patch(&name, &parameters, &patch)).await?;
+    let patched = write(context, Verb::ChangeFinalizers, what, api.patch(&name, &parameters, &patch)).await?;
     *object.meta_mut() = patched.metadata;
     Ok(())
 }
@@ -243,14 +246,15 @@ pub(crate) async fn delete_canary_pod(
     let preconditions = Some(Preconditions { uid: Some(uid.to_owned()), resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::default().grace_period(0) };
     let api = dynamic_api(context, namespace, ObjectKind::Pod);
-    write(context, "delete", format!("Pod {name}"), api.delete(name, &parameters)).await.map(drop)
+    write(context, Verb::Delete, format!("Pod {name}"), api.delete(name, &parameters)).await.map(drop)
 }
 
 /// Writes the status of one of our objects, if it has not changed since it was read. Otherwise another operator, or a user,
 /// was faster, and the caller looks again. Returns the object's new metadata.
 pub(crate) async fn put_status<K>(
     context: &Context,
-    (namespace, name): (&str, &str),
+    namespace: &str,
+    name: &str,
     resource_version: Option<&str>,
     status: &impl Serialize,
 ) -> Result<ObjectMeta, ApplyError>
@@ -269,7 +273,7 @@ where
     }));
     let parameters = PatchParams::apply(names::MANAGER).force();
     let request = Box::pin(api.patch_status(name, &parameters, &patch));
-    let written = send_report(context, "write the status of", format!("{kind} {name}"), request).await?;
+    let written = send_report(context, Verb::WriteStatus, format!("{kind} {name}"), request).await?;
     Ok(written.metadata)
 }
 
@@ -304,7 +308,7 @@ where
         };
         let reference = object.object_ref(&());
         let request = Box::pin(context.recorder.publish(&event, &reference));
-        if let Err(error) = send_report(context, "publish an event of", object.name_any(), request).await {
+        if let Err(error) = send_report(context, Verb::PublishEvent, object.name_any(), request).await {
             tracing::warn!(error = %chain(&error), "cannot publish an event");
         }
     }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::context::Context;
-use crate::failure::{ApplyError, ObserveError};
+use crate::failure::{ApplyError, ObserveError, Verb};
 use crate::read::read;
 use crate::write::{dynamic_api, write};
 
@@ -44,7 +44,7 @@ pub async fn put_order(
     }}));
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
     let clusters = dynamic_api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdCluster);
-    write(context, "annotate", format!("EtcdCluster {name}"), clusters.patch(&name, &parameters, &patch))
+    write(context, Verb::Annotate, format!("EtcdCluster {name}"), clusters.patch(&name, &parameters, &patch))
         .await
         .map(drop)
 }

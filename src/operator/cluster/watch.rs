@@ -23,23 +23,26 @@ pub(super) fn watch_clusters(scope: &Scope, context: &Arc<Context>) -> Watches<E
     let context = context.clone();
     // Whole Pods, because the last event of one has the guard's last report.
     let members = watcher::Config::default().labels(names::CLUSTER);
-    let watches =
-        objects(scope, client).and(("Pod", scope.api::<Pod>(client)), members, move |pod, sight| {
-            context.memory.note_end(pod);
-            let change = change_for_owner::<EtcdCluster>("Pod", pod)?;
-            if sight == Sight::Listed && MemberPod::of(pod, context.now()).ready {
-                return None;
-            }
-            Some(change)
-        });
+    let watches = objects(scope, client).and("Pod", scope.api::<Pod>(client), members, move |pod, sight| {
+        context.memory.note_end(pod);
+        let change = change_for_owner::<EtcdCluster>("Pod", pod)?;
+        if sight == Sight::Listed && MemberPod::of(pod, context.now()).ready {
+            return None;
+        }
+        Some(change)
+    });
     let watches = children::<_, PersistentVolumeClaim>(watches, scope, client);
     let watches = children::<_, Service>(watches, scope, client);
     let watches = children::<_, ConfigMap>(watches, scope, client);
     let watches = children::<_, PodDisruptionBudget>(watches, scope, client);
     let replacements = scope.untyped(client, &ApiResource::erase::<EtcdMemberReplacement>(&()));
-    let replacements = (ObjectKind::EtcdMemberReplacement.name(), replacements);
     watches
-        .and(replacements, watcher::Config::default(), change_for_replacement)
+        .and(
+            ObjectKind::EtcdMemberReplacement.name(),
+            replacements,
+            watcher::Config::default(),
+            change_for_replacement,
+        )
         .and_shared::<Node>(&Scope::All, client)
 }
 
