@@ -58,7 +58,7 @@ pub struct Context {
     pub(crate) view: View,
     inheritance_rules: Arc<InheritanceRules>,
     pub(crate) inheritance: Arc<Inheritance>,
-    clock: Clock,
+    pub(crate) clock: Clock,
 }
 
 impl Context {
@@ -125,7 +125,7 @@ impl Context {
 
     /// The client of etcd's members, with the login of guests.
     pub(crate) fn etcd_as(&self, login: Option<Login>) -> Arc<dyn Members> {
-        login.and_then(|login| self.etcd.with_login(login)).unwrap_or_else(|| Arc::clone(&self.etcd))
+        login.map_or_else(|| Arc::clone(&self.etcd), |login| self.etcd.with_login(login))
     }
 
     pub(crate) fn cache(&self) -> Option<&Cache> {

@@ -30,6 +30,7 @@ pub mod requests;
 pub mod run;
 pub mod scope;
 pub mod serve;
+mod state;
 pub mod tracked;
 pub mod users;
 pub mod watch;

@@ -2,7 +2,6 @@
 //!
 //! Each object has one [`ObjectState`], which is dropped with the object.
 
-use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,9 +18,9 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::nat::Translated;
 
 use crate::clock::Clock;
-use crate::cluster::examiner::Findings;
+use crate::cluster::examiner::Measurements;
 use crate::lock::lock;
-use crate::refusals::Refusals;
+use crate::state::{ObjectState, Question, RevertedManifest};
 
 /// There is one temporary slot for so many EtcdClusters. So an edit that reaches all of them at once, such as one in Git, does not
 /// make all of them elect leaders together.
@@ -52,31 +51,6 @@ struct Objects {
     states: HashMap<String, ObjectState>,
 }
 
-/// The state of one custom resource. Only EtcdClusters use more than the first field.
-#[derive(Default)]
-struct ObjectState {
-    /// Applies that changed nothing, by the kind and name of their object.
-    reverted_manifests: HashMap<(ObjectKind, String), RevertedManifest>,
-    /// Names of volumes that existed when they were to be created.
-    taken_claims: BTreeSet<String>,
-    /// Writes that the apiserver has refused.
-    refusals: Refusals<Finding>,
-    /// Highest (term, index) seen of each member. They are kept here because the status is written only rarely.
-    marks: HashMap<MemberId, (u64, u64)>,
-    /// When each question was last asked.
-    asked: HashMap<Question, Timestamp>,
-    background: HashMap<TypeId, Box<dyn Any + Send>>,
-    /// When the members' logs were read, and what they say about refused peers.
-    translated: Option<(Timestamp, Option<Translated>)>,
-    findings: Arc<Findings>,
-    /// When the last member began to restart or move for an edit.
-    temporary_slot: Option<Timestamp>,
-    /// The etcd whose users were last brought to their specs.
-    users_synced: Option<ClusterId>,
-    /// Why the last attempt at that has failed.
-    users_failure: Option<String>,
-}
-
 /// What is known about the nodes, for all clusters.
 #[derive(Default)]
 struct Nodes {
@@ -86,27 +60,6 @@ struct Nodes {
     taints: BTreeMap<String, Vec<(Taint, Timestamp)>>,
     /// Namespaces in which a Pod with the guard mounted from its image was refused, or could not start.
     copying: BTreeSet<String>,
-}
-
-/// A question that needs an answer only from time to time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Question {
-    /// Whether etcd's auth is on.
-    Auth,
-    /// Which mirrors have fenced the cluster.
-    Fences,
-    /// Whether the certificates of a mirror are still valid.
-    Certificates,
-    /// Which nodes have room for a member that shares its node or zone with others.
-    Room,
-}
-
-struct RevertedManifest {
-    at: Timestamp,
-    /// The hash of what was applied.
-    fingerprint: u64,
-    /// That of the object, before and after.
-    resource_version: String,
 }
 
 impl Memory {
@@ -122,19 +75,24 @@ impl Memory {
     }
 
     /// Reads an object's state, if it has one.
-    fn read<T>(&self, uid: &str, read: impl FnOnce(&ObjectState) -> Option<T>) -> Option<T> {
+    pub(crate) fn read<T>(&self, uid: &str, read: impl FnOnce(&ObjectState) -> Option<T>) -> Option<T> {
         lock(&self.objects).states.get(uid).and_then(read)
     }
 
     /// Changes an object's state, which is created if need be.
-    fn change<T>(&self, uid: &str, change: impl FnOnce(&mut ObjectState) -> T) -> T {
+    pub(crate) fn change<T>(&self, uid: &str, change: impl FnOnce(&mut ObjectState) -> T) -> T {
         change(lock(&self.objects).states.entry(uid.to_owned()).or_default())
     }
 
-    /// Clears a part of an object's state. It creates none, because the object may have been forgotten.
-    fn clear(&self, uid: &str, clear: impl FnOnce(&mut ObjectState)) {
+    /// Moves a field out of an object's state, so that it can be used across an `await`. [`Self::change`] puts it back.
+    pub(crate) fn take<T: Default>(&self, uid: &str, field: impl FnOnce(&mut ObjectState) -> &mut T) -> T {
+        self.change(uid, |state| std::mem::take(field(state)))
+    }
+
+    /// Changes an object's state if it has one. No state is created, because the object may have been forgotten.
+    fn change_existing(&self, uid: &str, change: impl FnOnce(&mut ObjectState)) {
         if let Some(state) = lock(&self.objects).states.get_mut(uid) {
-            clear(state);
+            change(state);
         }
     }
 
@@ -158,7 +116,7 @@ impl Memory {
     /// Raises the highest known position of a member, and returns it.
     pub(crate) fn raise_mark(&self, uid: &str, member: MemberId, mark: (u64, u64)) -> (u64, u64) {
         self.change(uid, |state| {
-            let known = state.marks.entry(member).or_default();
+            let known = state.high_water_marks.entry(member).or_default();
             *known = (*known).max(mark);
             *known
         })
@@ -168,15 +126,15 @@ impl Memory {
     pub fn note_end(&self, pod: &Pod) {
         let pod = MemberPod::of(pod, (self.clock)());
         let (Some(uid), Some((member, end))) = (&pod.owner_uid, high_water::reported(&pod)) else { return };
-        self.clear(uid, |state| {
-            let known = state.marks.entry(member).or_default();
+        self.change_existing(uid, |state| {
+            let known = state.high_water_marks.entry(member).or_default();
             *known = (*known).max(end);
         });
     }
 
     /// What is known about the speed and the memory of a cluster's members.
-    pub fn findings(&self, uid: &str) -> Arc<Findings> {
-        self.change(uid, |state| state.findings.clone())
+    pub fn measurements(&self, uid: &str) -> Arc<Measurements> {
+        self.change(uid, |state| state.measurements.clone())
     }
 
     /// Whether it is time to ask a question about a cluster again. If so, the question counts as asked now.
@@ -192,11 +150,14 @@ impl Memory {
     }
 
     pub(crate) fn users_are_synced(&self, uid: &str, cluster: ClusterId) {
-        self.change(uid, |state| (state.users_synced, state.users_failure) = (Some(cluster), None));
+        self.change(uid, |state| {
+            state.users_synced = Some(cluster);
+            state.users_failure = None;
+        });
     }
 
     pub(crate) fn users_have_failed(&self, uid: &str, why: String) {
-        self.clear(uid, |state| state.users_failure = Some(why));
+        self.change_existing(uid, |state| state.users_failure = Some(why));
     }
 
     pub(crate) fn users_failure(&self, uid: &str) -> Option<String> {
@@ -218,11 +179,11 @@ impl Memory {
 
     /// The answers to these questions were lost with their observation.
     pub(crate) fn reset_question_timers(&self, uid: &str) {
-        self.clear(uid, |state| state.asked.clear());
+        self.change_existing(uid, |state| state.asked.clear());
     }
 
     /// Takes or renews a temporary slot for a roll-out (`quorate_plan::facts::slot`). If none is free, returns the clusters that have one.
-    pub(crate) fn take_temporary_slot(&self, uid: &str) -> Result<(), Vec<String>> {
+    pub fn take_temporary_slot(&self, uid: &str) -> Result<(), Vec<String>> {
         let now = (self.clock)();
         let mut objects = lock(&self.objects);
         let Objects { uids, states } = &mut *objects;
@@ -249,29 +210,8 @@ impl Memory {
         Ok(())
     }
 
-    /// The same under its released name.
-    pub fn takes_turn(&self, uid: &str) -> bool {
-        self.take_temporary_slot(uid).is_ok()
-    }
-
     pub(crate) fn free_temporary_slot(&self, uid: &str) {
-        self.clear(uid, |state| state.temporary_slot = None);
-    }
-
-    /// Takes what runs in the background for a cluster, such as a comparison. Each type has one place.
-    pub(crate) fn take<T: Any + Default>(&self, uid: &str) -> T {
-        let kept = self.change(uid, |state| state.background.remove(&TypeId::of::<T>()));
-        kept.and_then(|kept| kept.downcast().ok()).map_or_else(T::default, |kept| *kept)
-    }
-
-    /// The same for a value that another controller may read at any time.
-    pub(crate) fn copy<T: Any + Clone>(&self, uid: &str) -> Option<T> {
-        self.read(uid, |state| state.background.get(&TypeId::of::<T>())?.downcast_ref().cloned())
-    }
-
-    /// Stores it for the next reconcile.
-    pub(crate) fn keep<T: Any + Send>(&self, uid: &str, value: T) {
-        self.change(uid, |state| state.background.insert(TypeId::of::<T>(), Box::new(value)));
+        self.change_existing(uid, |state| state.temporary_slot = None);
     }
 
     /// What a member's log said about refused peers, unless it is older than `pause`.
@@ -281,13 +221,13 @@ impl Memory {
         uid: &str,
         pause: SignedDuration,
     ) -> Option<Option<Translated>> {
-        let (read, found) = self.read(uid, |state| state.translated.clone())?;
+        let (read, found) = self.read(uid, |state| state.translated_peer.clone())?;
         ((self.clock)().duration_since(read) < pause).then_some(found)
     }
 
     pub(crate) fn keep_translated(&self, uid: &str, found: Option<Translated>) {
         let now = (self.clock)();
-        self.change(uid, |state| state.translated = Some((now, found)));
+        self.change(uid, |state| state.translated_peer = Some((now, found)));
     }
 
     /// The refusal of an earlier write, while it is too early to repeat the write.
@@ -303,7 +243,7 @@ impl Memory {
     }
 
     pub(crate) fn was_accepted(&self, desired: &Desired, what: &str) {
-        self.clear(&desired.uid, |state| state.refusals.accepted(what));
+        self.change_existing(&desired.uid, |state| state.refusals.accepted(what));
     }
 
     /// Records that an apply has not changed the object's resourceVersion, because an admission policy reverts it.
@@ -314,9 +254,9 @@ impl Memory {
         fingerprint: u64,
         version: &str,
     ) {
-        let reverted_manifests =
+        let reverted =
             RevertedManifest { at: (self.clock)(), fingerprint, resource_version: version.to_owned() };
-        self.change(uid, |state| state.reverted_manifests.insert(object, reverted_manifests));
+        self.change(uid, |state| state.reverted_manifests.insert(object, reverted));
     }
 
     /// The hash of a recent apply that changed nothing, if the object still has the same resourceVersion.
@@ -328,10 +268,10 @@ impl Memory {
     ) -> Option<u64> {
         let now = (self.clock)();
         self.read(uid, |state| {
-            let reverted_manifests = state.reverted_manifests.get(object)?;
-            let stands = reverted_manifests.resource_version == version
-                && now.duration_since(reverted_manifests.at) < REVERTED_MANIFEST_PAUSE;
-            stands.then_some(reverted_manifests.fingerprint)
+            let reverted = state.reverted_manifests.get(object)?;
+            let is_current = reverted.resource_version == version
+                && now.duration_since(reverted.at) < REVERTED_MANIFEST_PAUSE;
+            is_current.then_some(reverted.fingerprint)
         })
     }
 

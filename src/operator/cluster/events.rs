@@ -9,7 +9,6 @@ use quorate_plan::observed::Observed;
 use quorate_plan::observed::record::Record;
 
 use crate::context::Context;
-use crate::lock::lock;
 use crate::write::Notes;
 
 /// An older stop by a guard gets no event, because the operator that ran before this one has reported it.
@@ -99,8 +98,7 @@ fn recoveries(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Notes {
 
 /// The stops of etcd by a guard that have had no event yet. Only the Pods show them, not the status.
 pub(super) fn new_guard_stops(context: &Context, desired: &Desired, observed: &Observed) -> Notes {
-    let findings = context.memory.findings(&desired.uid);
-    let mut reported = lock(&findings.reported_stops);
+    let mut reported = context.memory.take(&desired.uid, |state| &mut state.reported_guard_stops);
     let mut notes = Notes::new();
     for (name, pod) in &observed.pods {
         if let Some(at) = pod.disconnected_at
@@ -113,6 +111,7 @@ pub(super) fn new_guard_stops(context: &Context, desired: &Desired, observed: &O
             notes.push((Reason::MemberIll, note));
         }
     }
+    context.memory.change(&desired.uid, |state| state.reported_guard_stops = reported);
     notes
 }
 

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
-use jiff::Timestamp;
 use quorate_client::survey::metrics;
 use quorate_client::vitals::sample;
 use quorate_etcd::address::{Address, ClientIdentity};
@@ -30,14 +29,12 @@ const REPEATED_COPIES: (usize, Duration) = (3, Duration::from_hours(1));
 
 /// What the reconcile of a cluster and its examiner share.
 #[derive(Debug, Default)]
-pub struct Findings {
+pub struct Measurements {
     pub examination: Mutex<Examination>,
     /// Whether the status has a slow member that has not recovered.
     pub(crate) awaits_recovery: AtomicBool,
     /// The limits of the members' Pods in the last observation.
     pub(crate) pod_limits: Mutex<BTreeMap<String, PodLimits>>,
-    /// The last stop of each member by its guard that has had its event.
-    pub(super) reported_stops: Mutex<BTreeMap<String, Timestamp>>,
 }
 
 pub(super) struct Examiner<'a> {
@@ -45,7 +42,7 @@ pub(super) struct Examiner<'a> {
     pub(super) identity: Option<&'a ClientIdentity>,
     /// Those of the spec.
     pub(super) limits: Limits,
-    pub(super) findings: &'a Arc<Findings>,
+    pub(super) measurements: &'a Arc<Measurements>,
 }
 
 impl Examiner<'_> {
@@ -53,7 +50,7 @@ impl Examiner<'_> {
     /// changes. Never returns.
     pub(super) async fn run(&self, mut reads: watch::Receiver<Option<Duration>>, changed: impl Fn()) {
         // A verdict about other Pods says nothing about these.
-        *lock(&self.findings.examination) = Examination::default();
+        *lock(&self.measurements.examination) = Examination::default();
         let mut samples = Vec::new();
         let mut weighed = Instant::now();
         let mut in_vain = None::<(Instant, Duration)>;
@@ -61,10 +58,10 @@ impl Examiner<'_> {
         let mut copies = BTreeMap::new();
         while reads.changed().await.is_ok() {
             let read = *reads.borrow_and_update();
-            let before = lock(&self.findings.examination).clone();
+            let before = lock(&self.measurements.examination).clone();
             let mut after = before.clone();
             let awaits_recovery =
-                self.findings.awaits_recovery.load(Ordering::Relaxed) || before.slow.is_some();
+                self.measurements.awaits_recovery.load(Ordering::Relaxed) || before.slow.is_some();
             let usual = in_vain
                 .filter(|(at, _)| at.elapsed() < RESAMPLE_COOLDOWN)
                 .map_or(Duration::ZERO, |(_, read)| read * 2);
@@ -115,7 +112,7 @@ impl Examiner<'_> {
                     .map(|names| names.iter().map(String::as_str).collect::<Vec<_>>().join(","));
                 tracing::info!(slow, without_clients, short_of_memory, "the members were measured");
             }
-            *lock(&self.findings.examination) = after;
+            *lock(&self.measurements.examination) = after;
             if is_new {
                 changed();
             }
@@ -127,7 +124,7 @@ impl Examiner<'_> {
     }
 
     fn member_limits(&self) -> MemberLimits {
-        MemberLimits { spec: self.limits, pods: lock(&self.findings.pod_limits).clone() }
+        MemberLimits { spec: self.limits, pods: lock(&self.measurements.pod_limits).clone() }
     }
 
     async fn read_memory(&self, examination: &mut Examination, copies: &mut BTreeMap<String, RecentCopies>) {

@@ -17,7 +17,7 @@ use quorate_etcd::vitals::{Limits, SEVERE_LATENCY};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::examiner::{Examiner, Findings};
+use super::examiner::{Examiner, Measurements};
 use super::timeouts::{ShortTimeout, Timeouts};
 use crate::lock::lock;
 
@@ -46,7 +46,7 @@ struct Members {
     /// What the reconcile has seen that first had these addresses.
     first: Vec<Pulse>,
     limits: Limits,
-    findings: Arc<Findings>,
+    measurements: Arc<Measurements>,
 }
 
 impl Monitor {
@@ -55,13 +55,15 @@ impl Monitor {
         let mut receiver = self.members.subscribe();
         loop {
             let members = receiver.borrow_and_update().clone();
-            let Members { addresses, identity, limits, findings, .. } = &members;
-            let examiner = Examiner { addresses, identity: identity.as_ref(), limits: *limits, findings };
+            let Members { addresses, identity, limits, measurements, .. } = &members;
+            let examiner = Examiner { addresses, identity: identity.as_ref(), limits: *limits, measurements };
             let reads = watch::Sender::new(None);
             let judged = || {
-                let is_grave =
-                    lock(&findings.examination).slow.as_ref().is_some_and(|slow| slow.own >= SEVERE_LATENCY);
-                if is_grave && !findings.awaits_recovery.load(Ordering::Relaxed) {
+                let is_grave = lock(&measurements.examination)
+                    .slow
+                    .as_ref()
+                    .is_some_and(|slow| slow.own >= SEVERE_LATENCY);
+                if is_grave && !measurements.awaits_recovery.load(Ordering::Relaxed) {
                     self.found.send_replace(Some(Instant::now()));
                 }
                 changed();
@@ -148,13 +150,13 @@ impl Monitor {
         addresses: &BTreeMap<String, Address>,
         identity: Option<&ClientIdentity>,
         survey: &Survey,
-        (limits, findings): (Limits, &Arc<Findings>),
+        (limits, measurements): (Limits, &Arc<Measurements>),
     ) {
         self.members.send_if_modified(|members| {
             let is_new = members.addresses != *addresses
                 || members.identity.as_ref() != identity
                 || members.limits != limits
-                || !Arc::ptr_eq(&members.findings, findings);
+                || !Arc::ptr_eq(&members.measurements, measurements);
             if is_new {
                 let first =
                     survey.values().map(|answer| answer.as_ref().map_or(Pulse::Refused, Pulse::of)).collect();
@@ -163,7 +165,7 @@ impl Monitor {
                     identity: identity.cloned(),
                     first,
                     limits,
-                    findings: findings.clone(),
+                    measurements: measurements.clone(),
                 };
             }
             is_new
@@ -188,7 +190,7 @@ pub(super) async fn survey_members(
     monitor: Option<&Monitor>,
     addresses: &BTreeMap<String, Address>,
     identity: Option<&ClientIdentity>,
-    examination: (Limits, &Arc<Findings>),
+    examination: (Limits, &Arc<Measurements>),
 ) -> Survey {
     let ask = |members: BTreeMap<String, Address>| etcd.survey(members, identity.cloned());
 

@@ -33,11 +33,11 @@ pub(super) async fn plan_with_checks(
     let mut notes = Notes::new();
     // Each round refuses the slot, or finds an obstacle for one more member.
     loop {
-        if observed.slot_holders.is_empty()
+        if observed.checks.slot_holders.is_empty()
             && needs_temporary_slot(Inputs { desired, observed }, &plan)
             && let Err(holders) = context.memory.take_temporary_slot(&desired.uid)
         {
-            observed.slot_holders = holders;
+            observed.checks.slot_holders = holders;
             plan = (context.planner)(desired, observed);
         }
         let Some(member) = member_to_check(Inputs { desired, observed }, &plan).map(str::to_owned) else {
@@ -47,7 +47,7 @@ pub(super) async fn plan_with_checks(
             break;
         }
         let unreadable = next_pod::check_next_pod(context, desired, observed, &member).await;
-        if !observed.internal().next_pods.obstacles.contains_key(&member) {
+        if !observed.checks.next_pods.obstacles.contains_key(&member) {
             if matches!(plan.step, Some(Step::Restart(_))) && !unreadable.is_empty() {
                 notes.push(incomplete_check(&member, &unreadable));
             }
@@ -94,7 +94,7 @@ async fn note_memory_limits(
         // Without an answer the limit of the spec counts, and the creation reports what is wrong.
         if let Ok(admitted) = admitted {
             differs |= admitted != desired.limits().memory_bytes;
-            observed.examination.next_pods.memory_limits.insert(name, admitted);
+            observed.checks.next_pods.memory_limits.insert(name, admitted);
         }
     }
     differs

@@ -28,7 +28,7 @@ use super::apply::apply;
 use super::apply::objects::write_replacement_status;
 use super::metrics::ClusterSample;
 use super::observe::objects::read_replacements;
-use super::observe::observe_with_request;
+use super::observe::observe;
 use super::report::{report, report_record, update_metrics};
 use super::restore_order::{has_orphan, put_order};
 use super::timeouts::ShortTimeout;
@@ -113,8 +113,7 @@ async fn observe_cluster(
     let has_cached_pods =
         context.view.reads == Reads::Cached && context.cache().is_some_and(|cache| cache.has_any("Pod"));
     let comparison_request = object.annotations().get(names::COMPARE).cloned();
-    let mut observed =
-        observe_with_request(context, &desired, object.status.as_ref(), comparison_request).await?;
+    let mut observed = observe(context, &desired, object.status.as_ref(), comparison_request).await?;
     // A member that does not answer may have a new Pod, which the watch has not reported yet.
     if has_cached_pods && health_has_changed(object, &observed) {
         if let Some(cache) = context.cache() {
@@ -147,7 +146,7 @@ async fn take_slot_and_plan(
     if let Some(change) = slot::change(Inputs { desired, observed }) {
         match Box::pin(slots::carry_out(context, object, change)).await? {
             slots::Outcome::Written => return Err(EarlyExit::Repeat),
-            slots::Outcome::Refused(holders) => observed.slot_holders = holders,
+            slots::Outcome::Refused(holders) => observed.checks.slot_holders = holders,
         }
     }
     let (plan, events) = Box::pin(planning::plan_with_checks(context, desired, observed)).await;
@@ -178,7 +177,7 @@ fn is_harmless(step: &Step, observed: &Observed) -> bool {
         Step::Change(change) => matches!(change.calls.as_slice(), [Call::Nudge(_)]),
         Step::Resign { .. } => true,
         // All other members have answered.
-        Step::Restart(pod) => observed.internal().vitals.is_slow(&pod.name),
+        Step::Restart(pod) => observed.members.vitals.is_slow(&pod.name),
         Step::DeletePod(_)
         | Step::Drain { .. }
         | Step::Defragment(_)
@@ -202,7 +201,7 @@ async fn end_failed_restore(
     };
     put_order(context, object, Some(&RestoreOrder { stage: RestoreStage::Failed(why), ..order })).await?;
     // The next EtcdRestore of the same backup would take this failure for its own.
-    if let Some(canary) = &observed.canary_pod {
+    if let Some(canary) = &observed.objects.canary_pod {
         delete_canary_pod(context, &desired.namespace, &names::canary_pod(&desired.name), &canary.uid)
             .await?;
     }

@@ -7,9 +7,8 @@ mod needs;
 mod nodes;
 mod unknown;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use quorate_client::error::chain;
@@ -18,7 +17,7 @@ use quorate_plan::facts::next_pod::awaits_restart;
 use quorate_plan::facts::next_pod::needs::Needs;
 use quorate_plan::json;
 use quorate_plan::mode::Mode;
-use quorate_plan::observed::next_pod::{Missing, Obstacle};
+use quorate_plan::observed::next_pod::Obstacle;
 use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::rules::members::pods::next_pod;
 
@@ -27,23 +26,7 @@ pub(super) use self::unknown::Unreadable;
 use crate::context::Context;
 use crate::needs::reading_interval;
 use crate::read::read;
-use crate::refusals::Refusals;
-
-/// The obstacles of the last checks, by the UID of the Pod that was not stopped.
-#[derive(Default)]
-struct KnownObstacles {
-    pods: BTreeSet<String>,
-    obstacles: Refusals<Obstacle>,
-}
-
-/// The result of the last reading of the user's objects.
-#[derive(Clone)]
-struct KnownNeeds {
-    at: Timestamp,
-    generation: i64,
-    missing: Vec<Missing>,
-    unreadable: Unreadable,
-}
+use crate::state::KnownNeeds;
 
 /// Adds what is known about the next Pods to an observation, and checks again what is outdated.
 pub(super) async fn add_to_observation(context: &Context, desired: &Desired, observed: &mut Observed) {
@@ -51,11 +34,11 @@ pub(super) async fn add_to_observation(context: &Context, desired: &Desired, obs
         return;
     }
     if let Some(known) = known_needs(context, desired).await {
-        let next_pods = &mut observed.examination.next_pods;
+        let next_pods = &mut observed.checks.next_pods;
         next_pods.missing = known.missing;
         next_pods.unreadable = known.unreadable;
     }
-    let mut known: KnownObstacles = context.memory.take(&desired.uid);
+    let mut known = context.memory.take(&desired.uid, |state| &mut state.obstacles);
     let mut standing = BTreeMap::new();
     let mut outdated = Vec::new();
     for uid in std::mem::take(&mut known.pods) {
@@ -74,8 +57,8 @@ pub(super) async fn add_to_observation(context: &Context, desired: &Desired, obs
         }
         known.pods.insert(uid);
     }
-    context.memory.keep(&desired.uid, known);
-    observed.examination.next_pods.obstacles = standing;
+    context.memory.change(&desired.uid, |state| state.obstacles = known);
+    observed.checks.next_pods.obstacles = standing;
     for member in outdated {
         check_next_pod(context, desired, observed, &member).await;
     }
@@ -92,18 +75,18 @@ pub(super) async fn check_next_pod(
     let Some(uid) = observed.pods.get(member).map(|pod| pod.uid.clone()) else { return unreadable };
     let checked =
         Box::pin(find_obstacle(context, Inputs { desired, observed }, member, &mut unreadable)).await;
-    let mut known: KnownObstacles = context.memory.take(&desired.uid);
+    let mut known = context.memory.take(&desired.uid, |state| &mut state.obstacles);
     if let Err(obstacle) = checked {
         if known.obstacles.refused(&uid, desired.generation, context.now(), obstacle.clone()) {
             tracing::info!(member, %obstacle, "the member is not restarted, because its next Pod would not run");
         }
         known.pods.insert(uid);
-        observed.examination.next_pods.obstacles.insert(member.to_owned(), obstacle);
+        observed.checks.next_pods.obstacles.insert(member.to_owned(), obstacle);
     } else {
         known.obstacles.accepted(&uid);
         known.pods.remove(&uid);
     }
-    context.memory.keep(&desired.uid, known);
+    context.memory.change(&desired.uid, |state| state.obstacles = known);
     unreadable
 }
 
@@ -133,7 +116,7 @@ async fn find_obstacle(
 async fn known_needs(context: &Context, desired: &Desired) -> Option<KnownNeeds> {
     let before = context
         .memory
-        .copy::<KnownNeeds>(&desired.uid)
+        .read(&desired.uid, |state| state.needs.clone())
         .filter(|known| known.generation == desired.generation);
     let interval = |known: &KnownNeeds| reading_interval(context, !known.missing.is_empty());
     if before.as_ref().is_some_and(|known| context.now().duration_since(known.at).abs() < interval(known)) {
@@ -149,6 +132,6 @@ async fn known_needs(context: &Context, desired: &Desired) -> Option<KnownNeeds>
         }
     };
     let known = KnownNeeds { at: context.now(), generation: desired.generation, missing, unreadable };
-    context.memory.keep(&desired.uid, known.clone());
+    context.memory.change(&desired.uid, |state| state.needs = Some(known.clone()));
     Some(known)
 }

@@ -33,8 +33,8 @@ use crate::auth_store::RootAccess;
 use crate::cluster::apply::issue::issue_old_client;
 use crate::context::Context;
 use crate::failure::ObserveError;
-use crate::memory::Question;
 use crate::read::get;
+use crate::state::Question;
 
 /// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
 const AUTH_PAUSE: SignedDuration = SignedDuration::from_mins(5);

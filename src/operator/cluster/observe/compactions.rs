@@ -7,16 +7,18 @@
 //! - Different hashes start it at once. They also cover values that were overwritten since, so it may find no difference.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::hash::{CompactionHashes, Comparison, Depth, compare};
+use quorate_etcd::membership::Members;
+use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::NoAnswer;
 use quorate_plan::observed::Observed;
 use tokio::task::JoinSet;
 
 use super::copies::Counters;
-use crate::context::Context;
 
 /// The longest pause between two checks for a new compaction.
 const MAX_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
@@ -61,7 +63,7 @@ impl Compactions {
     /// Call it only while all voters serve, and their last full comparison has found them equal, with the counters `verified`.
     pub(super) async fn advance(
         &mut self,
-        context: &Context,
+        etcd: &Arc<dyn Members>,
         observed: &Observed,
         interval: SignedDuration,
         verified: &Counters,
@@ -75,7 +77,7 @@ impl Compactions {
         });
         let answer = if is_due && self.check.is_empty() {
             self.checked = Some((now, index));
-            self.start_check(context, observed, interval, verified.clone());
+            self.start_check(etcd, observed, interval, verified.clone());
             tokio::time::timeout(OBSERVATION_WAIT, self.check.join_next()).await.ok()?
         } else {
             self.check.try_join_next()
@@ -102,12 +104,12 @@ impl Compactions {
 
     fn start_check(
         &mut self,
-        context: &Context,
+        etcd: &Arc<dyn Members>,
         observed: &Observed,
         interval: SignedDuration,
         verified: Counters,
     ) {
-        let etcd = context.etcd.clone();
+        let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
         let voters = observed.participants(|answer| !answer.learner);
         let counters = Counters::read(&etcd, observed);
@@ -128,7 +130,7 @@ impl Compactions {
                 && lists_equal_at.is_none()
                 && counters.await.copied_since(&verified).is_empty()
             {
-                let lists = etcd.compare(voters, identity, Depth::Lists).await;
+                let lists = etcd.compare(voters, identity, Depth::Lists, Progress::default()).await;
                 lists_equal_at = lists.is_ok_and(|lists| !lists.differs()).then_some(now);
             }
             Ok(Some(Checked { found, covered, lists_equal_at }))

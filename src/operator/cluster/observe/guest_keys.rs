@@ -4,12 +4,13 @@
 //! The reading begins at the highest revision that any has reported. At a lower one, a member that has skipped the last write would look equal.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::handover::Goal;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Hashes, WithCredentials};
+use quorate_etcd::hash::WithCredentials;
 use quorate_etcd::membership::Members;
 use quorate_etcd::progress::Progress;
 use quorate_etcd::read_limits::ReadLimits;
@@ -18,8 +19,6 @@ use quorate_plan::desired::Desired;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::guests::KeyHashes;
 use tokio::task::JoinSet;
-
-use crate::context::Context;
 
 /// How long an observation waits for the result.
 const OBSERVATION_WAIT: Duration = Duration::from_millis(200);
@@ -59,16 +58,20 @@ impl Failures {
     }
 }
 
-/// Adds to `observed` the result for those that answer now, if there is one.
-pub(super) async fn compare_guest_keys(context: &Context, desired: &Desired, observed: &mut Observed) {
-    let mut state: GuestKeys = context.memory.take(&desired.uid);
+/// Adds to `observed` the result for the guests and members that answer now, if there is one. Returns the state for the next
+/// observation.
+pub(super) async fn compare_guest_keys(
+    mut state: GuestKeys,
+    etcd: &Arc<dyn Members>,
+    desired: &Desired,
+    observed: &mut Observed,
+    now: Timestamp,
+) -> GuestKeys {
     let guests =
         observed.guests.asked.iter().filter_map(|(id, guest)| {
             Some((id.to_string(), guest.answer.as_ref().ok()?, ReadLimits::default()))
         });
-    let own = observed
-        .known_answers()
-        .map(|(name, answer)| (name.clone(), answer, observed.internal().read_limits));
+    let own = observed.known_answers().map(|(name, answer)| (name.clone(), answer, observed.read_limits()));
     let answering = guests.filter(|(_, answer, _)| answer.quorum.is_some()).chain(own);
     let members: BTreeMap<MemberId, (WithCredentials, &Answer)> = answering
         .filter_map(|(via, answer, limits)| {
@@ -78,15 +81,14 @@ pub(super) async fn compare_guest_keys(context: &Context, desired: &Desired, obs
     let has_guests = !observed.record.guests.is_empty() || !observed.guests.asked.is_empty();
     if !has_guests || members.values().all(|(_, answer)| answer.learner) || desired.goal() == Some(Goal::Give)
     {
-        return;
+        return GuestKeys::default();
     }
     if !state.members.iter().eq(members.keys()) {
         state = GuestKeys { members: members.keys().copied().collect(), ..GuestKeys::default() };
     }
-    let now = context.now();
     let may_retry = state.failures.as_ref().is_none_or(|failures| failures.is_pause_over(now));
     if state.reading.is_empty() && may_retry && state.result.as_ref().is_none_or(|(_, until)| *until <= now) {
-        state.start_comparison(context, members, now);
+        state.start_comparison(etcd, members, now);
     }
     if let Ok(Some(Ok(read))) = tokio::time::timeout(OBSERVATION_WAIT, state.reading.join_next()).await {
         match read {
@@ -106,17 +108,17 @@ pub(super) async fn compare_guest_keys(context: &Context, desired: &Desired, obs
         }
     }
     let lasting = state.failures.as_ref().filter(|failures| failures.count >= FAILURES_BEFORE_REPORT);
-    observed.examination.guest_keys_error = lasting.map(|failures| failures.why.clone());
+    observed.guests.keys_error = lasting.map(|failures| failures.why.clone());
     // An earlier result does not count while the comparison keeps failing (W-5).
     observed.guests.keys =
         if lasting.is_none() { state.result.as_ref().map(|(keys, _)| keys.clone()) } else { None };
-    context.memory.keep(&desired.uid, state);
+    state
 }
 
 impl GuestKeys {
     fn start_comparison(
         &mut self,
-        context: &Context,
+        etcd: &Arc<dyn Members>,
         members: BTreeMap<MemberId, (WithCredentials, &Answer)>,
         now: Timestamp,
     ) {
@@ -141,33 +143,12 @@ impl GuestKeys {
             self.failures = None;
             return;
         }
-        let etcd = context.etcd.clone();
+        let etcd = Arc::clone(etcd);
         let progress = self.progress.clone();
         self.reading.spawn(async move {
-            let hashes = read_key_hashes(&*etcd, complete, revision, progress).await?;
+            let hashes = etcd.compare_keys(complete, revision, progress).await?;
             keys.extend(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))));
             Ok(keys)
         });
     }
-}
-
-async fn read_key_hashes(
-    etcd: &dyn Members,
-    members: BTreeMap<MemberId, WithCredentials>,
-    revision: i64,
-    progress: Progress,
-) -> Result<Hashes, NoAnswer> {
-    if let Some(hashes) = etcd.compare_keys(members.clone(), revision, progress).await? {
-        return Ok(hashes);
-    }
-    // A client that was written against a released version of the library can only read at one revision.
-    let mut hashes = Hashes::new();
-    for (id, WithCredentials { participant, identity, login }) in members {
-        let logged_in = login.and_then(|login| etcd.with_login(login));
-        hashes.insert(
-            id,
-            logged_in.as_deref().unwrap_or(etcd).hash_keys(participant.address, identity, revision).await?,
-        );
-    }
-    Ok(hashes)
 }

@@ -21,6 +21,7 @@ use quorate_plan::observed::Observed;
 use quorate_plan::observed::guests::{Access, AskedGuest, GuestPod, PodName, Route, client_url, host};
 use quorate_plan::tls::credentials::{SecretState, operator_identity};
 
+use super::guest_keys::compare_guest_keys;
 use super::silence::listening_time;
 use crate::context::Context;
 use crate::failure::ObserveError;
@@ -74,7 +75,9 @@ pub(super) async fn observe_guests(
     {
         observed.guests.heard = context.etcd.heard(leader, listening_time(desired)).await.ok();
     }
-    super::guest_keys::compare_guest_keys(context, desired, observed).await;
+    let keys = context.memory.take(&desired.uid, |state| &mut state.guest_keys);
+    let keys = compare_guest_keys(keys, &context.etcd, desired, observed, context.now()).await;
+    context.memory.change(&desired.uid, |state| state.guest_keys = keys);
     Ok(())
 }
 
@@ -294,7 +297,7 @@ pub(crate) async fn ask_listed(etcd: &dyn Members, route: Route, id: MemberId) -
 
 /// Asks one guest for its status and its view of the cluster.
 pub async fn ask(etcd: &dyn Members, Route { address, identity, login }: Route) -> Result<Answer, NoAnswer> {
-    let logged_in = login.and_then(|login| etcd.with_login(login));
+    let logged_in = login.map(|login| etcd.with_login(login));
     let mut answers =
         logged_in.as_deref().unwrap_or(etcd).survey([(String::new(), address)].into(), identity).await;
     answers.pop_first().map_or_else(|| Err("it was not asked".to_owned()), |(_, answer)| answer)

@@ -6,6 +6,7 @@
 //! If the hashes differ, the round is repeated, and only the same groups in both count. Between the rounds, `compactions` checks.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -15,13 +16,14 @@ use quorate_api::duration::parse_duration;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare, group_by_hash};
+use quorate_etcd::membership::Members;
 use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{Alarm, Answer, NoAnswer};
 use quorate_etcd::version::Minor;
 use quorate_plan::desired::Desired;
+use quorate_plan::observed::EarlyComparison;
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::comparison::{Comparisons, HashParameters, Starts, Voters};
-use quorate_plan::observed::internal::EarlyComparison;
 use quorate_plan::observed::member_volume::Intent;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -29,7 +31,7 @@ use tokio::time::{Instant, timeout_at};
 use super::compactions::{Compactions, Evidence};
 use super::copies::Counters;
 use super::revisions::Revisions;
-use crate::context::Context;
+use crate::clock::Clock;
 
 /// Time that an observation waits for hashes. Small databases are all compared within it, and the rest of the
 /// observation does not become outdated.
@@ -50,7 +52,7 @@ const ONE_COMPARISON: Duration = Duration::from_secs(4);
 
 /// The comparisons of one cluster, and the request that is running. They are kept in memory only.
 #[derive(Debug, Default)]
-pub struct HashRounds {
+pub(crate) struct HashRounds {
     comparisons: Comparisons,
     /// At most one request, with its answer, when that came, and the counters from before it. The next observation may be minutes later.
     question: JoinSet<(Reply, Instant, Option<Counters>)>,
@@ -98,49 +100,56 @@ enum Reply {
     Hash(Result<KeyHash, NoAnswer>, Duration),
 }
 
-/// Adds to `observed` the result of the last comparison, and starts the next one when it is due.
-pub(crate) async fn observe_comparison(
-    context: &Context,
-    desired: &Desired,
-    status: Option<&EtcdClusterStatus>,
-    observed: &mut Observed,
-) {
-    let voters = recorded_voters(desired, observed);
-    let mut rounds: HashRounds = context.memory.take(&desired.uid);
-    let interval = desired.spec.repair.compare_interval.as_deref();
-    rounds.comparisons.set_interval(interval.and_then(|text| parse_duration(text).ok()?.try_into().ok()));
-    rounds.note(comparison_occasions(observed));
-    rounds.note_voters(&voters);
-    rounds.note_request(observed);
-    rounds.check_compactions(context, observed, &voters).await;
-    let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
-    let (at, starts) = rounds
-        .first
-        .get_or_insert_with(|| (context.now() + initial_delay(context.view.objects), voters.starts.clone()));
-    if !is_healthy
-        || !rounds.occasions.is_empty()
-        || rounds.early.is_some()
-        || voters.urgent
-        || voters.changes_minor
-        || *starts != voters.starts
-    {
-        *at = Timestamp::MIN;
-    }
-    if context.now() >= *at {
-        rounds.advance(context, desired, observed, &voters).await;
-    }
-    if let Some(diverged) = rounds.revisions.check_for_divergence(context, observed).await {
-        rounds.begin_again();
-        rounds.result = Some(diverged);
-    }
-    rounds.report(observed, &voters);
-    if observed.data_differ() {
-        observed.copied = Counters::read(&context.etcd, observed).await.copied_since(&rounds.verified);
-    }
-    context.memory.keep(&desired.uid, rounds);
+/// What the comparisons need of the operator's context.
+#[derive(Clone, Copy)]
+pub(super) struct Environment<'a> {
+    pub(super) etcd: &'a Arc<dyn Members>,
+    pub(super) clock: &'a Clock,
+    /// Number of EtcdClusters.
+    pub(super) clusters: u32,
 }
 
 impl HashRounds {
+    /// Adds to `observed` the result of the last comparison, and starts the next one when it is due.
+    pub(super) async fn observe(
+        &mut self,
+        Environment { etcd, clock, clusters }: Environment<'_>,
+        desired: &Desired,
+        status: Option<&EtcdClusterStatus>,
+        observed: &mut Observed,
+    ) {
+        let voters = recorded_voters(desired, observed);
+        let interval = desired.spec.repair.compare_interval.as_deref();
+        self.comparisons.set_interval(interval.and_then(|text| parse_duration(text).ok()?.try_into().ok()));
+        self.note(comparison_occasions(observed));
+        self.note_voters(&voters);
+        self.note_request(observed);
+        self.check_compactions(etcd, observed, &voters).await;
+        let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
+        let (at, starts) =
+            self.first.get_or_insert_with(|| (clock() + initial_delay(clusters), voters.starts.clone()));
+        if !is_healthy
+            || !self.occasions.is_empty()
+            || self.early.is_some()
+            || voters.urgent
+            || voters.changes_minor
+            || *starts != voters.starts
+        {
+            *at = Timestamp::MIN;
+        }
+        if clock() >= *at {
+            self.advance(etcd, clock, desired, observed, &voters).await;
+        }
+        if let Some(diverged) = self.revisions.check_for_divergence(etcd, observed).await {
+            self.begin_again();
+            self.result = Some(diverged);
+        }
+        self.report(observed, &voters);
+        if observed.data_differ() {
+            observed.comparison.copied = Counters::read(etcd, observed).await.copied_since(&self.verified);
+        }
+    }
+
     fn note(&mut self, occasions: BTreeSet<Occasion>) {
         let differs = self.result.as_ref().is_some_and(Compared::differs);
         let is_settled =
@@ -173,7 +182,7 @@ impl HashRounds {
     }
 
     fn note_request(&mut self, observed: &Observed) {
-        let request = &observed.internal().comparison_request;
+        let request = &observed.comparison.request;
         let is_new = request.is_some() && self.request != *request;
         // The annotation stays on the object. An operator that has just started compares soon in any case.
         let time = request.as_ref().and_then(|value| value.trim().parse().ok());
@@ -190,7 +199,7 @@ impl HashRounds {
         self.early = Some(cause);
     }
 
-    async fn check_compactions(&mut self, context: &Context, observed: &Observed, voters: &Voters) {
+    async fn check_compactions(&mut self, etcd: &Arc<dyn Members>, observed: &Observed, voters: &Voters) {
         let were_equal =
             self.comparisons.known(voters).is_some_and(|hashes| compare(&hashes) == Comparison::Equal);
         let is_at_rest = self.comparisons.so_far().is_none() && self.early.is_none() && self.error.is_none();
@@ -198,7 +207,7 @@ impl HashRounds {
             return;
         }
         let interval = self.comparisons.interval(voters);
-        match self.compactions.advance(context, observed, interval, &self.verified).await {
+        match self.compactions.advance(etcd, observed, interval, &self.verified).await {
             Some(Evidence::EqualAt(time)) => self.comparisons.postpone(time),
             Some(Evidence::Suspicion(revision)) => self.compare_early(EarlyComparison::Suspicion(revision)),
             None => {}
@@ -214,7 +223,14 @@ impl HashRounds {
         }
     }
 
-    async fn advance(&mut self, context: &Context, desired: &Desired, observed: &Observed, voters: &Voters) {
+    async fn advance(
+        &mut self,
+        etcd: &Arc<dyn Members>,
+        clock: &Clock,
+        desired: &Desired,
+        observed: &Observed,
+        voters: &Voters,
+    ) {
         if self.comparisons.is_in_vain(voters, self.reads_keys) {
             self.question = JoinSet::new();
         }
@@ -225,11 +241,11 @@ impl HashRounds {
             if self.comparisons.is_requested() && self.comparisons.so_far().is_none() {
                 self.progress = Progress::default();
             }
-            match self.comparisons.next(voters, context.now()) {
+            match self.comparisons.next(voters, clock()) {
                 Some(next) if self.comparisons.so_far().is_some_and(|found| !found.is_empty()) => {
-                    self.request_hash(context, observed, next);
+                    self.request_hash(etcd, observed, next);
                 }
-                Some((first, _)) => self.start_round(context, observed, voters, first),
+                Some((first, _)) => self.start_round(etcd, observed, voters, first),
                 None => {}
             }
             let end = if self.reads_keys && is_slow {
@@ -242,8 +258,8 @@ impl HashRounds {
                 (Reply::Together(Err(error.to_string()), None), Instant::now(), None)
             });
             self.begun = counters.unwrap_or_else(|| self.begun.clone());
-            let ended = context.now() - at.elapsed();
-            if let Err(error) = self.handle_reply(context, observed, voters, reply, ended) {
+            let ended = clock() - at.elapsed();
+            if let Err(error) = self.handle_reply(etcd, observed, voters, reply, ended) {
                 tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
                 if self.reads_keys && observed.has_lost_a_pod() {
                     self.comparisons.interrupted(voters, ended);
@@ -257,18 +273,24 @@ impl HashRounds {
         }
     }
 
-    fn start_round(&mut self, context: &Context, observed: &Observed, voters: &Voters, first: MemberId) {
+    fn start_round(
+        &mut self,
+        etcd: &Arc<dyn Members>,
+        observed: &Observed,
+        voters: &Voters,
+        first: MemberId,
+    ) {
         let is_harmless = has_corrupt_alarm(observed) || !is_large(observed) && !self.comparisons.is_late();
         let hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
         let depth =
             if hashes && participating_learners(observed).is_empty() { Depth::Lists } else { Depth::Keys };
-        self.ask_all(context, observed, depth, hashes.then_some(first));
+        self.ask_all(etcd, observed, depth, hashes.then_some(first));
     }
 
     /// Continues the round with a reply.
     fn handle_reply(
         &mut self,
-        context: &Context,
+        etcd: &Arc<dyn Members>,
         observed: &Observed,
         voters: &Voters,
         reply: Reply,
@@ -284,11 +306,11 @@ impl HashRounds {
                 // The round may have begun in an earlier observation, whose revision is compacted by now.
                 let revision = voters.at.ok_or("a member has stopped serving")?.revision;
                 self.comparisons.renew_revision(revision);
-                self.request_hash(context, observed, (first, revision));
+                self.request_hash(etcd, observed, (first, revision));
             }
             // Lists that cannot be read must not hide keys that differ.
             Reply::Together(Err(_), Some(_)) if voters.at.is_some() => {
-                self.ask_all(context, observed, Depth::Keys, None);
+                self.ask_all(etcd, observed, Depth::Keys, None);
             }
             Reply::Together(compared, _) => {
                 let compared = compared?;
@@ -329,7 +351,7 @@ impl HashRounds {
                     .err()
                     .unwrap_or_else(|| "they have compacted different revisions".to_owned()));
             }
-            Reply::Hash(..) => self.ask_all(context, observed, Depth::Keys, None),
+            Reply::Hash(..) => self.ask_all(etcd, observed, Depth::Keys, None),
         }
         Ok(())
     }
@@ -367,10 +389,16 @@ impl HashRounds {
         self.error = None;
     }
 
-    fn ask_all(&mut self, context: &Context, observed: &Observed, depth: Depth, next: Option<MemberId>) {
+    fn ask_all(
+        &mut self,
+        etcd: &Arc<dyn Members>,
+        observed: &Observed,
+        depth: Depth,
+        next: Option<MemberId>,
+    ) {
         let learners = participating_learners(observed);
         let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
-        let etcd = context.etcd.clone();
+        let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
         self.reads_keys = true;
         let counters = Counters::read(&etcd, observed);
@@ -386,16 +414,21 @@ impl HashRounds {
                 progress.forget();
             }
             (
-                Reply::Together(etcd.resume_comparison(members, identity, depth, progress).await, next),
+                Reply::Together(etcd.compare(members, identity, depth, progress).await, next),
                 Instant::now(),
                 Some(counters),
             )
         });
     }
 
-    fn request_hash(&mut self, context: &Context, observed: &Observed, (id, revision): (MemberId, i64)) {
+    fn request_hash(
+        &mut self,
+        etcd: &Arc<dyn Members>,
+        observed: &Observed,
+        (id, revision): (MemberId, i64),
+    ) {
         let member = observed.participants(|answer| answer.member_id == id).remove(&id);
-        let etcd = context.etcd.clone();
+        let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
         self.reads_keys = false;
         self.question.spawn(async move {
@@ -417,13 +450,14 @@ impl HashRounds {
             }
         };
         if let Some(result) = self.result.as_ref().filter(stands) {
-            observed.hashes = Some(result.hashes.clone());
-            observed.compared_by = result.subject;
+            observed.comparison.hashes = Some(result.hashes.clone());
+            observed.comparison.subject = result.subject;
         }
-        observed.is_not_compared = self.comparisons.keeps_failing() && observed.record.members.len() > 1;
-        observed.examination.early_comparison = self.early;
-        observed.comparison_error.clone_from(&self.error);
-        observed.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
+        observed.comparison.is_not_compared =
+            self.comparisons.keeps_failing() && observed.record.members.len() > 1;
+        observed.comparison.early = self.early;
+        observed.comparison.error.clone_from(&self.error);
+        observed.comparison.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
         let reader = if self.reads_keys { None } else { self.comparisons.reader() };
         if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
             mark_ready_but_not_serving(

@@ -11,15 +11,16 @@ use quorate_plan::desired::Desired;
 use quorate_plan::facts::diagnosis::has_been_down_too_long;
 use quorate_plan::facts::rebalance;
 use quorate_plan::manifests::affinity;
+use quorate_plan::observed::Inputs;
 use quorate_plan::observed::fleet::Fleet;
 use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::node::{NodeState, Nodes};
 use quorate_plan::observed::replacement::Replacement;
-use quorate_plan::observed::{Inputs, NodeState, Nodes};
 
 use crate::context::Context;
 use crate::failure::ObserveError;
-use crate::memory::Question;
 use crate::read::{list, read, read_or_use_cache};
+use crate::state::Question;
 
 /// Interval of the searches for nodes with capacity for one of the members that share a node or zone.
 const CAPACITY_SEARCH_INTERVAL: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
@@ -190,7 +191,7 @@ pub(super) async fn list_candidate_nodes(
 ) -> Option<BTreeMap<String, NodeState>> {
     let desired = inputs.desired;
     if !rebalance::is_wanted(inputs)
-        || !context.memory.is_due(&desired.uid, Question::Room, CAPACITY_SEARCH_INTERVAL)
+        || !context.memory.is_due(&desired.uid, Question::Capacity, CAPACITY_SEARCH_INTERVAL)
     {
         return None;
     }

@@ -21,11 +21,8 @@ const LOG_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
 /// Maximum number of bytes that are read.
 const MAX_LOG_BYTES: i64 = 64 * 1024;
 
-/// Asks the serving voters which members they are connected with, if the replacement of a member depends on it.
+/// Asks the serving voters which members they are connected with.
 pub(super) async fn ask_for_peers(context: &Context, Inputs { desired, observed }: Inputs<'_>) -> Peers {
-    if observed.out_of_sight.is_empty() {
-        return Peers::new();
-    }
     let members = observed.addresses.iter().filter(|(name, _)| observed.serves(name));
     let members = members.map(|(name, address)| (name.clone(), address.clone())).collect();
     let mut peers = context.etcd.peers(members).await;

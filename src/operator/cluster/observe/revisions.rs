@@ -1,15 +1,16 @@
 //! Finds voters whose revisions have diverged. That takes a few requests at any size, so it is done between the full comparisons.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::hash::{Compared, Depth};
+use quorate_etcd::membership::Members;
+use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::NoAnswer;
 use quorate_plan::observed::Observed;
 use tokio::task::JoinSet;
-
-use crate::context::Context;
 
 /// While clients write, the revisions in a survey nearly always differ.
 const CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(20);
@@ -24,7 +25,7 @@ impl Revisions {
     /// Starts a comparison in the background if the survey has different revisions. Returns a difference that one has proven.
     pub(super) async fn check_for_divergence(
         &mut self,
-        context: &Context,
+        etcd: &Arc<dyn Members>,
         observed: &Observed,
     ) -> Option<Compared> {
         let revisions: BTreeSet<i64> = observed.serving().map(|answer| answer.revision).collect();
@@ -33,10 +34,12 @@ impl Revisions {
             self.begun.is_none_or(|begun| observed.now.duration_since(begun).abs() >= CHECK_INTERVAL);
         let mut patience = Duration::from_millis(1);
         if revisions.len() > 1 && is_due && self.request.is_empty() && observed.record.dispute.is_none() {
-            let etcd = context.etcd.clone();
+            let etcd = Arc::clone(etcd);
             let identity = observed.credentials.operator.clone();
             let members = observed.participants(|answer| answer.quorum.is_some());
-            self.request.spawn(async move { etcd.compare(members, identity, Depth::Revisions).await });
+            self.request.spawn(async move {
+                etcd.compare(members, identity, Depth::Revisions, Progress::default()).await
+            });
             self.begun = Some(observed.now);
             // That is nearly a proof already, and the next observation may be minutes later.
             if indexes.len() == 1 {

@@ -1,6 +1,5 @@
 //! Finds out why a voter does not serve, from the raft messages that it and the leader receive.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,6 +9,7 @@ use quorate_etcd::survey::Answer;
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::illness::is_examined;
 use quorate_plan::observed::Inputs;
+use quorate_plan::observed::inquiries::Unheard;
 
 use crate::context::Context;
 
@@ -26,10 +26,7 @@ pub(super) fn listening_time(desired: &Desired) -> Duration {
 /// The members that do not serve and that the leader does not hear, and the causes of those that still run. A member that is only
 /// busy, or that only the operator cannot reach, answers the leader's heartbeats. The leader must be in the Service itself, so that
 /// this never empties it.
-pub(super) async fn find_unheard_members(
-    context: &Context,
-    inputs: Inputs<'_>,
-) -> (BTreeSet<String>, BTreeMap<String, Illness>) {
+pub(super) async fn find_unheard_members(context: &Context, inputs: Inputs<'_>) -> Option<Unheard> {
     let Inputs { desired, observed } = inputs;
     let is_in_service = |name: &String| {
         observed.pods.get(name).is_some_and(|pod| pod.voter_label && pod.ready && !pod.deleting)
@@ -43,14 +40,12 @@ pub(super) async fn find_unheard_members(
         answer.quorum.is_some() && answer.leader == Some(answer.member_id) && is_in_service(name)
     };
     if silent.is_empty() {
-        return Default::default();
+        return None;
     }
     let leader = observed.known_answers().find(leads);
-    let Some((address, leader)) =
-        leader.and_then(|(name, answer)| Some((observed.addresses.get(name)?, answer.member_id)))
-    else {
-        return Default::default();
-    };
+    let (leader_name, answer) = leader?;
+    let address = observed.addresses.get(leader_name)?;
+    let leader = answer.member_id;
     let within = listening_time(desired);
     let cause = async |name: &String| {
         let address = observed.addresses.get(name)?;
@@ -70,14 +65,14 @@ pub(super) async fn find_unheard_members(
     };
     let causes = join_all(silent.iter().map(|(name, _)| cause(name)));
     let (Ok(heard), causes) = tokio::join!(context.etcd.heard(address.clone(), within), causes) else {
-        return Default::default();
+        return None;
     };
     let unheard = || silent.iter().zip(&causes).filter(|((_, id), _)| !heard.contains(id));
-    (
-        unheard()
+    Some(Unheard {
+        members: unheard()
             .filter(|((name, _), cause)| is_dead(name) || cause.is_some())
             .map(|((name, _), _)| (*name).clone())
             .collect(),
-        unheard().filter_map(|((name, _), cause)| Some(((*name).clone(), (*cause)?))).collect(),
-    )
+        causes: unheard().filter_map(|((name, _), cause)| Some(((*name).clone(), (*cause)?))).collect(),
+    })
 }

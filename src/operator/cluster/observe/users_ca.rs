@@ -15,22 +15,10 @@ use quorate_plan::tls::credentials::{Acceptance, ClientCa, Credentials};
 
 use crate::cluster::apply::issue::issue_client;
 use crate::context::Context;
+use crate::state::UsersCaAnswers;
 
 /// Lifetime of the certificate for the test connections.
 const TEST_CERTIFICATE_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
-
-/// The UID of a member's Pod, and when its etcd has started. One process always gives the same answer.
-type Process = (String, Option<Timestamp>);
-
-/// What the members of a cluster have said.
-#[derive(Clone, Default)]
-struct Answers {
-    /// The CA that they were asked for, by [`name_of`].
-    ca: String,
-    by_member: BTreeMap<String, (Process, Acceptance)>,
-    /// Whether every running member has been asked. The others will read `ca.crt`, which [`ClientCa::own`] has checked.
-    is_complete: bool,
-}
 
 /// The chain counts, because a member may trust only the CA's issuer.
 fn name_of(ca: &ClientCa) -> String {
@@ -67,7 +55,8 @@ pub(super) async fn probe_acceptance(
         .keys()
         .all(|name| by_member.contains_key(name) || pods.get(name).is_none_or(|pod| !pod.running));
     let answers = by_member.iter().map(|(name, (_, answer))| (name.clone(), answer.clone())).collect();
-    context.memory.keep(&desired.uid, Answers { ca: name_of(ca), by_member, is_complete });
+    let known = UsersCaAnswers { ca: name_of(ca), by_member, is_complete };
+    context.memory.change(&desired.uid, |state| state.users_ca_answers = Some(known));
     answers
 }
 
@@ -88,13 +77,17 @@ impl Summary {
 }
 
 pub(crate) fn summarize_answers(context: &Context, desired: &Desired, ca: &ClientCa) -> Summary {
-    let Answers { by_member, is_complete, .. } = cached_answers(context, desired, ca).unwrap_or_default();
+    let UsersCaAnswers { by_member, is_complete, .. } =
+        cached_answers(context, desired, ca).unwrap_or_default();
     let worst = by_member.into_values().map(|(_, answer)| answer).max().unwrap_or(Acceptance::Unknown);
     Summary { worst, is_complete }
 }
 
-fn cached_answers(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<Answers> {
-    context.memory.copy::<Answers>(&desired.uid).filter(|answers| answers.ca == name_of(ca))
+fn cached_answers(context: &Context, desired: &Desired, ca: &ClientCa) -> Option<UsersCaAnswers> {
+    context
+        .memory
+        .read(&desired.uid, |state| state.users_ca_answers.clone())
+        .filter(|answers| answers.ca == name_of(ca))
 }
 
 async fn try_test_connection(address: &Address, ca: &ClientCa, now: Timestamp) -> Acceptance {
