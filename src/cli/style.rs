@@ -1,6 +1,8 @@
 //! Formats output: colours, symbols, aligned columns, wrapped sentences and short numbers. Pure.
 
 use jiff::Timestamp;
+use textwrap::core::display_width;
+use textwrap::{WordSeparator, WordSplitter, WrapAlgorithm};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Style {
@@ -72,29 +74,22 @@ impl Style {
         else {
             return text.to_owned();
         };
-        let mut lines: Vec<String> = vec![String::new()];
-        for word in text.split(' ') {
-            match lines.last_mut() {
-                Some(line) if line.is_empty() => line.push_str(word),
-                Some(line) if display_width(line) + 1 + display_width(word) <= room => {
-                    line.push(' ');
-                    line.push_str(word);
-                }
-                _ => lines.push(word.to_owned()),
-            }
-        }
-        lines.join(&format!("\n{}", " ".repeat(indent)))
+        // A long word may be a path or a flag that the user copies.
+        let options = textwrap::Options::new(room)
+            .wrap_algorithm(WrapAlgorithm::FirstFit)
+            .word_separator(WordSeparator::AsciiSpace)
+            .word_splitter(WordSplitter::NoHyphenation)
+            .break_words(false);
+        textwrap::wrap(text, options).join(&format!("\n{}", " ".repeat(indent)))
     }
 
-    /// Wraps each line below its label or indent. A command on a line of its own stays whole, so that it can be copied:
-    /// it is indented by four spaces, or by two before `kubectl`.
+    /// Wraps each line below its label or indent. A line that is indented by exactly four spaces is preformatted, as in
+    /// Markdown, and stays whole, so that a command can be copied.
     pub(crate) fn wrap_lines(&self, text: &str) -> String {
         let wrapped = |line: &str| {
             let words = line.trim_start();
-            if self.width.is_none_or(|width| display_width(line) <= width)
-                || line.starts_with("    ") && !line.starts_with("     ")
-                || line.starts_with("  kubectl ")
-            {
+            let is_preformatted = line.starts_with("    ") && !line.starts_with("     ");
+            if is_preformatted || self.width.is_none_or(|width| display_width(line) <= width) {
                 return line.to_owned();
             }
             let after_label = words.split_once("  ").map(|(_, rest)| rest.trim_start());
@@ -126,14 +121,6 @@ impl Style {
     }
 }
 
-/// The columns that a text takes on a terminal. Colours take none.
-pub(crate) fn display_width(text: &str) -> usize {
-    let mut parts = text.split('\x1b');
-    let first = parts.next().unwrap_or_default();
-    let others = parts.map(|part| part.split_once('m').map_or(part, |(_, shown)| shown));
-    std::iter::once(first).chain(others).map(|part| part.chars().count()).sum()
-}
-
 /// A stored time without the fraction of its second.
 pub(crate) fn whole_seconds(time: &str) -> String {
     time.parse::<Timestamp>().map_or_else(|_| strip_control_characters(time), |time| format!("{time:.0}"))
@@ -146,7 +133,7 @@ pub(crate) type Cell = (String, Ink);
 pub(crate) fn format_table(rows: &[Vec<Cell>], style: &Style) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
-        rows.iter().filter_map(|row| row.get(column)).map(|(text, _)| text.chars().count()).max().unwrap_or(0)
+        rows.iter().filter_map(|row| row.get(column)).map(|(text, _)| display_width(text)).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..count).map(width).collect();
     let indent: usize = widths.iter().take(count.saturating_sub(1)).map(|width| width + 2).sum();
@@ -169,7 +156,7 @@ pub(crate) fn format_table(rows: &[Vec<Cell>], style: &Style) -> String {
             let shown = if last { style.wrap(text, indent) } else { text.clone() };
             line.push_str(&" ".repeat(gap));
             line.push_str(&style.paint(&shown, *ink));
-            gap = (width + 2).saturating_sub(text.chars().count());
+            gap = (width + 2).saturating_sub(display_width(text));
         }
         drawn.push_str(&line);
         drawn.push('\n');
@@ -210,7 +197,7 @@ mod tests {
     #[test]
     fn lines_are_wrapped_below_their_labels_and_commands_stay_whole() {
         let style = Style { color: true, ascii: false, width: Some(50), now: Timestamp::UNIX_EPOCH };
-        let command = "  kubectl quorate recover main --survivor=main-0 --lost=main-1\n";
+        let command = "    kubectl quorate recover main --survivor=main-0 --lost=main-1\n";
         assert_eq!(style.wrap_lines(command), command);
         assert_eq!(
             style.wrap_lines("Clients   get no answer until the data are restored\n"),
@@ -224,5 +211,25 @@ mod tests {
         let style = Style { color: false, ascii: false, width: Some(40), now: Timestamp::UNIX_EPOCH };
         let text = style.wrap("one two three four five six seven eight nine", 10);
         assert_eq!(text, "one two three four five six\n          seven eight nine");
+    }
+
+    #[test]
+    fn words_are_not_broken_at_hyphens_or_for_their_length() {
+        let style = Style { color: false, ascii: false, width: Some(30), now: Timestamp::UNIX_EPOCH };
+        let path = "/a".repeat(20);
+        assert_eq!(
+            style.wrap(&format!("name the file with --password-file {path} now"), 0),
+            format!("name the file with\n--password-file\n{path}\nnow")
+        );
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let style = Style { color: false, ascii: false, width: Some(30), now: Timestamp::UNIX_EPOCH };
+        let word = "鍵".repeat(7);
+        assert_eq!(style.wrap(&format!("{word} {word} {word}"), 0), format!("{word} {word}\n{word}"));
+        let rows =
+            [["鍵鍵", "a"], ["key", "b"]].map(|row| row.map(|text| (text.to_owned(), Ink::Plain)).to_vec());
+        assert_eq!(format_table(&rows, &style), "鍵鍵  a\nkey   b\n");
     }
 }

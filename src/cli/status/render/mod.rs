@@ -18,12 +18,13 @@ use quorate_etcd::version::Version;
 use quorate_plan::backup::observed::is_of;
 use quorate_plan::versions::defects::KnownDefects;
 use quorate_report::grouped;
+use textwrap::core::display_width;
 
 use super::backups::Backups;
 use super::summary::{
     HEALTHY, OUTDATED, State, Summary, Voters, all_members, find_condition, is_voter, summarize,
 };
-use crate::style::{Cell, Ink, Style, display_width, format_table, strip_control_characters};
+use crate::style::{Cell, Ink, Style, format_table, strip_control_characters};
 
 /// Width of the labels.
 const LABEL_WIDTH: usize = 10;
@@ -602,7 +603,7 @@ fn render_advice(
         text.push_str(&labelled_line("Details", &style.wrap(rest.trim_start(), LABEL_WIDTH)));
     }
     let is_lost = worst.type_ == condition::STALLED && worst.reason == Reason::QuorumLost.to_string();
-    let command = if is_lost && !whole.contains("kubectl quorate recover") {
+    let command = if is_lost && !operator_names_recovery(status) {
         format!(
             "Run: kubectl quorate recover {} -n {}",
             cluster.name_any(),
@@ -616,6 +617,13 @@ fn render_advice(
     };
     text.push_str(&labelled_line("", &command));
     text
+}
+
+/// Whether the message of Stalled with the reason QuorumLost has the command for a recovery. The operator leaves the command out
+/// if the cluster has foreign voters, unless it has only two voters in all.
+fn operator_names_recovery(status: &EtcdClusterStatus) -> bool {
+    status.foreign_members.iter().all(|member| member.learner)
+        || Voters::of(status).is_some_and(|voters| voters.total == 2)
 }
 
 fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {

@@ -185,6 +185,19 @@ fn quorum_lost() {
 }
 
 #[test]
+fn the_command_for_a_recovery_is_added_if_foreign_voters_have_cost_the_quorum() {
+    let mut cluster = samples::quorum_lost();
+    let stalled = samples::condition("Stalled", "True", "QuorumLost", "Quorum is lost.");
+    cluster.status.as_mut().unwrap().conditions.push(serde_json::from_value(stalled).unwrap());
+    let text = render_details(&cluster, &Related::default(), &samples::style());
+    assert!(text.ends_with("More: kubectl quorate explain QuorumLost\n"), "{text}");
+    let foreign = serde_json::json!([{"memberID": "f", "peerURL": "https://f:2380", "learner": false}]);
+    cluster.status.as_mut().unwrap().foreign_members = serde_json::from_value(foreign).unwrap();
+    let text = render_details(&cluster, &Related::default(), &samples::style());
+    assert!(text.ends_with("Run: kubectl quorate recover main -n default\n"), "{text}");
+}
+
+#[test]
 fn data_lost_stalls() {
     check(
         &samples::stalled(),
