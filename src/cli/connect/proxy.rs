@@ -1,12 +1,12 @@
-//! The proxy on the way to the Kubernetes API. The rules are those of Go, and so of kubectl; those of curl and of kube differ.
+//! The proxy on the way to the Kubernetes API.
 
 use std::net::IpAddr;
 
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::SocksV5;
+use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioExecutor;
-use ipnet::IpNet;
 use kube::client::ConfigExt as _;
 use kube::{Client, Config};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
@@ -25,43 +25,30 @@ pub(super) fn choose_proxy(
     }
     let set = |name: &str| variable(name).filter(|value| !value.is_empty());
     let either = |name: &str| set(name).or_else(|| set(&name.to_lowercase()));
-    let (name, port) =
-        if server.scheme_str() == Some("https") { ("HTTPS_PROXY", 443) } else { ("HTTP_PROXY", 80) };
-    let host = server.host().unwrap_or_default().trim_matches(['[', ']']).to_lowercase();
-    let port = server.port_u16().unwrap_or(port);
-    let is_direct = host == "localhost"
-        || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
-        || either("NO_PROXY").is_some_and(|list| {
-            list.to_lowercase().split(',').any(|entry| entry_covers(entry.trim(), &host, port))
-        });
-    if is_direct {
+    if is_loopback(server) || either("NO_PROXY").is_some_and(|list| is_excluded(server, &list)) {
         return Ok(None);
     }
+    let name = if server.scheme_str() == Some("https") { "HTTPS_PROXY" } else { "HTTP_PROXY" };
     either(name).map(|url| parse(&url, name)).transpose()
 }
 
-/// Whether an entry of NO_PROXY applies to a server.
-fn entry_covers(entry: &str, host: &str, port: u16) -> bool {
-    let address = host.parse::<IpAddr>().ok();
-    if entry == "*" {
-        return true;
-    }
-    if let Ok(range) = entry.parse::<IpNet>() {
-        return address.is_some_and(|address| range.contains(&address));
-    }
-    let name_and_port = if entry.parse::<IpAddr>().is_ok() { None } else { entry.rsplit_once(':') };
-    let name = match name_and_port {
-        Some((name, only)) if only.is_empty() || only.parse() == Ok(port) => name,
-        Some(_) => return false,
-        None => entry,
-    };
-    if address.is_some() {
-        return name.trim_matches(['[', ']']).parse().ok() == address;
-    }
-    match name.strip_prefix("*.").or_else(|| name.strip_prefix('.')) {
-        Some(domain) => host.ends_with(&format!(".{domain}")),
-        None => !name.is_empty() && (host == name || host.ends_with(&format!(".{name}"))),
-    }
+/// Like kubectl, the program uses no proxy from the environment for a server on this machine.
+fn is_loopback(server: &Uri) -> bool {
+    let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+/// Whether the value of NO_PROXY covers a server.
+fn is_excluded(server: &Uri, no_proxy: &str) -> bool {
+    // The matcher applies `*` only to names, and does not know `*.example.com`. kubectl's users write both.
+    let entries = no_proxy.split(',').map(|entry| match entry.trim() {
+        "*" => "*,0.0.0.0/0,::/0",
+        entry => entry.strip_prefix("*.").unwrap_or(entry),
+    });
+    // The matcher gets a placeholder: it would take an invalid proxy URL for none, which `parse` reports.
+    let matcher =
+        Matcher::builder().all("http://proxy.invalid").no(Vec::from_iter(entries).join(",")).build();
+    matcher.intercept(server).is_none()
 }
 
 /// Writes the URL as kube needs it: with a scheme and a port, and with all special characters of the login escaped.
@@ -127,24 +114,28 @@ mod tests {
     }
 
     #[test]
-    fn no_proxy_is_read_as_go_reads_it() {
+    fn no_proxy_covers_domains_addresses_and_ranges() {
         for (server, list, is_direct) in [
             ("https://api.corp.example", "corp.example", true),
             ("https://corp.example", "other, CORP.example,", true),
-            ("https://corp.example", ".corp.example", false),
+            ("https://corp.example", ".corp.example", true),
+            ("https://api.corp.example:6443", " other , .CORP.example ", true),
+            ("https://API.Corp.Example", "corp.example", true),
             ("https://api.corp.example", "*.corp.example", true),
             ("https://notcorp.example", "corp.example,,", false),
-            ("https://corp.example:6443", "corp.example:6443", true),
-            ("https://corp.example", "corp.example:6443", false),
+            ("https://corp.example:6443", "corp.example:6443", false),
             ("https://192.0.2.7", "192.0.2.0/24", true),
             ("https://192.0.2.7", "198.51.100.0/24,2.7", false),
             ("https://192.0.2.7:6443", "192.0.2.7", true),
             ("https://[2001:db8::1]", "2001:db8::1", true),
-            ("https://[2001:db8::1]:6443", "[2001:db8::1]:6443", true),
+            ("https://[2001:db8::1]:6443", "2001:db8::/32", true),
+            ("https://[2001:db8::1]:6443", "*", true),
+            ("https://192.0.2.7:6443", "a, * ", true),
             ("https://corp.example", "a,*", true),
             ("https://corp.example", "proxy.example", false),
             ("https://127.0.0.1:6443", "", true),
-            ("https://localhost:6443", "", true),
+            ("https://[::1]:6443", "", true),
+            ("https://LocalHost:6443", "", true),
         ] {
             let found = proxy(server, None, &[("HTTPS_PROXY", "proxy.example:3128"), ("no_proxy", list)]);
             assert_eq!(found, if is_direct { "" } else { "http://proxy.example:3128/" }, "{server} {list}");
