@@ -17,7 +17,7 @@ use quorate_client::connect::{ConnectError, Dialer};
 use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::reached::Reached;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
-use quorate_etcd::credential_files::{InvalidCredentialFile, certificates, key, text};
+use quorate_etcd::credential_files::{InvalidCredentialFile, certificates, key, password};
 use quorate_etcd::flags::METRICS_PORT;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_plan::backup::manifests::discarded;
@@ -197,7 +197,7 @@ impl Endpoints {
         let (addresses, identity) = self.read()?;
         let mut dialer = Dialer::new(identity.as_ref());
         if let (Some(user), Some(file)) = (&self.user, &self.password_file) {
-            dialer.login = Some(read_login(user, &credential_file(file, text)?));
+            dialer.login = Some(Login { user: user.clone(), password: read_password_file(file)? });
             // It is tried first, so that a wrong password does not look like members that are down.
             for address in addresses.values() {
                 let source = match dialer.connect(address).await {
@@ -298,9 +298,9 @@ pub(crate) fn credential_file(
     Ok(parse(&bytes).map_err(|why| Problem::Usage(format!("{} cannot be used: {why}", file.display())))?)
 }
 
-/// A file or a Secret may have a newline after the password.
-pub(crate) fn read_login(user: &str, password: &str) -> Login {
-    Login { user: user.to_owned(), password: password.trim_end_matches(['\r', '\n']).to_owned() }
+/// Reads the file of `--password-file`.
+pub(crate) fn read_password_file(file: &Path) -> anyhow::Result<String> {
+    credential_file(file, password)
 }
 
 /// Addresses of client URLs.

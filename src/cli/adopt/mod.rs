@@ -21,7 +21,6 @@ use quorate_client::guest::command_line;
 use quorate_client::members::Dialled;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
-use quorate_etcd::credential_files::text;
 use quorate_etcd::error::EtcdError;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::membership::Members as _;
@@ -40,7 +39,7 @@ use crate::connect::Host;
 use crate::ctl::Forward;
 use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::reach::{credential_file, read_login};
+use crate::reach::read_password_file;
 use crate::style::strip_control_characters;
 use crate::terminal;
 
@@ -85,12 +84,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         )
     };
     let password = match (&arguments.endpoints.password_file, &source.settings.password()) {
-        (Some(file), _) => Some(credential_file(file, text)?),
+        (Some(file), _) => Some(read_password_file(file)?),
         (None, Some(key)) => Some(statefulset::read_password(&host, key).await?),
         (None, None) => None,
     };
-    let login =
-        password.map(|password| read_login(arguments.endpoints.user.as_deref().unwrap_or("root"), &password));
+    let user = arguments.endpoints.user.as_deref().unwrap_or("root");
+    let login = password.map(|password| Login { user: user.to_owned(), password });
     let guests = inspect_guests(&host, &mut source, identity, login).await?;
     let proposal = manifest::propose_manifest(&arguments, &host, &source, &guests, &mut report)?;
     let cluster: EtcdCluster =
@@ -235,6 +234,6 @@ async fn hash_guest_keys(
         Some((id, route.for_comparison(asked.get(&id)?.answer.as_ref().ok()?, ReadLimits::default())))
     };
     let guests = routes.into_iter().map(guest).collect::<Option<_>>()?;
-    let hashes = etcd.compare_keys(guests, revision, Progress::default()).await.ok()??;
+    let hashes = etcd.compare_keys(guests, revision, Progress::default()).await.ok()?;
     Some(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))).collect())
 }

@@ -8,6 +8,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 use quorate_etcd::address::{ClientIdentity, own_client_url};
+use quorate_etcd::credential_files::password;
 use quorate_plan::observed::alias::{AliasState, selects_stateful_set};
 use serde_json::{Value, json};
 
@@ -23,7 +24,7 @@ async fn resolve_value(host: &Host, Key { secret, key }: &Key) -> Result<Option<
 }
 
 pub(super) async fn read_password(host: &Host, key: &Key) -> Result<String, Problem> {
-    resolve_value(host, key).await?.and_then(|value| String::from_utf8(value).ok()).ok_or_else(|| {
+    resolve_value(host, key).await?.and_then(|value| password(&value).ok()).ok_or_else(|| {
         Problem::Other(format!(
             "the Secret {} has no text under {}; give --password-file",
             key.secret, key.key
