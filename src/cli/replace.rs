@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 use crate::connect::{Host, Objects};
 use crate::exit::Exit;
 use crate::problem::Problem;
-use crate::{clusters, connect, problem, terminal};
+use crate::{clusters, connect, terminal};
 
 /// `members[].health` of a healthy member.
 const HEALTHY: &str = "Healthy";
@@ -91,17 +91,9 @@ enum Strategy {
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     let mut object = arguments.object();
-    let (status, quota) = match clusters::read_cluster(&host, &arguments.cluster).await {
-        Ok(cluster) => {
-            clusters::read_inherited(&host, &cluster).await.add_untracked_metadata(&mut object.metadata);
-            (cluster.status.unwrap_or_default(), cluster.spec.quota_backend)
-        }
-        // Earlier releases needed this permission only for a dry run.
-        Err(error) if problem::exit_code(&error) == Exit::Forbidden && !arguments.dry_run => {
-            Default::default()
-        }
-        Err(error) => return Err(error),
-    };
+    let cluster = clusters::read_cluster(&host, &arguments.cluster).await?;
+    clusters::read_inherited(&host, &cluster).await.add_untracked_metadata(&mut object.metadata);
+    let status = cluster.status.unwrap_or_default();
     if !status.members.is_empty() {
         // The operator also takes the name of a member that still joins.
         let counts = |member: &&MemberStatus| !member.joining || arguments.member.is_some();
@@ -115,7 +107,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let name = created.name_any();
     if arguments.dry_run {
         let beside = arguments.rehearse(&status).map_err(Problem::Other)?;
-        arguments.check_size(&quota)?;
+        arguments.check_size(&cluster.spec.quota_backend)?;
         arguments.find_place(&host).await?;
         let spec = serde_saphyr::to_string(&created.spec).context("could not write the request as YAML")?;
         terminal::print(&format!("# It is possible, and nothing was changed yet. {beside}\n{spec}"))?;
