@@ -14,6 +14,9 @@ pub(crate) enum Problem {
     /// Something does not exist, or a program has failed.
     #[error("{0}")]
     Other(String),
+    /// A failure whose message ends with a command to copy, so that no full stop may follow.
+    #[error("{0}")]
+    WithCommand(String),
     /// Kubernetes has refused the request.
     #[error("{0}")]
     Forbidden(String),
@@ -149,6 +152,7 @@ pub(crate) fn exit_code(error: &anyhow::Error) -> Exit {
         Some(Problem::Timeout { .. } | Problem::Late(_)) => Exit::Timeout,
         Some(
             Problem::Other(_)
+            | Problem::WithCommand(_)
             | Problem::Unreachable { .. }
             | Problem::NoCredentials
             | Problem::NotInstalled
@@ -169,7 +173,7 @@ pub(crate) fn to_sentences(error: &anyhow::Error) -> String {
             continue;
         }
         let lead = if lines.is_empty() { "Error" } else { "  because" };
-        let ends_with_command = text.lines().last().is_some_and(|line| line.starts_with("  kubectl "));
+        let ends_with_command = matches!(cause.downcast_ref(), Some(Problem::WithCommand(_)));
         let stop = if text.ends_with(['.', '!', '?']) || ends_with_command { "" } else { "." };
         lines.push(format!("{lead}: {text}{stop}"));
         above = text;
@@ -251,6 +255,12 @@ mod tests {
                 "Error: could not list etcdclusters.quorate.dev in namespace prod: the Kubernetes API answered 500, etcd is on fire."
             ],
         );
+    }
+
+    #[test]
+    fn no_full_stop_follows_a_command() {
+        let error = Problem::WithCommand("run:\n  kubectl get ec".to_owned()).into();
+        assert_eq!(to_sentences(&error), "Error: run:\n  kubectl get ec");
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if cluster.status.as_ref().is_none_or(|status| status.dispute.is_none()) {
         // It does not request the comparison itself, which could rebuild the very member that the user wants to keep.
         let request = how_to_request(&cluster, &connection.for_kubectl(&host));
-        return Err(Problem::Other(format!("{NO_DISPUTE}. {request}")).into());
+        return Err(Problem::WithCommand(format!("{NO_DISPUTE}. {request}")).into());
     }
     let Choice { annotation, consequences } =
         choose_data(&cluster.status.clone().unwrap_or_default(), keep).map_err(Problem::Other)?;

@@ -1,5 +1,6 @@
 //! Values as text. They are bytes from outside, and no control character in them may reach a terminal.
 
+use std::fmt;
 use std::time::{Duration, Instant};
 
 use quorate_etcd::key::escaped;
@@ -30,15 +31,31 @@ fn value_as_lines(value: &[u8]) -> Vec<String> {
         .collect()
 }
 
-/// Lines that begin with `-`, `+` or a space, and `...` where unchanged ones are left out.
-pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
+/// A line of the difference between two values.
+#[derive(Debug)]
+pub enum DiffLine {
+    Removed(String),
+    Added(String),
+    /// An unchanged line, `...` where such lines are left out, or a note that no line differs.
+    Context(String),
+}
+
+impl fmt::Display for DiffLine {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Removed(text) => write!(formatter, "- {text}"),
+            Self::Added(text) => write!(formatter, "+ {text}"),
+            Self::Context(text) => write!(formatter, "  {text}"),
+        }
+    }
+}
+
+pub fn difference(old: &[u8], new: &[u8]) -> Vec<DiffLine> {
     let old_lines = value_as_lines(old);
     let new_lines = value_as_lines(new);
     if old_lines == new_lines {
-        return vec![
-            if old == new { "  (the same value)" } else { "  (only binary data or formatting differ)" }
-                .to_owned(),
-        ];
+        let note = if old == new { "(the same value)" } else { "(only binary data or formatting differ)" };
+        return vec![DiffLine::Context(note.to_owned())];
     }
     // `similar::TextDiff` chooses among its algorithms at run time, so it would compile 2 MB of code for the other ones.
     let mut edits = Compact::new(Replace::new(Capture::new()), &old_lines, &new_lines);
@@ -53,14 +70,15 @@ pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
     );
     let mut shown = Vec::new();
     for group in edits.into_inner().into_inner().into_grouped_ops(CONTEXT_LINES) {
-        shown.extend((!shown.is_empty()).then(|| "  ...".to_owned()));
+        if !shown.is_empty() {
+            shown.push(DiffLine::Context("...".to_owned()));
+        }
         for change in group.iter().flat_map(|operation| operation.iter_changes(&old_lines, &new_lines)) {
-            let sign = match change.tag() {
-                ChangeTag::Equal => ' ',
-                ChangeTag::Delete => '-',
-                ChangeTag::Insert => '+',
-            };
-            shown.push(format!("{sign} {}", change.value()));
+            shown.push(match change.tag() {
+                ChangeTag::Equal => DiffLine::Context(change.value()),
+                ChangeTag::Delete => DiffLine::Removed(change.value()),
+                ChangeTag::Insert => DiffLine::Added(change.value()),
+            });
         }
     }
     shown
@@ -68,7 +86,9 @@ pub fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    fn difference(old: &[u8], new: &[u8]) -> Vec<String> {
+        super::difference(old, new).iter().map(ToString::to_string).collect()
+    }
 
     #[test]
     fn values_are_compared_by_lines() {

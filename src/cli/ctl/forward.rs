@@ -84,15 +84,10 @@ async fn forward_connections(
                 None => open_port_forward(&host, &pod, target).await,
             };
             let failure = match opened {
-                Ok(way) => relay_data(socket, way, target).await,
+                Ok(forwarder) => relay_data(socket, forwarder, target).await,
                 Err(problem) => Some(problem.to_string()),
             };
             if let Some(failure) = failure {
-                let failure = if failure.contains("connection refused") {
-                    format!("nothing listens on its port {target}")
-                } else {
-                    failure
-                };
                 reported.call_once(|| {
                     terminal::print_error(&format!("The connection to {pod} failed: {failure}."));
                 });
@@ -101,15 +96,24 @@ async fn forward_connections(
     }
 }
 
-/// Copies data in both directions until one side ends. Returns the kubelet's error, if there is one.
-async fn relay_data(mut socket: TcpStream, mut way: Portforwarder, target: u16) -> Option<String> {
-    let mut stream = way.take_stream(target)?;
-    let complaint = way.take_error(target)?;
+/// Copies data in both directions until one side ends. Returns a message for the kubelet's error, if there is one.
+async fn relay_data(mut socket: TcpStream, mut forwarder: Portforwarder, target: u16) -> Option<String> {
+    let mut stream = forwarder.take_stream(target)?;
+    let kubelet_error = forwarder.take_error(target)?;
     let failure = tokio::select! {
         // Either side may close the connection at any time; etcdctl reports it if that is an error.
         _ = tokio::io::copy_bidirectional(&mut socket, &mut stream) => None,
-        Some(complaint) = complaint => Some(complaint.trim().to_owned()),
+        Some(error) = kubelet_error => Some(describe_kubelet_error(&error, target)),
     };
-    way.abort();
+    forwarder.abort();
     failure
+}
+
+/// The kubelet passes on the container runtime's error, as text.
+fn describe_kubelet_error(error: &str, target: u16) -> String {
+    if error.contains("connection refused") {
+        format!("nothing listens on its port {target}")
+    } else {
+        error.trim().to_owned()
+    }
 }

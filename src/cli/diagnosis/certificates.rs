@@ -23,25 +23,25 @@ pub(super) async fn read_certificates(members: &Members, survey: &Survey) -> Vec
             ("--cacert", expiry_times(&identity.authority).max()),
         ];
         found.extend(files.map(|(flag, expires)| Certificate {
-            what: format!("The certificate in {flag}"),
+            what: format!("the certificate in {flag}"),
             expires: Ok(expires),
             needed_for: everyone.clone(),
         }));
         let of = |(name, address): (&String, &Address)| {
-            (format!("The certificate of {name}"), address.clone(), vec![name.clone()])
+            (format!("the certificate of {name}"), address.clone(), vec![name.clone()])
         };
         served.extend(members.addresses.iter().map(of));
     }
     let list = member_list(members, survey).await;
     if list.is_none() && survey.values().any(Result::is_ok) {
         let expires = Err("no member has told the peer URLs".to_owned());
-        found.push(Certificate { what: "The peer certificates".to_owned(), expires, needed_for: Vec::new() });
+        found.push(Certificate { what: "the peer certificates".to_owned(), expires, needed_for: Vec::new() });
     }
     for member in list.iter().flat_map(MemberListResponse::members) {
         let url = member.peer_urls().iter().find(|url| url.starts_with("https://"));
         let of = |url: &String| {
             Some((
-                format!("The peer certificate of {} at {url}", member.name()),
+                format!("the peer certificate of {} at {url}", member.name()),
                 Address::of_url(url)?,
                 Vec::new(),
             ))

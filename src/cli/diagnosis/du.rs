@@ -6,10 +6,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_backup::choose::{Request, timelines_of_cluster};
 use quorate_backup::jobs::location::Location;
+use quorate_diagnosis::doctor::reports_alarm;
 use quorate_diagnosis::tree::{Row, RowKind};
 use quorate_diagnosis::usage::{Size, Usage};
 use quorate_etcd::key::escaped;
 use quorate_etcd::metrics::QUOTA;
+use quorate_etcd::survey::Alarm;
 use quorate_report::grouped;
 use serde_json::{Value, json};
 
@@ -89,12 +91,7 @@ async fn read_quota(members: &Members, member: &str) -> Option<Quota> {
         Some(bytes) => bytes,
         None => parse_metrics(&metrics_of(members, member).await).ok()?.whole(QUOTA)?,
     };
-    let has_alarm = members
-        .survey
-        .values()
-        .flatten()
-        .flat_map(|answer| &answer.errors)
-        .any(|error| error.contains("alarm:NOSPACE"));
+    let has_alarm = members.survey.values().flatten().any(|answer| reports_alarm(answer, Alarm::NoSpace));
     (bytes > 0).then_some(Quota { bytes, has_alarm })
 }
 

@@ -16,7 +16,7 @@ use quorate_backup::choose::{Request, timelines_of_cluster};
 use quorate_backup::jobs::location::Location;
 use quorate_diagnosis::history::{Change, History};
 use quorate_diagnosis::prefix_history::PrefixHistory;
-use quorate_diagnosis::text::difference;
+use quorate_diagnosis::text::{DiffLine, difference};
 use quorate_etcd::key::{Key, escaped};
 use quorate_report::grouped;
 use serde_json::{Value, json};
@@ -370,12 +370,15 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
         text.push(line);
         let before = earlier.filter(|earlier| change.follows(earlier));
         if arguments.values && change.version > 0 {
-            let painted = |line: String| {
-                let ink =
-                    [('+', Ink::Good), ('-', Ink::Bad)].into_iter().find(|(sign, _)| line.starts_with(*sign));
+            let painted = |line: DiffLine| {
+                let ink = match line {
+                    DiffLine::Added(_) => Ink::Good,
+                    DiffLine::Removed(_) => Ink::Bad,
+                    DiffLine::Context(_) => Ink::Faint,
+                };
                 style.paint(
                     &cut_middle(&format!("    {line}"), style.width.unwrap_or(MAX_COLUMNS), style),
-                    ink.map_or(Ink::Faint, |(_, ink)| ink),
+                    ink,
                 )
             };
             text.extend(

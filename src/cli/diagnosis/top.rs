@@ -141,7 +141,7 @@ impl Watch {
                 let mut stream = watches.watch(key, Some(options.clone())).await?;
                 Ok((stream.message().await?, stream))
             });
-            let (first, stream) = opened.await?.ok_or_else(|| Failure::of("the watch has ended"))?;
+            let (first, stream) = opened.await?.ok_or_else(watch_ended)?;
             check_watch_response(first)?;
             Ok((stream, read_revision(&client, key).await?))
         })
@@ -202,11 +202,15 @@ async fn read_revision(client: &Client, key: &[u8]) -> Result<i64, Failure> {
     Ok(found.as_ref().and_then(|found| found.header()).map_or(0, etcd_client::ResponseHeader::revision))
 }
 
+fn watch_ended() -> Failure {
+    Failure::Member("the watch has ended".into())
+}
+
 fn check_watch_response(message: Option<WatchResponse>) -> Result<WatchResponse, Failure> {
     match message {
         Some(response) if response.canceled() => Err(Failure::of(response.cancel_reason())),
         Some(response) => Ok(response),
-        None => Err(Failure::of("the watch has ended")),
+        None => Err(watch_ended()),
     }
 }
 

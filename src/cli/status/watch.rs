@@ -128,6 +128,7 @@ fn tolerate_failure(
         | Problem::Usage(_)
         | Problem::Late(_)
         | Problem::Other(_)
+        | Problem::WithCommand(_)
         | Problem::Forbidden(_)
         | Problem::NoCredentials
         | Problem::NotInstalled) => Err(problem),

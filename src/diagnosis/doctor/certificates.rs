@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use x509_parser::pem::Pem;
 
 use super::facts::{Certificate, Facts};
-use super::report::{Check, Report};
+use super::report::{Check, Report, capitalized};
 
 /// A certificate that expires within this time is reported.
 pub const EXPIRY_WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
@@ -20,15 +20,16 @@ pub fn expiry_times(pem: &[u8]) -> impl Iterator<Item = Timestamp> {
 
 pub(super) fn check_certificates(facts: &Facts, report: &mut Report) {
     for Certificate { what, expires, .. } in &facts.certificates {
+        let subject = capitalized(what);
         match expires {
             Ok(Some(time)) if *time <= facts.now => {
-                report.add(Check::CertificateExpired, format!("{what} expired at {time}."));
+                report.add(Check::CertificateExpired, format!("{subject} expired at {time}."));
             }
             Ok(Some(time)) if *time < facts.now + EXPIRY_WARNING_PERIOD => {
-                report.add(Check::CertificateEnds, format!("{what} expires at {time}."));
+                report.add(Check::CertificateEnds, format!("{subject} expires at {time}."));
             }
             Ok(_) => {}
-            Err(why) => report.unchecked.push(format!("{}: {why}", what.replacen("The", "the", 1))),
+            Err(why) => report.unchecked.push(format!("{what}: {why}")),
         }
     }
 }

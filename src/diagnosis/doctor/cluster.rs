@@ -11,7 +11,7 @@ use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 
 use super::agreement::{Data, describe_split, voters};
 use super::facts::{Facts, Member};
-use super::report::{Check, Report};
+use super::report::{Check, Report, capitalized};
 
 /// So many leases without a key take about a megabyte of the database, and more of the memory.
 const UNUSED_LEASES: u64 = 10_000;
@@ -70,11 +70,8 @@ fn check_placement(facts: &Facts, report: &mut Report) {
     let survey = facts.survey();
     let status = facts.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
     let split = describe_split(&survey).map(|split| (Check::SplitCluster, split));
-    if let Some((check, mut evidence)) = split.or_else(|| facts.data.problem(&survey, status)) {
-        if let Some(first) = evidence.get_mut(..1) {
-            first.make_ascii_uppercase();
-        }
-        report.add(check, evidence + ".");
+    if let Some((check, evidence)) = split.or_else(|| facts.data.problem(&survey, status)) {
+        report.add(check, capitalized(&evidence) + ".");
     }
     if matches!(facts.data, Data::NotAsked) && !survey.is_empty() && voters(&survey).len() != 1 {
         report.unchecked.push(

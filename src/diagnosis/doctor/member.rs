@@ -8,7 +8,7 @@ use quorate_etcd::flags::much_free_space;
 use quorate_etcd::metrics::{
     COMMIT, FSYNC, HAS_LEADER, Histogram, Metrics, QUOTA, ROUND_TRIP, SENT, SLOW_WATCHERS, STARTED,
 };
-use quorate_etcd::survey::Answer;
+use quorate_etcd::survey::{Alarm, Answer};
 use quorate_etcd::version::{Minor, Version};
 use quorate_etcd::vitals::is_near_limit;
 
@@ -73,6 +73,19 @@ pub(super) fn check_member(facts: &Facts, member: &Member, report: &mut Report) 
     }
 }
 
+/// Whether a member's status lists an alarm. Unlike the list of alarms, the status needs no quorum, but has them only as text.
+pub fn reports_alarm(answer: &Answer, alarm: Alarm) -> bool {
+    let entry = format!("alarm:{}", alarm_name(alarm));
+    answer.errors.iter().any(|error| error.contains(&entry))
+}
+
+fn alarm_name(alarm: Alarm) -> &'static str {
+    match alarm {
+        Alarm::NoSpace => "NOSPACE",
+        Alarm::Corrupt => "CORRUPT",
+    }
+}
+
 fn has_serving_member(facts: &Facts) -> bool {
     let serves = |answer: &Answer| answer.leader.is_some() && answer.quorum.is_some();
     facts.members.iter().any(|member| member.answer.as_ref().is_ok_and(serves))
@@ -96,7 +109,7 @@ impl Checks<'_> {
     }
 
     fn status(&mut self) {
-        let Answer { leader, learner, quorum, version, errors, .. } = self.answer;
+        let Answer { leader, learner, quorum, version, .. } = self.answer;
         if leader.is_none() {
             without_leader(self.facts, self.name, self.report);
         } else if quorum.is_none() && !learner && has_serving_member(self.facts) {
@@ -105,9 +118,10 @@ impl Checks<'_> {
                 "it tells its status, but cannot read with quorum as the others do",
             );
         }
-        for (alarm, check) in [("NOSPACE", Check::NoSpaceAlarm), ("CORRUPT", Check::CorruptAlarm)] {
-            if errors.iter().any(|error| error.contains(&format!("alarm:{alarm}"))) {
-                self.report.add(check, format!("etcd has raised the alarm {alarm}, and refuses writes."));
+        for (alarm, check) in [(Alarm::NoSpace, Check::NoSpaceAlarm), (Alarm::Corrupt, Check::CorruptAlarm)] {
+            if reports_alarm(self.answer, alarm) {
+                let name = alarm_name(alarm);
+                self.report.add(check, format!("etcd has raised the alarm {name}, and refuses writes."));
             }
         }
         let minor = version.strip_prefix("3.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());

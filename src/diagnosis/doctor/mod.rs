@@ -13,6 +13,7 @@ mod report;
 mod tests;
 
 pub use self::facts::{Certificate, Facts, Member};
+pub use self::member::reports_alarm;
 pub use self::report::{Check, Finding, Report};
 
 impl Report {

@@ -70,6 +70,15 @@ impl Report {
     }
 }
 
+/// The text with a capital first letter, for the beginning of a sentence.
+pub(super) fn capitalized(text: &str) -> String {
+    let mut text = text.to_owned();
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
 impl Check {
     pub fn name(self) -> String {
         if let Self::Status(reason) = self { reason.to_string() } else { format!("{self:?}") }
