@@ -1,4 +1,4 @@
-//! What Quorate's programs in Pods are given and report, as plain data that both they and the planner use.
+//! The configurations and reports of Quorate's programs in Pods, as plain data that those programs share with the planner.
 
 pub mod backup;
 pub mod mirror;
@@ -28,7 +28,7 @@ pub fn counted(number: impl TryInto<i64>, noun: &str) -> String {
     format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
-/// The same without separators, for lines in which scripts read the number.
+/// Formats a number with its noun but without separators, as `1204 keys`, for lines that scripts read.
 pub fn counted_plainly(number: impl TryInto<i64>, noun: &str) -> String {
     counted(number, noun).replace(',', "")
 }

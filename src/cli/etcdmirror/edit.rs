@@ -41,7 +41,7 @@ pub(super) async fn read_mirror(host: &Host, name: &str) -> Result<EtcdMirror, P
     let missing = || Problem::Other(format!("there is no EtcdMirror {name} in namespace {}", host.namespace));
     match host.objects().find(name).await? {
         Some(mirror) => Ok(mirror),
-        // The list tells whether Quorate is installed at all.
+        // Only a list shows whether the CRD is installed at all.
         None => match host.objects::<EtcdMirror>().labelled("").await {
             Err(Problem::NotInstalled) => Err(Problem::NotInstalled),
             Ok(_) | Err(_) => Err(missing()),
@@ -93,7 +93,7 @@ pub(super) async fn request_verification(change: &EditArguments) -> anyhow::Resu
     Ok(Exit::Done)
 }
 
-/// Returns the changed EtcdMirror.
+/// Patches the EtcdMirror, prints the outcome, and returns the changed object.
 pub(super) async fn write_change(
     host: &Host,
     change: &EditArguments,

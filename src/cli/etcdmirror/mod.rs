@@ -1,7 +1,7 @@
 //! `mirror status|pause|resume|verify|resync|switch|raise-revision`: commands for an EtcdMirror.
 //!
-//! Each command but `raise-revision` writes at most a field or an annotation, and `--dry-run` shows which. So the same can be
-//! done with Git.
+//! Each command but `raise-revision` writes at most a field or an annotation, and `--dry-run` shows which. So a user can commit
+//! the same change to Git instead.
 
 mod edit;
 mod progress;

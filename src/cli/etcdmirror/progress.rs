@@ -65,7 +65,7 @@ fn current_step(object: EtcdMirror, to: &str, before: &EtcdMirrorStatus) -> (Str
     describe_progress(&object.spec, &status_since(status, before), to)
 }
 
-/// Why no step has begun.
+/// Why the switchover has not begun.
 fn why_not_begun(status: &EtcdMirrorStatus) -> &str {
     let reasons =
         [Reason::PausedByUser, Reason::StoppedByUser, Reason::AgentDown].map(|reason| reason.to_string());
@@ -92,7 +92,7 @@ fn may_concern_lost_site(spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus, reaso
     is(Reason::SiteMissing) || is(Reason::ConsentMissing) || (is_lost && lacks_credentials)
 }
 
-/// Removes what was already in the status before this command: a switch that had ended, because a cancelled one may
+/// Removes what was already in the status before this command: a switchover that had ended, because a cancelled one may
 /// have had the same sites, and the reasons why nothing was switched, because this command has solved them.
 fn status_since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorStatus {
     status.switch.take_if(|switch| switch.finished_at.is_some() && Some(&*switch) == before.switch.as_ref());

@@ -1,7 +1,7 @@
 //! `mirror raise-revision`: closes a large gap of `revisions: Rising`, by restoring the follower from a new backup of itself.
 //!
-//! **Invariant:** only a cluster that applications are not sent to is restored. Its own records decide that, not the status,
-//! which may be old. While the gap is large the agent opens it to no writer, so that stays true until the restore.
+//! **Invariant:** only a cluster that applications are not sent to is restored. The cluster's own records decide that, not the
+//! status, which may be old. While the gap is large the agent admits no writer, so this stays true until the restore.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -96,8 +96,8 @@ impl RaiseArguments {
         InPlace::at(host, &cluster.name, self.wait, &self.named.connection, Output::default()).await
     }
 
-    /// The restore of an earlier run with the same cluster ID, unless it has failed. It may be of either site, because a
-    /// failover goes on as soon as the revision is raised.
+    /// The restore that an earlier run with the same cluster ID has created, unless it has failed. Both sites are searched, because
+    /// a failover continues as soon as the revision is raised.
     async fn begun(&self, host: &Host, mirror: &EtcdMirror) -> Option<(InPlace, EtcdRestore)> {
         let given = self.gives_up.as_deref()?;
         for cluster in mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref()) {
@@ -130,7 +130,7 @@ fn find_follower(mirror: &EtcdMirror) -> Result<(&str, &SiteClusterRef), String>
             "{name} has not reported its active site yet: see `kubectl quorate mirror status {name}`"
         ));
     };
-    // The checkpoint is of the source's former data until then.
+    // Until the approval, the checkpoint refers to the source's former data.
     if status.is_some_and(|status| status.plan.is_some()) {
         return Err(format!(
             "a resync waits for approval, which comes first: see `kubectl quorate mirror status {name}`"
@@ -147,7 +147,7 @@ fn find_follower(mirror: &EtcdMirror) -> Result<(&str, &SiteClusterRef), String>
     }
 }
 
-/// The revision to restore the cluster at. If it needs no restore, that is printed.
+/// The revision to restore the cluster at. If no restore is needed, prints that and returns `None`.
 async fn find_target_revision(
     target: &InPlace,
     mirror: &EtcdMirror,
@@ -178,7 +178,7 @@ async fn find_target_revision(
 /// Saves a backup of the cluster on a volume beside it.
 async fn own_backup(target: &InPlace) -> anyhow::Result<RestoreFrom> {
     const FILE: &str = "own.db";
-    // It has all keys of the cluster.
+    // The backup contains all keys of the cluster, so only this user may read it.
     let directory = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
     let directory = directory.context("could not create a temporary directory: set TMPDIR")?;
     let cluster = target.found.name_any();

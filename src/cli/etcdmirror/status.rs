@@ -75,7 +75,7 @@ pub(super) async fn show_mirror(arguments: &StatusArguments) -> anyhow::Result<E
     Ok(exit)
 }
 
-/// The answer of an agent on a host, and the status that it amounts to.
+/// The raw answer of an agent on a host, and the corresponding EtcdMirror status.
 async fn ask_agent(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> {
     let failed = |why: String| {
         Problem::Other(format!(
@@ -224,7 +224,7 @@ fn format_lag(object: Option<&EtcdMirror>, status: &EtcdMirrorStatus) -> Option<
     Some(format!("{revisions}{time}{}", objective.unwrap_or_default()))
 }
 
-/// Whether an agent asks the sites and reports their answers. Otherwise the status has the last ones that it reported.
+/// Whether a running agent polls the sites. Otherwise `status.sites` is outdated.
 fn asks_sites(object: &EtcdMirror, status: &EtcdMirrorStatus) -> bool {
     let mut conditions = status.conditions.iter();
     let is_down = conditions.any(|one| one.type_ == READY && one.reason == Reason::AgentDown.to_string());
@@ -393,7 +393,8 @@ mod tests {
     #[test]
     fn one_of_something_has_no_plural() {
         let mut status = following();
-        (status["lag"]["revisions"], status["verification"]["keys"]) = (json!(1), json!(1));
+        status["lag"]["revisions"] = json!(1);
+        status["verification"]["keys"] = json!(1);
         status["ignored"] = json!([{"pattern": "a", "keys": 1}]);
         status["plan"] = json!({"hash": "b3a1", "adds": 1, "overwrites": 0, "deletes": 0});
         let text = format_details(&mirror(&json!({}), status));

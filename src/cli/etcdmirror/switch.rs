@@ -20,8 +20,8 @@ use crate::{git, terminal};
 
 /// How often the confirmation of stopped writers is written again, if the spec is edited meanwhile.
 const MAX_CONFIRMATION_WRITES: usize = 3;
-/// So long after a switchover, a command without `--to` may be a repetition of the one that has requested it.
-const SOON_AFTER: SignedDuration = SignedDuration::from_hours(1);
+/// For this long after a switchover, a command without `--to` may be an accidental repetition, so it asks first.
+const ASK_BEFORE_SWITCH_BACK_WITHIN: SignedDuration = SignedDuration::from_hours(1);
 
 /// Arguments of `switch`.
 #[derive(clap::Args, Debug)]
@@ -50,7 +50,7 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
     let name = &switch.change.named.name;
     let host = switch.change.named.connection.open().await?;
     let object = read_mirror(&host, name).await?;
-    let going_on = |to: &str| going_on(&object, to, switch, &switch.change.named.connection.arguments(&host));
+    let advice = |to: &str| next_steps(&object, to, switch, &switch.change.named.connection.arguments(&host));
     let wait = if switch.change.dry_run { None } else { switch.wait };
     let to = match site_to_activate(&object, switch) {
         Ok(Some(to)) => to,
@@ -59,10 +59,10 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
                 && is_under_way(&object)
             {
                 let to = &object.spec.active;
-                return follow_switchover(&host, name, to, &earlier_status(&object), longest, &going_on(to))
+                return follow_switchover(&host, name, to, &earlier_status(&object), longest, &advice(to))
                     .await;
             }
-            let (message, exit) = asked_already(&object);
+            let (message, exit) = describe_unchanged_request(&object);
             terminal::print(&format!("{message}\n"))?;
             return Ok(exit);
         }
@@ -98,7 +98,7 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
     }
     let Some(longest) = wait else { return Ok(Exit::Done) };
     let before = object.status.clone().unwrap_or_default();
-    follow_switchover(&host, name, &to, &before, longest, &going_on(&to)).await
+    follow_switchover(&host, name, &to, &before, longest, &advice(&to)).await
 }
 
 /// Whether a switchover or failover was requested and has not ended.
@@ -123,7 +123,7 @@ fn agent_warnings(object: &EtcdMirror, to: &str) -> Vec<String> {
     status.map(switchover_warnings).unwrap_or_default()
 }
 
-/// What to ask if the command names no site, and may undo what an earlier run of it has requested.
+/// The question to ask if the command names no site, and may undo what an earlier run has requested.
 fn confirmation_question(
     object: &EtcdMirror,
     switch: &SwitchArguments,
@@ -148,12 +148,12 @@ fn confirmation_question(
         if entry.manager.as_deref() == Some(COMMAND) { entry.time.as_ref().map(|time| time.0) } else { None }
     });
     let latest: Timestamp = ended.or(requested)?;
-    (now.duration_since(latest) < SOON_AFTER)
+    (now.duration_since(latest) < ASK_BEFORE_SWITCH_BACK_WITHIN)
         .then(|| format!("{active} has become active within the last hour. Switch back to {to}?"))
 }
 
-/// What a user can do after the wait has ended early. `place` has the flags that lead to the same EtcdMirror.
-fn going_on(object: &EtcdMirror, to: &str, switch: &SwitchArguments, place: &str) -> String {
+/// The commands that a user can run after the wait has ended early. `place` has the flags that select the same EtcdMirror.
+fn next_steps(object: &EtcdMirror, to: &str, switch: &SwitchArguments, place: &str) -> String {
     let command = format!("kubectl quorate mirror switch {}", switch.change.named.name);
     let wait =
         format!("continues without this command. To wait for it:\n  {command} --to {to} --wait {place}");
@@ -243,7 +243,7 @@ fn remaining_site(object: &EtcdMirror, lost: &str, unfinished_scan: bool) -> Res
 fn with_confirmation(object: &EtcdMirror, to: &str) -> Result<Value, String> {
     let term = object.status.as_ref().and_then(|status| u64::try_from(status.term?).ok());
     let term = term.ok_or("the mirror has not reported its active site yet; try again in a few seconds")?;
-    // Removes a fence that an earlier release has left there; otherwise it would stay for good.
+    // Removes a fence that 0.1.0 has left in the spec (format 1); otherwise it would stay for good.
     let clears = is_left_over(object);
     let spec = if clears { json!({"active": to, "fence": null}) } else { json!({"active": to}) };
     let is_edit = clears || object.spec.active != to;
@@ -252,7 +252,7 @@ fn with_confirmation(object: &EtcdMirror, to: &str) -> Result<Value, String> {
 }
 
 /// The message and exit code if the site is already set as active: whether the switch has been done.
-fn asked_already(object: &EtcdMirror) -> (String, Exit) {
+fn describe_unchanged_request(object: &EtcdMirror) -> (String, Exit) {
     let active = &object.spec.active;
     let status = object.status.clone().unwrap_or_default();
     match status.source.filter(|source| source != active) {
@@ -286,7 +286,7 @@ fn site_to_activate(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Opt
     if source == Some(to) {
         return Ok(Some(to.to_owned()));
     }
-    // A fence that an earlier --writers-stopped has left there was for another switch.
+    // A fence that `--writers-stopped` of 0.1.0 has left behind (format 1) was for another switchover.
     let fence = if is_left_over(object) { None } else { object.spec.fence.as_ref() };
     match (fence.map(|fence| fence.mode), switch.writers_stopped) {
         (None, false) => Err(format!(
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_switch_to_what_is_asked_for_already_says_whether_it_is_so() {
-        let asked = |status| asked_already(&mirror(&json!({}), status));
+        let asked = |status| describe_unchanged_request(&mirror(&json!({}), status));
         for status in [json!({}), json!({"source": "south"})] {
             assert_eq!(asked(status), ("spec.active is already south".to_owned(), Exit::Done));
         }
@@ -419,7 +419,7 @@ mod tests {
     #[test]
     fn the_command_that_an_interruption_prints_waits_until_the_last_step() {
         let text =
-            going_on(&mirror(&json!({}), json!({"source": "north"})), "south", &switch("dc"), "-n prod");
+            next_steps(&mirror(&json!({}), json!({"source": "north"})), "south", &switch("dc"), "-n prod");
         expect_test::expect![[r#"
             The switchover continues without this command. To wait for it:
               kubectl quorate mirror switch dc --to south --wait -n prod

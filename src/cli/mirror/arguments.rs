@@ -391,13 +391,17 @@ fn check_access(flag: &str, access: Access) -> Result<Access, Problem> {
         )));
     }
     let plain = access.endpoints.iter().find(|url| is_encrypted(url) == Some(false));
-    if let (Some(plain), true) = (plain, access.authority.is_some() || access.certificate.is_some()) {
+    if let Some(plain) = plain
+        && (access.authority.is_some() || access.certificate.is_some())
+    {
         return Err(Problem::Usage(format!(
             "{flag} {plain} is not encrypted, but has certificates; use https://, or leave out the certificates"
         )));
     }
-    let unproven = access.endpoints.iter().find(|_| plain.is_none() && access.authority.is_none());
-    if let Some(endpoint) = unproven {
+    if plain.is_none()
+        && access.authority.is_none()
+        && let Some(endpoint) = access.endpoints.first()
+    {
         return Err(Problem::Usage(format!(
             "{flag} {endpoint} has no CA to verify its certificate with; give its PEM file with {flag}-ca"
         )));

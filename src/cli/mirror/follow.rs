@@ -27,7 +27,7 @@ use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::{logging, terminal};
 
-/// A run that is to end does so when nothing has come through for this long.
+/// `--once` and `--dry-run` end after this long without progress, unless `--give-up-after` is set.
 const STUCK_TIMEOUT: Duration = Duration::from_mins(10);
 /// Interval for updates of the line on a terminal.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
@@ -50,8 +50,8 @@ pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<E
     let agent = Agent::new(config, shared_report.clone());
     serve_status(arguments.listen, shared_report.clone(), Some(agent.clone())).await?;
     let ended = tokio::select! {
-        ended = agent.run(file, asked_to_end()?) => ended,
-        stop = given_up(arguments.give_up_after, || agent.decision()) => Ended::Stopped(stop),
+        ended = agent.run(file, termination_signal()?) => ended,
+        stop = wait_until_stopped_for(arguments.give_up_after, || agent.decision()) => Ended::Stopped(stop),
     };
     match ended {
         Ended::Told => Ok(Exit::Done),
@@ -59,8 +59,8 @@ pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<E
     }
 }
 
-/// Resolves when the mirror has been stopped for so long by something that only a user can solve.
-async fn given_up(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -> Stop {
+/// Resolves when the mirror has been stopped for `after` by a problem that only a user can solve.
+async fn wait_until_stopped_for(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -> Stop {
     let Some(after) = after else { return std::future::pending().await };
     let mut clock = tokio::time::interval(Duration::from_secs(1));
     let mut since = None;
@@ -74,7 +74,7 @@ async fn given_up(after: Option<Duration>, stopped: impl Fn() -> Option<Stop>) -
     }
 }
 
-/// Resolves when the mirror has not come any further for so long, whatever the reason.
+/// Resolves when the mirror has made no progress for `after`, whatever the reason.
 async fn wait_until_stuck(shared_report: &SharedReport, after: Duration) -> Stop {
     let mut clock = tokio::time::interval(Duration::from_secs(1));
     let mut since = Instant::now();
@@ -127,7 +127,7 @@ async fn run_engine(
     let mode = request.settings.mode;
     let patience = process.give_up_after;
     let ends = mode != Mode::Follow;
-    // Only a service waits for better files.
+    // A mirror that runs as a service waits until invalid certificate files are corrected. A single run fails at once.
     if ends {
         for access in [&request.source, &request.target] {
             if let Err(error) = check_certificates(access).await {
@@ -149,8 +149,8 @@ async fn run_engine(
     let count = ignored::count_daily(|| streams().then(|| request.clone()), drop);
     let renew = renew_holding_lease(&request.settings.id, || request.target.clone());
     let ended = tokio::select! {
-        ended = run(request.clone(), shared_report.clone(), asked_to_end()?) => ended,
-        stop = given_up(patience, || shared_report.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
+        ended = run(request.clone(), shared_report.clone(), termination_signal()?) => ended,
+        stop = wait_until_stopped_for(patience, || shared_report.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
         stop = wait_until_stuck(&shared_report, patience.unwrap_or(STUCK_TIMEOUT)), if ends => Ok(Ended::Stopped(stop)),
         never = Box::pin(count), if !ends => match never {},
         never = Box::pin(renew), if !ends => match never {},
@@ -165,7 +165,7 @@ async fn run_engine(
     if matches!(stop, Stop::Done | Stop::Counted { .. }) {
         tokio::select! {
             () = Box::pin(report_ignored(&request)) => {}
-            () = asked_to_end()? => {}
+            () = termination_signal()? => {}
         }
     }
     Ok(report_stop(&stop, &message(&stop)))
@@ -187,7 +187,7 @@ async fn report_ignored(request: &RunRequest) {
 }
 
 /// Resolves at SIGTERM or SIGINT.
-fn asked_to_end() -> anyhow::Result<impl Future<Output = ()>> {
+fn termination_signal() -> anyhow::Result<impl Future<Output = ()>> {
     let mut term = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     Ok(async move {

@@ -1,10 +1,10 @@
-//! Carries out [`Duty::Act`](super::duty::Duty::Act): finds the next action, and reports what the file asks for in vain.
+//! Carries out [`Duty::Act`](super::duty::Duty::Act): finds the next action, and reports refused requests of the file.
 
 use super::config::AgentConfig;
 use super::engine_settings;
-use super::next_action::{NextAction, next_action, unknown};
+use super::next_action::{NextAction, next_action, silent_site_problem};
 use super::progress::close_finished_switchover;
-use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
+use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome};
 use super::status::{Problem, ProblemReason};
 use crate::stop::Stop;
 
@@ -25,7 +25,7 @@ impl Agent {
         };
         tokio::select! {
             outcome = work => outcome,
-            () = self.mismatched(config) => RunOutcome::Again,
+            () = self.wait_for_other_action(config) => RunOutcome::Again,
         }
     }
 
@@ -57,7 +57,7 @@ impl Agent {
             | NextAction::NotAsked(_)
             | NextAction::TakeBack { .. }
             | NextAction::Switch { .. } => {
-                known.problem = unknown(config, &records, known.switch.as_ref());
+                known.problem = silent_site_problem(config, &records, known.switch.as_ref());
                 known.plan = None;
             }
         }
@@ -87,11 +87,11 @@ impl Agent {
         next_action
     }
 
-    /// Resolves when the records ask for something else than copying: records that could not be read before, or that
-    /// made the engine stop.
-    async fn mismatched(&self, config: &AgentConfig) {
+    /// Resolves when the records call for an action other than copying. Only records that were unreadable before, or that made the
+    /// engine stop, are checked.
+    async fn wait_for_other_action(&self, config: &AgentConfig) {
         loop {
-            tokio::time::sleep(RECORDS_AGAIN).await;
+            tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
             let stopped = matches!(self.shared_report.read().stopped, Some(Stop::Site(_) | Stop::Promoted));
             let mut state = self.state();
             if stopped || state.unread {
@@ -102,7 +102,7 @@ impl Agent {
                     return;
                 }
                 state.unread = records.iter().any(Option::is_none);
-                state.known.problem = unknown(config, &records, state.known.switch.as_ref());
+                state.known.problem = silent_site_problem(config, &records, state.known.switch.as_ref());
             }
         }
     }

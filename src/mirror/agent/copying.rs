@@ -1,4 +1,4 @@
-//! Runs the engine for an agent, with all that goes on beside it.
+//! Runs the engine for an agent, together with the comparisons and the other tasks that accompany copying.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::config::{AgentConfig, Requests};
 use super::engine_settings;
-use super::run::{Agent, COMPARE_AGAIN, RunOutcome, State};
+use super::run::{Agent, COMPARISON_RETRY_PAUSE, RunOutcome, State};
 use super::status::{Problem, Verification};
 use crate::client::connect::Access;
 use crate::config::MirrorId;
@@ -19,13 +19,16 @@ impl Agent {
     /// Copies, and compares both sides regularly.
     pub(super) async fn copy(&self, config: &AgentConfig) -> RunOutcome {
         self.state().known.switching = false;
-        // It was checked before.
+        // `follow` has validated the file already.
         let Ok(request) = self.run_request(config) else {
             return std::future::pending().await;
         };
         let every = config.verify.map(|verify| Duration::from_secs(verify.every_seconds));
-        let first =
-            if self.is_new(config, |requests| &requests.verify) { Some(Duration::ZERO) } else { every };
+        let first = if self.is_new_request(config, |requests| &requests.verify) {
+            Some(Duration::ZERO)
+        } else {
+            every
+        };
         let source = request.source.clone();
         let target = request.target.clone();
         let id = request.settings.id.clone();
@@ -33,21 +36,21 @@ impl Agent {
         tokio::select! {
             ended = self.mirror(request) => RunOutcome::Ended(ended),
             never = compare => match never {},
-            never = self.keep_ahead(config, &id, false) => match never {},
+            never = self.keep_revision_ahead(config, &id, false) => match never {},
             never = Box::pin(self.record_queues(config)) => match never {},
         }
     }
 
     /// The engine's settings, with a scan if a user has requested one.
     pub(super) fn run_request(&self, config: &AgentConfig) -> Result<RunRequest, Problem> {
-        engine_settings::run_request(config, self.is_new(config, |requests| &requests.resync))
+        engine_settings::run_request(config, self.is_new_request(config, |requests| &requests.resync))
     }
 
-    fn is_new(&self, config: &AgentConfig, of: fn(&Requests) -> &Option<String>) -> bool {
+    fn is_new_request(&self, config: &AgentConfig, of: fn(&Requests) -> &Option<String>) -> bool {
         of(&config.requests).is_some() && of(&self.state().known.done) != of(&config.requests)
     }
 
-    pub(super) fn note(&self, verdict: &VerifyResult) {
+    pub(super) fn record_comparison(&self, verdict: &VerifyResult) {
         let counts = verdict.counts;
         let Counts { equal, missing, differing, extra } = counts;
         tracing::info!(
@@ -74,7 +77,7 @@ impl Agent {
     pub(super) async fn mirror(&self, request: RunRequest) -> Ended {
         match run(request, self.shared_report.clone(), std::future::pending()).await {
             Ok(ended) => ended,
-            // It was checked when the request was built.
+            // The settings were validated when the request was built.
             Err(error) => {
                 tracing::error!("{error}");
                 std::future::pending().await
@@ -97,12 +100,12 @@ impl Agent {
             tokio::time::sleep(wait).await;
             next = match verify(source, target, &id).await {
                 Ok(verdict) => {
-                    self.note(&verdict);
+                    self.record_comparison(&verdict);
                     every
                 }
                 Err(error) => {
                     tracing::info!("both sides were not compared: {error}");
-                    Some(COMPARE_AGAIN)
+                    Some(COMPARISON_RETRY_PAUSE)
                 }
             };
         }

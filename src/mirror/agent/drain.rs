@@ -1,9 +1,9 @@
-//! Finds out during a switchover that the follower has all writes, and compares the sites.
+//! Waits during a switchover until the follower has all writes, and compares the sites.
 
 use std::time::Duration;
 
 use super::problems::refusal_problem;
-use super::run::{Agent, COMPARE_AGAIN};
+use super::run::{Agent, COMPARISON_RETRY_PAUSE};
 use super::status::Problem;
 use crate::client::changes;
 use crate::client::changes::Changes;
@@ -14,19 +14,18 @@ use crate::stop::Stop;
 use crate::switchover::permissions::Writers;
 use crate::verify::{VerifyResult, stand, verify, verify_changed};
 
-/// How long it may take until the target is so near that writers can be kept out, or until it has the rest if a user has
-/// stopped them.
+/// Deadline for the target to come so near that writers can be kept out; or, if a user has stopped the writers, to get the rest.
 pub(super) const DRAIN_LIMIT: Duration = Duration::from_mins(10);
 /// The target is near if it gets the newest changes within this time.
 const NEAR_WITHIN: Duration = Duration::from_secs(5);
-/// How long the target may refuse writes during a switch: a token that has ended is replaced sooner.
+/// How long the target may refuse writes during a switchover. An expired auth token is replaced within this time.
 const MAX_REFUSAL_DURATION: Duration = Duration::from_secs(1);
-/// How often the comparison of a switch is retried, and what has changed since is compared until little is left.
+/// Maximum number of retries of a switchover's comparison, and of rounds that compare the changes since the last one.
 const MAX_COMPARISONS: u32 = 12;
 /// Changes that can be compared while writers wait.
 const MAX_CHANGES_WHILE_WRITERS_WAIT: usize = 1000;
-/// How often it is looked whether the last write was copied.
-const COPIED_AGAIN: Duration = Duration::from_millis(5);
+/// How often the report is checked for whether the last write was copied.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What was copied before writers were kept out.
 pub(super) struct Copied {
@@ -34,14 +33,14 @@ pub(super) struct Copied {
     pub(super) equal: i64,
     /// Revision of the last write.
     pub(super) last: i64,
-    /// What has changed between.
+    /// The changes between `equal` and `last`.
     pub(super) changes: Changes,
 }
 
 impl Agent {
-    /// Compares what has changed since both sides were `equal` while clients write on, until little is left and the target
-    /// gets that soon. Returns the revision of the source up to which both sides were equal.
-    pub(super) async fn approach(
+    /// While clients still write, repeatedly compares the changes since the revision `equal`, until few are left and the target
+    /// gets them quickly. Returns the revision of the source up to which both sides were equal.
+    pub(super) async fn catch_up(
         &self,
         request: &RunRequest,
         writers: Option<&Writers>,
@@ -50,20 +49,20 @@ impl Agent {
         let near = async {
             let mut rounds = 0;
             loop {
-                let Some((verdict, changes)) = newly_equal(request, writers, equal).await? else {
+                let Some((verdict, changes)) = compare_changes_since(request, writers, equal).await? else {
                     if writers.is_none() {
-                        // They are stopped already, however long the rest takes.
+                        // The user has stopped the writers already, so a long comparison keeps nobody waiting.
                         return Ok(equal);
                     }
-                    tokio::time::sleep(COMPARE_AGAIN).await;
-                    equal = self.equal(request).await?.revision;
+                    tokio::time::sleep(COMPARISON_RETRY_PAUSE).await;
+                    equal = self.require_equal_sites(request).await?.revision;
                     continue;
                 };
                 equal = verdict.revision;
                 rounds = rounds + 1;
-                // With the fence it will take no longer, because clients write nothing more then.
+                // Behind the fence copying will take no longer than now, because clients write nothing then.
                 let Ok(copied) =
-                    tokio::time::timeout(NEAR_WITHIN, self.copied(last_revision(&changes))).await
+                    tokio::time::timeout(NEAR_WITHIN, self.wait_until_copied(last_revision(&changes))).await
                 else {
                     continue;
                 };
@@ -77,14 +76,14 @@ impl Agent {
     }
 
     /// Waits until the target has everything up to this revision of the source. The caller sets the deadline.
-    pub(super) async fn copied(&self, last: i64) -> Result<(), Problem> {
+    pub(super) async fn wait_until_copied(&self, last: i64) -> Result<(), Problem> {
         loop {
             {
                 let report = self.shared_report.read();
                 if report.view.as_ref().is_some_and(|view| view.exact && view.revision >= last) {
                     return Ok(());
                 }
-                // Writers do not wait for what only a user can change.
+                // Writers must not wait for a problem that only a user can solve.
                 let denied = report.target_refusal.as_ref().filter(|refusal| {
                     refusal.since.elapsed() >= MAX_REFUSAL_DURATION && refusal.denial.is_some()
                 });
@@ -93,28 +92,30 @@ impl Agent {
                     return Err(refusal_problem(why));
                 }
             }
-            tokio::time::sleep(COPIED_AGAIN).await;
+            tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
         }
     }
 
     /// Compares both sides once more: only the keys that have changed, if they are known.
-    pub(super) async fn compared(
+    pub(super) async fn compare_again(
         &self,
         request: &RunRequest,
         writers: Option<&Writers>,
         copied: Option<&Copied>,
     ) -> Result<VerifyResult, Problem> {
-        let Some(Copied { equal, last, changes }) = copied else { return self.equal(request).await };
+        let Some(Copied { equal, last, changes }) = copied else {
+            return self.require_equal_sites(request).await;
+        };
         let target = &request.target;
         let id = &request.settings.id;
         let stand = stand(target, id).await?;
         let verdict = verify_changed(&stand, target, id, &changes.events).await?;
-        let verdict = match no_difference(verdict) {
+        let verdict = match require_no_difference(verdict) {
             Ok(verdict) => verdict,
             // A lease may have ended since the changes were read.
-            Err(_) => match newly_equal(request, writers, *equal).await? {
+            Err(_) => match compare_changes_since(request, writers, *equal).await? {
                 Some((verdict, _)) => verdict,
-                None => return self.equal(request).await,
+                None => return self.require_equal_sites(request).await,
             },
         };
         if verdict.revision < *last {
@@ -138,23 +139,23 @@ impl Agent {
     }
 
     /// Compares both sides; retries for a while if that is not possible yet.
-    pub(super) async fn equal(&self, request: &RunRequest) -> Result<VerifyResult, Problem> {
+    pub(super) async fn require_equal_sites(&self, request: &RunRequest) -> Result<VerifyResult, Problem> {
         let mut tries = 0;
         loop {
             match verify(&request.source, &request.target, &request.settings.id).await {
                 Ok(verdict) => {
-                    self.note(&verdict);
-                    return no_difference(verdict);
+                    self.record_comparison(&verdict);
+                    return require_no_difference(verdict);
                 }
                 Err(error) if tries == MAX_COMPARISONS => return Err(refusal_problem(error.to_string())),
-                Err(_) => tokio::time::sleep(COMPARE_AGAIN).await,
+                Err(_) => tokio::time::sleep(COMPARISON_RETRY_PAUSE).await,
             }
             tries += 1;
         }
     }
 }
 
-fn no_difference(verdict: VerifyResult) -> Result<VerifyResult, Problem> {
+fn require_no_difference(verdict: VerifyResult) -> Result<VerifyResult, Problem> {
     let Counts { missing, differing, extra, .. } = verdict.counts;
     if missing + differing + extra == 0 {
         return Ok(verdict);
@@ -168,8 +169,8 @@ pub(super) fn not_drained_problem() -> Problem {
     refusal_problem(format!("the target did not catch up with the source within {} s", DRAIN_LIMIT.as_secs()))
 }
 
-/// Compares the keys that have changed since both sides were equal. `None` if they are not known.
-async fn newly_equal(
+/// Compares the keys that have changed since both sides were equal. `None` if the changes are not known.
+async fn compare_changes_since(
     request: &RunRequest,
     writers: Option<&Writers>,
     since: i64,
@@ -179,7 +180,7 @@ async fn newly_equal(
     let stand = stand(target, id).await?;
     let Some(changes) = read_source_changes(request, writers, since).await else { return Ok(None) };
     let verdict = verify_changed(&stand, target, id, &changes.events).await?;
-    Ok(Some((no_difference(verdict)?, changes)))
+    Ok(Some((require_no_difference(verdict)?, changes)))
 }
 
 /// Revision of the last change.
@@ -187,7 +188,7 @@ pub(super) fn last_revision(changes: &Changes) -> i64 {
     changes.events.last().map_or(0, |event| event.revision)
 }
 
-/// The changes of the source after this revision, if they are known. The writers' root may watch all keys.
+/// The changes of the source after `since`, if they are known. Uses root's credentials if there are any, which may watch all keys.
 pub(super) async fn read_source_changes(
     request: &RunRequest,
     writers: Option<&Writers>,

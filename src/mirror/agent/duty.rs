@@ -20,12 +20,12 @@ use crate::switchover::loss::Unsent;
 /// What was read at one site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Sight {
-    /// It does not answer with quorum.
+    /// The site does not answer with quorum.
     #[default]
     Silent,
-    /// It answers, but denies the mirror's keys, or they are damaged.
+    /// The site answers, but denies access to the mirror's keys, or those keys are damaged.
     Unreadable,
-    /// It answers, and has no record of this pair.
+    /// The site answers, and has no record of this pair.
     Empty,
     Recorded(Records),
 }
@@ -40,7 +40,7 @@ pub struct Records {
     /// What is left to do since the site became active in its term.
     pub opening: Option<Opening>,
     pub refusals: Refusals,
-    /// Whether its checkpoint says that it equals the other site at one revision.
+    /// Whether the site's checkpoint says that it equals the other site at one revision.
     pub is_exact: bool,
 }
 
@@ -75,7 +75,7 @@ impl Sight {
         }
     }
 
-    /// Whether nothing there can be active.
+    /// Whether the site is silent or empty, and so cannot be serving as the active one.
     pub(super) fn is_lost(&self) -> bool {
         matches!(self, Self::Silent | Self::Empty)
     }
@@ -94,7 +94,7 @@ impl Records {
         self.keys.site.role == SiteRole::Active
     }
 
-    /// Whether this is the follower of that active site, or has only missed that it went on alone.
+    /// Whether this site follows `active`, in the same term or in one from before `active` continued alone.
     fn follows(&self, active: &Self) -> bool {
         let went_on = active.keys.site.active_since.is_some() && active.term() > self.term();
         !self.is_active() && active.is_active() && (active.term() == self.term() || went_on)
@@ -104,7 +104,7 @@ impl Records {
         gives_up.attempt <= self.refusals.of(gives_up.term)
     }
 
-    /// Whether its own agent has work left from its promotion.
+    /// Whether the site's own agent has work left from its promotion.
     fn opens(&self) -> bool {
         self.must_be_raised() || (self.opening.is_some() && !self.keys.begun)
     }
@@ -129,11 +129,11 @@ pub struct Situation<'a> {
 pub enum Verdict {
     /// The remaining site becomes active in this term.
     Accepted(u64),
-    /// It is refused for good, which is not recorded yet.
+    /// The decision is refused for good, and the refusal is not recorded yet.
     Refused,
-    /// It was refused before.
+    /// The decision was refused before.
     Recorded,
-    /// It waits, because the remaining site has a mix of old and new keys.
+    /// The decision waits, because the remaining site has a mix of old and new keys.
     UnfinishedScan,
 }
 
@@ -153,7 +153,7 @@ impl<'a> Situation<'a> {
         names.filter(|name| config.site.as_deref().is_none_or(|own| own == *name))
     }
 
-    /// The active site of the latest term. If both sites answer, memory does not count, because both may have been restored.
+    /// The active site of the latest term. If both sites answer, the remembered site is ignored, because both may have been restored.
     pub fn latest(&self) -> Option<ActiveSite> {
         let recorded = self.config.sites.iter().filter_map(|site| {
             let records = self.sight(&site.name).records()?;
@@ -167,7 +167,7 @@ impl<'a> Situation<'a> {
             .max_by_key(|active| (active.term, active.site == self.config.active))
     }
 
-    /// The site that applications should use. Until its revision is raised, that is still the former one.
+    /// The site that applications should use. Until the new site's revision is raised, that is still the former site.
     pub fn published(&self) -> Option<ActiveSite> {
         let latest = self.latest()?;
         let Some(own) = self.sight(&latest.site).records().filter(|own| own.must_be_raised()) else {
@@ -177,7 +177,7 @@ impl<'a> Situation<'a> {
         if own.keys.site.active_since.is_none() {
             return Some(ActiveSite { site, term: latest.term.saturating_sub(1) });
         }
-        // It has given up its follower, which is the former site only if it is known to have become active.
+        // The site has given up its follower, which counts as the former site only if it is known to have become active.
         let other = self.sight(&site).records().filter(|other| other.is_active() && !other.must_be_raised());
         let other = other.map(|other| ActiveSite { site, term: other.term() });
         other.into_iter().chain(self.remembered.cloned()).max_by_key(|active| active.term)
@@ -203,7 +203,7 @@ impl<'a> Situation<'a> {
             && !self.sight(self.other(site)).is_known()
     }
 
-    /// `None` if the file gives up no site, if that is done, or if the other agent decides.
+    /// The verdict on `givesUp`; `None` if the file gives up no site, if the failover is done, or if the other agent decides.
     pub fn verdict(&self) -> Option<Verdict> {
         let gives_up = self.config.gives_up.as_ref()?;
         let remaining = self.own().find(|site| *site != gives_up.site)?;
@@ -237,8 +237,8 @@ impl<'a> Situation<'a> {
         Some(GivesUp { site: site.to_owned(), term, attempt: refused.saturating_add(1), unfinished_scan })
     }
 
-    /// The same, if writers have no usable site without it, or if both sites went on without the other. A site that has merely
-    /// returned is not offered to give up the one that replaced it.
+    /// The `givesUp` to offer in the status: only if writers have no usable site without it, or if each site went on without the
+    /// other. A site that has merely returned is not offered to give up the one that replaced it.
     pub fn offered_failover(&self) -> Option<GivesUp> {
         let latest = self.latest()?;
         let is_needed =
@@ -302,12 +302,12 @@ impl<'a> Situation<'a> {
             let term = other.filter(|other| own.follows(other))?.term();
             return (term > own.term()).then_some(Duty::Rejoin { site, term });
         }
-        // A later term that names this very site is the one from before its restore.
+        // A later term that names this site itself dates from before the site was restored.
         let latest = self.latest()?;
         if (latest.term > own.term() && latest.site != name) || self.is_given_up(name) {
             return self.config.site.is_some().then_some(Duty::Withdraw { site, fenced: own.keys.fenced });
         }
-        // If the other site is active too, the steps of its return do this.
+        // If the other site is active too, the steps for its return open this site.
         if other.map_or(own.opens(), |other| own.must_be_raised() && !other.is_active()) {
             return Some(Duty::Open { site });
         }

@@ -142,7 +142,7 @@ pub(super) fn check_pair(config: &AgentConfig) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Without these fields the agent would connect as another user than its file says, or could not connect at all.
+/// Refuses incomplete credentials, with which the agent would connect as another user than its file says, or not at all.
 fn check_credentials(config: &AgentConfig, site: &Site) -> Result<(), Problem> {
     check_file_pairs(&format!("the site {}", site.name), &site.credentials)?;
     let encrypted = site.endpoints.iter().find(|endpoint| is_encrypted(endpoint) == Some(true));
@@ -153,8 +153,8 @@ fn check_credentials(config: &AgentConfig, site: &Site) -> Result<(), Problem> {
     Err(new_problem(ProblemReason::CertificateRefused, message))
 }
 
-/// Endpoints that are dialled without TLS although their site has certificates. They are not refused, because v0.1.0
-/// copies with such a file, and an upgrade must not stop a mirror.
+/// Endpoints that are dialled without TLS although their site has certificates. They are not refused, because 0.1.0 accepts
+/// such a file (format 1), and an upgrade must not stop a mirror.
 pub(super) fn unencrypted_endpoints(config: &AgentConfig) -> Vec<&str> {
     let sites = config.sites.iter().filter(|site| {
         site.credentials.authority_file.is_some() || site.credentials.certificate_file.is_some()

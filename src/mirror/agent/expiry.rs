@@ -1,5 +1,5 @@
-//! Ends what is left of the leases after a site has become active: first the old site's sessions, and then the new site's copies of
-//! their keys. It runs beside all duties, so each agent that starts finishes it; see [`leases`](crate::switchover::leases).
+//! Cleans up leases after a site has become active: first the old site's sessions, and then the new site's copies of their keys.
+//! This runs beside all duties, so a restarted agent finishes it; see [`leases`](crate::switchover::leases).
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -17,11 +17,13 @@ use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, expire, 
 
 /// How often the readings are checked for a new term.
 const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause between two looks at the old site's leases grows from the first value to the second.
-const POLL_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
-/// How long the copies wait for an old site that does not answer.
+/// The first pause between two checks of the old site's leases. Later pauses grow.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest pause between two checks of the old site's leases.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long the expiry of the copies waits for an old site that does not answer.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// How long they wait for one whose leases keep their keys, as when the reverse mirror has stopped.
+/// How long the expiry of the copies waits for an old site whose leases keep their keys, as when the reverse mirror has stopped.
 const MAX_WAIT: Duration = Duration::from_mins(5);
 
 impl Agent {
@@ -55,7 +57,7 @@ impl Agent {
         }
     }
 
-    /// The active site, if it has followed the other one before; and whether that one follows it now.
+    /// The active site, if it was promoted from a follower; and whether the other site follows it now.
     fn promoted_site(&self, config: &AgentConfig) -> (Option<ActiveSite>, bool) {
         let known = &self.state().known;
         let has_followed = |active: &ActiveSite| {
@@ -96,8 +98,7 @@ impl Agent {
             if are_sessions_ended && are_copies_expiring {
                 return Ok(());
             }
-            tokio::time::sleep((begun.elapsed() / 4).clamp(POLL_INTERVAL_RANGE.0, POLL_INTERVAL_RANGE.1))
-                .await;
+            tokio::time::sleep((begun.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
         }
     }
 }
@@ -126,7 +127,7 @@ async fn end_sessions(old: &AgentConfig, pair: &BothSides, is_late: bool) -> Res
         .map_err(switch_error(access))
 }
 
-/// The site is read again first, because the copies at a follower must stay.
+/// Starts the expiry of the copies if the site is still active in `term`. At a follower the copies must stay.
 async fn expire_copies(pair: &BothSides, term: u64) -> Result<(), SwitchError> {
     match read_records(&pair.new, &pair.id).await {
         Some(own) if is_active_in(&own, term) => expire(&pair.new, &pair.id, &pair.back).await,

@@ -8,10 +8,10 @@ use super::duty::Records;
 use super::engine_settings::{access_to_both_sites, site_access, writers};
 use super::next_action::kept_out;
 use super::opening::{admit_writers, let_expire, raise_revision};
-use super::run::{Agent, RECORDS_AGAIN, RunOutcome};
+use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome};
 use super::sites::{LOST_AFTER_SILENCE, Reader, read_records};
 use super::status::Problem;
-use super::switchover::ASK_FOLLOWER;
+use super::switchover::FOLLOWER_ANSWER_DEADLINE;
 use crate::config::{LeasePolicy, MirrorId};
 use crate::store::checkpoint::Opening;
 use crate::switchover::loss::{self, Unsent};
@@ -19,28 +19,29 @@ use crate::switchover::permissions;
 use crate::switchover::revisions::MARGIN;
 use crate::switchover::steps::{KEPT_OUT, take_back};
 
-/// Pause between the attempts to read it.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// Pause between the attempts to read the lost site before a failover.
+const LOST_SITE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long an observer leaves a fence to the agent that closed it, which gives up after [`KEPT_OUT`].
 const FENCE_OVERDUE_AFTER: Duration = KEPT_OUT.saturating_add(Duration::from_secs(5));
 
 impl Agent {
     /// Reports a failed step, and waits before it is tried again.
-    pub(super) async fn retry(&self, done: Result<(), Problem>) -> RunOutcome {
+    pub(super) async fn pause_if_failed(&self, done: Result<(), Problem>) -> RunOutcome {
         if let Err(problem) = done {
             tracing::error!(reason = %problem.reason, "{}", problem.message);
             self.state().known.problem = Some(problem);
-            tokio::time::sleep(RECORDS_AGAIN).await;
+            tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
         }
         self.state().known.switching = false;
         RunOutcome::Again
     }
 
-    /// Makes `site` the active one without the other, which has been silent since `asked`.
+    /// Makes `site` active without the other site, which has been silent since `asked`.
     pub(super) async fn take_over(
         &self,
         config: &AgentConfig,
-        (site, term): (&str, u64),
+        site: &str,
+        term: u64,
         asked: Instant,
     ) -> Result<(), Problem> {
         let lost = config.other(site);
@@ -50,7 +51,7 @@ impl Agent {
         let Some(seen) = own.sight.records() else { return Ok(()) };
         let mut reader = Reader::new(&pair.old, &pair.id);
         while other.sight.is_lost() && asked.elapsed() < LOST_AFTER_SILENCE {
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(LOST_SITE_POLL_INTERVAL).await;
             let read = tokio::time::timeout_at((asked + LOST_AFTER_SILENCE).into(), reader.read(None)).await;
             if read.is_ok_and(|reading| !reading.sight.is_lost()) {
                 return Ok(());
@@ -104,7 +105,7 @@ impl Agent {
         kept_out.map_or(Ok(()), Err)
     }
 
-    /// Records the refusal at each site that answers: the agent there must not withdraw its site in a later outage.
+    /// Records the refusal of `givesUp` at each site that answers: the agent there must not withdraw its site in a later outage.
     pub(super) async fn refuse(&self, config: &AgentConfig, id: &MirrorId) -> Result<(), Problem> {
         let Some(gives_up) = &config.gives_up else { return Ok(()) };
         if self.reading(&gives_up.site).sight.records().is_some()
@@ -131,7 +132,8 @@ impl Agent {
         &self,
         config: &AgentConfig,
         id: &MirrorId,
-        (site, term): (&str, u64),
+        site: &str,
+        term: u64,
     ) -> Result<(), Problem> {
         let reading = self.reading(site);
         let Some(seen) = reading.sight.records().filter(|seen| !seen.is_active()) else { return Ok(()) };
@@ -147,13 +149,14 @@ impl Agent {
         let no_root =
             || kept_out(site, "this file has no fence with root's credentials to restore their permissions");
         let root = writers(config, site)?.ok_or_else(no_root)?.root;
-        let follows = tokio::time::timeout(ASK_FOLLOWER, take_back(&pair)).await.ok().and_then(Result::ok);
+        let follows =
+            tokio::time::timeout(FOLLOWER_ANSWER_DEADLINE, take_back(&pair)).await.ok().and_then(Result::ok);
         if follows == Some(false)
             || !loss::begin_lifting(&root, &pair.id, fenced_at, follows.is_some()).await?
         {
             return Ok(());
         }
-        // From here on the duty changes by this agent's own writes.
+        // From here on this agent's own writes change its duty, which must not interrupt it.
         self.state().known.switching = true;
         permissions::give_back(&root, &pair.id).await.map_err(|error| kept_out(site, &error.to_string()))?;
         tracing::warn!(

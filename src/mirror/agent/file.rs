@@ -21,7 +21,7 @@ use crate::run::RunRequest;
 
 /// The default of `verify.interval` in seconds, as in an EtcdMirror.
 const DEFAULT_INTERVAL: u64 = 24 * 60 * 60;
-/// Its lower limit.
+/// Minimum of `verify.interval` in seconds.
 const MIN_INTERVAL: u64 = 10;
 
 /// The file cannot be used.
@@ -30,7 +30,7 @@ const MIN_INTERVAL: u64 = 10;
 pub struct InvalidFile {
     /// Path of the file.
     pub file: PathBuf,
-    /// What is wrong with it.
+    /// What is wrong with the file.
     pub problem: String,
 }
 
@@ -53,7 +53,7 @@ fn parse(text: &str) -> Result<AgentConfig, String> {
     })
 }
 
-/// Checks all that an agent checks of its file. Returns the settings of a run that only counts, and notes for the user.
+/// Validates the file as an agent would. Returns the settings of a run that only counts, and notes for the user.
 pub async fn dry_run(config: &AgentConfig) -> Result<(RunRequest, Vec<String>), Problem> {
     let mut request = run_request(config, false)?;
     check_pair(config)?;
@@ -257,7 +257,7 @@ impl TryFrom<VerifyFields> for VerifyEntry {
     }
 }
 
-/// Parses a duration as an EtcdMirror has it. Its parser is in a crate that depends on Kubernetes.
+/// Parses a duration in the syntax of an EtcdMirror. The API's own parser is in a crate that depends on Kubernetes.
 fn parse_seconds(text: &str) -> Option<u64> {
     text.split_inclusive(['h', 'm', 's']).try_fold(0_u64, |sum, part| {
         let mut units = [('h', 3600), ('m', 60), ('s', 1)].into_iter();

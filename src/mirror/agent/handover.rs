@@ -24,7 +24,7 @@ use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, switch_e
 
 /// How often the order of the locks is recorded for a failover. That costs the active site a request for each lease.
 const RECORD_INTERVAL: Duration = Duration::from_mins(1);
-/// How often it is looked whether a scan has begun or ended.
+/// How often the report is checked for whether a scan has begun or ended.
 const SCAN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The handover of one switchover with `leases: Recreate`.
@@ -38,7 +38,7 @@ struct Sites {
     id: MirrorId,
     active: Access,
     follower: Access,
-    /// With the active site as its source.
+    /// The mirrored keys, with the active site as the source.
     keyspace: Keyspace,
 }
 
@@ -56,12 +56,12 @@ impl Sites {
         tokio::try_join!(connect_to_site(&self.active), connect_to_site(&self.follower))
     }
 
-    /// `None` if they cannot be listed.
+    /// The active site's leases; `None` if they cannot be listed.
     async fn read_leases(&self, active: &Client) -> Result<Option<ActiveLeases>, SwitchError> {
         unless_unlistable(ActiveLeases::read(active, &self.id, &self.keyspace).await, &self.active)
     }
 
-    /// Records the order unless it is `last`, and returns it.
+    /// Reads the order of the lock queues, stores it at the follower unless it equals `last`, and returns it.
     async fn record_order(&self, last: Option<RecordedOrder>) -> Result<Option<RecordedOrder>, SwitchError> {
         let Some(leases) = self.read_leases(&connect_to_site(&self.active).await?).await? else {
             return Ok(None);
@@ -76,7 +76,7 @@ impl Sites {
     }
 }
 
-/// Does all that can be done while clients still write. `None` if there is nothing to hand over.
+/// Prepares the handover as far as possible while clients still write. `None` if there is nothing to hand over.
 pub(super) async fn prepare_handover(
     old: &AgentConfig,
     pair: &BothSides,
@@ -133,7 +133,7 @@ impl Handover {
     }
 }
 
-/// Renews the copies after the promotion. The switchover goes on if that fails: they were renewed just before it.
+/// Renews the copied leases after the promotion. The switchover continues if that fails, since they were renewed just before.
 pub(super) async fn outlive_sessions(handover: Option<&Handover>) {
     let Some(Handover { sites, leases }) = handover else { return };
     let renewed = async {
@@ -145,7 +145,7 @@ pub(super) async fn outlive_sessions(handover: Option<&Handover>) {
     }
 }
 
-/// `None` if the leases cannot be listed. The readiness has warned of that, and released mirrors have switched without it.
+/// `None` if the leases cannot be listed. The readiness check has warned of that, and the switchover continues without them.
 pub(super) fn unless_unlistable<T>(
     result: Result<T, Error>,
     site: &Access,
@@ -163,8 +163,8 @@ pub(super) fn unless_unlistable<T>(
 }
 
 impl Agent {
-    /// Renews the copies if the agent that promoted the new site has ended. Only once, or leases without a client would never expire
-    /// while the reversal is retried.
+    /// Renews the copied leases in place of an agent that ended after the promotion. Only once per term, or leases without a client
+    /// would never expire while the reversal is retried.
     pub(super) async fn outlive_sessions_once(&self, old: &AgentConfig, pair: &BothSides, term: u64) {
         if old.leases != LeasePolicy::Recreate || self.state().renewed_in.replace(term) == Some(term) {
             return;
@@ -189,7 +189,7 @@ impl Agent {
         loop {
             tokio::time::sleep(SCAN_CHECK_INTERVAL).await;
             if !self.shared_report.read().view.as_ref().is_some_and(|view| view.exact) {
-                // The keys that a scan creates are newer than the record, so that would not count for them.
+                // Keys that a scan creates are newer than the recorded order, which therefore does not apply to them.
                 last = None;
                 recorded_at = None;
             } else if recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {

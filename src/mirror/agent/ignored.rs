@@ -1,5 +1,4 @@
-//! Counts the keys that each `ignore` pattern matches, so that a pattern which matches nothing is seen, and the keys that
-//! are mirrored.
+//! Counts the mirrored keys, and the keys that each `ignore` pattern matches, so that a user sees a pattern that matches nothing.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,19 +18,19 @@ use crate::keyspace::{Fate, Keyspace, OWN_KEYS, Side, Span, next_key};
 use crate::release::renew_holding_lease;
 use crate::run::RunRequest;
 
-/// How often it is checked whether a count is due.
-const CHECK_AGAIN: Duration = Duration::from_millis(500);
-/// A count by patterns reads the names of all keys.
-const COUNT_AGAIN: Duration = Duration::from_hours(24);
+/// How often the agent checks whether a count is due.
+const DUE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval of the counts by pattern, each of which reads the names of all keys.
+const PATTERN_COUNT_INTERVAL: Duration = Duration::from_hours(24);
 /// Pause after a count that has failed.
 const RETRY_INTERVAL: Duration = Duration::from_mins(1);
-/// Names in one answer.
+/// Maximum number of key names in one answer.
 const PAGE_KEYS: usize = 10_000;
 /// The shortest pause between two counts of the mirrored keys.
 const MIN_PAUSE: Duration = Duration::from_secs(5);
-/// etcd counts by a walk through its index, so the pause grows by a second for each so many keys.
+/// etcd counts by walking its index, so the pause between counts grows by a second for each this many keys.
 const KEYS_PER_SECOND: u64 = 20_000;
-/// The target's names are read again after so many times as long as that has taken.
+/// The pause before the target's key names are read again, as a multiple of the time that the last read took.
 const NAMES_PAUSE_FACTOR: u32 = 1000;
 
 /// A message for each pattern that probably does not mean what its author thinks.
@@ -57,7 +56,7 @@ pub async fn count_daily(
     keep: impl Fn(BTreeMap<String, u64>),
 ) -> Infallible {
     loop {
-        tokio::time::sleep(CHECK_AGAIN).await;
+        tokio::time::sleep(DUE_CHECK_INTERVAL).await;
         let Some(request) = streaming() else { continue };
         let pause = match count_matching_keys(&request).await {
             Ok(counts) => {
@@ -65,7 +64,7 @@ pub async fn count_daily(
                     tracing::info!("{line}");
                 }
                 keep(counts);
-                COUNT_AGAIN
+                PATTERN_COUNT_INTERVAL
             }
             Err(why) => {
                 tracing::info!("ignored keys were not counted: {why}");
@@ -103,7 +102,10 @@ async fn visit_names(client: &Client, spans: Vec<Span>, mut visit: impl FnMut(&[
             for entry in &page.entries {
                 visit(&entry.key);
             }
-            let (Some(last), true) = (page.entries.last(), page.more) else { break };
+            if !page.more {
+                break;
+            }
+            let Some(last) = page.entries.last() else { break };
             span = span.from(Some(&next_key(&last.key)));
         }
     }
@@ -117,7 +119,7 @@ impl Agent {
         for warning in pattern_warnings(&config.ignore) {
             tracing::warn!("{warning}");
         }
-        // It was checked before.
+        // `follow` has validated the ID already.
         let Ok(id) = MirrorId::new(&config.id) else { return std::future::pending().await };
         let streaming = || run_request(&self.streaming(config)?, false).ok();
         let follower = || site_access(config, config.other(&self.state().known.carried_out(config).active));
@@ -138,14 +140,14 @@ impl Agent {
     async fn count_mirrored(&self, config: &AgentConfig) -> Infallible {
         let mut last: Option<(String, FollowerCounter)> = None;
         loop {
-            tokio::time::sleep(CHECK_AGAIN).await;
+            tokio::time::sleep(DUE_CHECK_INTERVAL).await;
             let Some(current) = self.streaming(config) else { continue };
             let follower = current.other(&current.active);
             let revision = self.reading(follower).revision;
             last.take_if(|(site, _)| site != follower);
             if last
                 .as_ref()
-                .is_some_and(|(_, counter)| counter.revision == revision && !counter.has_names_due())
+                .is_some_and(|(_, counter)| counter.revision == revision && !counter.is_name_scan_due())
             {
                 continue;
             }
@@ -182,7 +184,7 @@ struct FollowerCounter {
     ignored: Option<IgnoredAtFollower>,
 }
 
-/// The follower's own keys that a pattern matches. etcd cannot count those, so all names are read, which costs far more.
+/// The follower's own keys that a pattern matches. etcd cannot count by pattern, so all names are read, which costs far more.
 struct IgnoredAtFollower {
     keys: u64,
     revision: i64,
@@ -190,7 +192,7 @@ struct IgnoredAtFollower {
 }
 
 impl FollowerCounter {
-    /// Returns the number of mirrored keys.
+    /// Counts the mirrored keys. Returns the counter for the next time, and the number.
     async fn count(known: Option<Self>, request: &RunRequest, revision: i64) -> Result<(Self, u64), String> {
         let config = &request.settings.config;
         let failed = |error| describe_error(&request.target, &error);
@@ -203,7 +205,7 @@ impl FollowerCounter {
                 ignored: None,
             },
         };
-        if !config.ignore.is_empty() && (counter.ignored.is_none() || counter.has_names_due()) {
+        if !config.ignore.is_empty() && (counter.ignored.is_none() || counter.is_name_scan_due()) {
             counter.ignored = Some(counter.read_names().await.map_err(failed)?);
         }
         let keys = counter.count_ranges().await.map_err(failed)?.saturating_sub(counter.ignored_keys());
@@ -214,7 +216,7 @@ impl FollowerCounter {
         self.ignored.as_ref().map_or(0, |ignored| ignored.keys)
     }
 
-    fn has_names_due(&self) -> bool {
+    fn is_name_scan_due(&self) -> bool {
         let is_due =
             |last: &IgnoredAtFollower| last.revision != self.revision && Instant::now() >= last.read_again_at;
         self.ignored.as_ref().is_some_and(is_due)
@@ -225,7 +227,7 @@ impl FollowerCounter {
         let mut keys = 0;
         let visit = |key: &[u8]| keys += u64::from(self.keyspace.of_target(key) == Fate::Ignored);
         visit_names(&self.client, self.keyspace.spans(Side::Target), visit).await?;
-        let pause = (begun.elapsed() * NAMES_PAUSE_FACTOR).min(COUNT_AGAIN);
+        let pause = (begun.elapsed() * NAMES_PAUSE_FACTOR).min(PATTERN_COUNT_INTERVAL);
         Ok(IgnoredAtFollower { keys, revision: self.revision, read_again_at: Instant::now() + pause })
     }
 
@@ -234,7 +236,7 @@ impl FollowerCounter {
         let own = Span::of_prefix(OWN_KEYS);
         let mut keys = 0;
         for span in self.keyspace.spans(Side::Target) {
-            // A mapping contains all of them or none.
+            // A mapping contains either all of the mirrors' own keys or none.
             let own = if span.contains(OWN_KEYS) { count_keys(&self.client, own.clone()).await? } else { 0 };
             keys += count_keys(&self.client, span).await?.saturating_sub(own);
         }

@@ -1,6 +1,6 @@
 //! An agent: a mirror between two sites that is configured by a file and reports its state at `/status`.
 //!
-//! It is separate from the engine because the file may change at any time. After a change the agent restarts the engine
+//! The agent is separate from the engine because the file may change at any time. After a change the agent restarts the engine
 //! with the new file, and the engine continues from the checkpoint in the target. An invalid file does not end the
 //! agent: `/status` reports the problem, so that the file's author sees it.
 

@@ -68,12 +68,12 @@ pub enum NextAction {
     },
 }
 
-/// `records` are those of the sites, in the order of the file; `None` if a record is missing or cannot be read.
+/// Chooses the next action. `records` are in the order of the file's sites; `None` if a record is missing or cannot be read.
 /// `agreed` is the last term in which the records and the file named the same site.
 pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed: Option<u64>) -> NextAction {
     let by = |active: &str| Box::new(config.with_active(active));
     let ([first, second], [Some(here), Some(there)]) = (&config.sites, records) else {
-        // Writers do not wait for a follower that is silent, and cannot have become active.
+        // Writers need not wait for a silent follower that cannot have become active.
         let closed =
             |record: &SiteKeys| record.site.role == SiteRole::Active && record.fenced && record.unsent;
         let opens = matches!(config.fence, Some(Fence::Roles { .. }));
@@ -85,10 +85,10 @@ pub fn next_action(config: &AgentConfig, records: &[Option<SiteKeys>; 2], agreed
     let Some([(active, from), (other, to)]) = active_and_follower(config, records) else {
         return match (here.site.role, there.site.role) {
             (SiteRole::Active, SiteRole::Active) if here.site.term < there.site.term => {
-                action_after_promotion(config, by(&first.name), &here.site, (&second.name, &there.site))
+                action_after_promotion(config, by(&first.name), &here.site, &second.name, &there.site)
             }
             (SiteRole::Active, SiteRole::Active) if there.site.term < here.site.term => {
-                action_after_promotion(config, by(&second.name), &there.site, (&first.name, &here.site))
+                action_after_promotion(config, by(&second.name), &there.site, &first.name, &here.site)
             }
             (SiteRole::Active | SiteRole::Follower, SiteRole::Active | SiteRole::Follower) => {
                 NextAction::Follow(Box::new(config.clone()))
@@ -136,7 +136,7 @@ fn active_and_follower<'a>(
     }
 }
 
-/// The only site that answers, the other one, and the record of the first.
+/// If exactly one site answers: its name, the other site's name, and its record.
 fn only_answering_site<'a>(
     config: &'a AgentConfig,
     records: &'a [Option<SiteKeys>; 2],
@@ -162,7 +162,8 @@ fn action_after_promotion(
     config: &AgentConfig,
     old: Box<AgentConfig>,
     before: &SiteRecord,
-    (to, now): (&str, &SiteRecord),
+    to: &str,
+    now: &SiteRecord,
 ) -> NextAction {
     if now.handled_active == to && before.term + 1 == now.term {
         return NextAction::Reverse { old, to: to.to_owned(), term: now.term };
@@ -179,9 +180,9 @@ fn action_after_promotion(
     NextAction::Follow(Box::new(config.clone()))
 }
 
-/// What a user must know while the records of one site cannot be read, since no switch can be finished then. `switch`
-/// is the last switch that the agent knows of.
-pub fn unknown(
+/// The problem to report while the records of one site cannot be read, since no switchover can be finished then. `switch` is
+/// the last switchover that the agent knows of.
+pub fn silent_site_problem(
     config: &AgentConfig,
     records: &[Option<SiteKeys>; 2],
     switch: Option<&Switch>,
@@ -387,7 +388,7 @@ mod tests {
         let done = Switch { result: Some(SwitchResult::Done), ..switch.clone() };
         let other = Switch { to: "a".to_owned(), ..switch.clone() };
         let reason = |records: [Option<SiteKeys>; 2], switch| {
-            unknown(&config("b", MANUAL), &records, switch).map(|problem| problem.reason)
+            silent_site_problem(&config("b", MANUAL), &records, switch).map(|problem| problem.reason)
         };
         let active = |fenced| [None, known(SiteRole::Active, fenced)];
         assert_eq!(reason(active(false), Some(&switch)), Some(ProblemReason::SwitchUnfinished));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::config::AgentConfig;
 use super::duty::{Records, Sight, Situation};
 use super::engine_settings::run_request;
-use super::next_action::unknown;
+use super::next_action::silent_site_problem;
 use super::progress::close_finished_switchover;
 use super::report::Observation;
 use super::run::Agent;
@@ -18,50 +18,54 @@ use crate::engine::machine::{Phase, View};
 use crate::run::Report;
 use crate::store::checkpoint::{Checkpoint, Position};
 
-/// How often the report is made from the newest readings.
-const REPORT_AGAIN: Duration = Duration::from_millis(250);
+/// How often the report is rebuilt from the newest readings.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the other agent may take to start, to get the same edit, or to finish a switch.
 const OTHER_AGENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// From this lag on, the checkpoint is expected to move.
 const MIN_LAG_FOR_PROGRESS: Duration = Duration::from_secs(5);
 
-/// Something that a user should know, unless it ends by itself.
+/// A problem that the observer has found, by how soon it is reported.
 #[derive(Debug, PartialEq, Eq)]
 enum Finding {
-    /// It needs a user now.
+    /// A user must act, so the problem is reported at once.
     Certain(Problem),
-    /// It is part of every switch for a moment.
+    /// The problem occurs briefly in every switchover, and is reported only if it lasts.
     Switching(Problem),
-    /// The other agent may just be late.
+    /// The other agent may just be late, so the problem is reported only if it lasts.
     Early(Problem),
 }
 
 /// What an observer keeps from one report to the next.
-struct Earlier {
+struct ObserverState {
     begun: Instant,
     lag: Lag,
     /// Time of the last reading of the source that `lag` has.
     sampled: Option<Instant>,
-    /// The current finding, and since when.
+    /// The current problem, and when it was first seen.
     found: Option<(Problem, Instant)>,
     /// The keys that this declaration copies.
     own: Option<Config>,
 }
 
 impl Agent {
-    /// Reports until it is dropped.
+    /// Keeps the report current until the future is dropped.
     pub(super) async fn observe(&self, config: &AgentConfig) -> Infallible {
         let own = run_request(config, false).ok().map(|request| request.settings.config);
         let mut earlier =
-            Earlier { begun: Instant::now(), lag: Lag::default(), sampled: None, found: None, own };
+            ObserverState { begun: Instant::now(), lag: Lag::default(), sampled: None, found: None, own };
         loop {
             self.observe_once(config, &mut earlier);
-            tokio::time::sleep(REPORT_AGAIN).await;
+            tokio::time::sleep(REPORT_INTERVAL).await;
         }
     }
 
-    fn observe_once(&self, config: &AgentConfig, Earlier { begun, lag, sampled, found, own }: &mut Earlier) {
+    fn observe_once(
+        &self,
+        config: &AgentConfig,
+        ObserverState { begun, lag, sampled, found, own }: &mut ObserverState,
+    ) {
         let mut state = self.state();
         state.agree(config);
         let known = &mut state.known;
@@ -121,7 +125,7 @@ impl Agent {
         }
         known.notice = if is_due { problem } else { None };
         known.observes = Some(if switches && !is_due { Observation::Switch } else { Observation::Copy });
-        // Requests are for the agent that copies. This one must not carry them out when that is its turn.
+        // Requests are for the agent that copies. This agent must not repeat them when it takes over the copying.
         known.done = config.requests.clone();
         known.plan = None;
         if follows {
@@ -184,7 +188,7 @@ fn find_problem(
             let message = format!(
                 "{other} is active in a later term, and {site} does not follow it yet. {} The mirror at {other} lists the \
                  changes that only {site} has: read its status, and approve there.",
-                writers_of(own, site)
+                describe_writers(own, site)
             );
             let returned = problem(ProblemReason::SiteReturned, message);
             return Some(if is_planned { Finding::Switching(returned) } else { Finding::Certain(returned) });
@@ -205,7 +209,7 @@ fn find_problem(
     }
     let keys = situation.sights.map(|sight| sight.records().map(|records| records.keys.clone()));
     let can_lift = situation.sight(site).records().is_some_and(|own| own.unsent.is_some());
-    if !can_lift && let Some(problem) = unknown(config, &keys, None) {
+    if !can_lift && let Some(problem) = silent_site_problem(config, &keys, None) {
         return Some(Finding::Certain(problem));
     }
     let is_begun = follower.sight.records().is_some_and(|follower| follower.keys.begun);
@@ -233,7 +237,7 @@ fn find_problem(
     })
 }
 
-/// The message changes with every checkpoint, so it is reported only if that stays.
+/// The message changes with every checkpoint, so the problem is reported only if the checkpoint does not move.
 fn not_copying_problem(config: &AgentConfig, active: &str, checkpoint: &Checkpoint) -> Problem {
     let follower = config.other(active);
     let message = format!(
@@ -254,7 +258,7 @@ fn given_up(config: &AgentConfig, site: &str) -> Problem {
     Problem { reason: ProblemReason::SiteGivenUp, message }
 }
 
-fn writers_of(own: &Records, site: &str) -> String {
+fn describe_writers(own: &Records, site: &str) -> String {
     if own.keys.fenced {
         format!("Writers of {site} are fenced.")
     } else {

@@ -14,7 +14,7 @@ use crate::switchover::leases::order;
 use crate::switchover::steps::{BothSides, SwitchError, connect_to_site, expire, switch_error};
 use crate::switchover::{loss, permissions, revisions};
 
-/// Does what the promotion of a site asks for before it is published: puts its queues in order, and raises its revision.
+/// Completes the promotion of a site before it is published: restores the order of its lock queues, and raises its revision.
 pub(super) async fn raise_revision(
     config: &AgentConfig,
     pair: &BothSides,
@@ -37,7 +37,8 @@ pub(super) async fn raise_revision(
         .map_err(|error| waits("its revision is raised", error))
 }
 
-/// Clients that wait for a lock would be confused if their keys were created again.
+/// Restores the order of the lock queues, but only before the site is published: clients that wait for a lock would be confused if
+/// their keys were created again.
 async fn order_queues_if_unpublished(site: &Access, pair: &BothSides) -> Result<(), SwitchError> {
     let client = connect_to_site(site).await?;
     let read = with_deadline(client.kv_client().get(pair.id.key("opening"), None))
@@ -66,7 +67,7 @@ pub(super) async fn let_in(config: &AgentConfig, pair: &BothSides, site: &str) -
             }
             Ok(())
         }
-        // If a fence took permissions there, the records will say so once they can be read again.
+        // If a fence has removed permissions there, the records will show it once they can be read again.
         None if fenced.is_none() => Ok(()),
         None => {
             let message = format!(
@@ -78,16 +79,16 @@ pub(super) async fn let_in(config: &AgentConfig, pair: &BothSides, site: &str) -
     }
 }
 
-/// Lets keys of the new site expire that had a lease at the old one, without waiting for that one's sessions. If it fails,
-/// [`expiry`](super::expiry) tries again.
+/// Starts the expiry of the new site's keys that had a lease at the old site, without waiting for the old site's sessions. On
+/// failure, [`expiry`](super::expiry) tries again.
 pub(super) async fn let_expire(pair: &BothSides, site: &str) {
     if let Err(error) = expire(&pair.new, &pair.id, &pair.back).await {
         tracing::warn!("keys of {site} that had a lease do not expire yet: {error}");
     }
 }
 
-/// Lets writers into the site that has become active. Returns what prevents that; the records keep saying so until it
-/// is done.
+/// Lets writers into the site that has become active, and returns the problem if that fails. The key `opening` stays until it
+/// has succeeded.
 pub(super) async fn admit_writers(config: &AgentConfig, pair: &BothSides, site: &str) -> Option<Problem> {
     let Err(problem) = let_in(config, pair, site).await else {
         if let Err(error) = loss::end_opening(&pair.new, &pair.id).await {

@@ -48,7 +48,7 @@ impl Agent {
     }
 }
 
-/// Closes a switch in the status that is over: another agent may have finished it, or it was cancelled.
+/// Marks the switchover in the status as ended: another agent may have finished it, or it was cancelled.
 pub(super) fn close_finished_switchover(known: &mut AgentFacts, active: &str) {
     known.switching = false;
     if let Some(switch) = known.switch.as_mut().filter(|switch| switch.result.is_none()) {

@@ -23,19 +23,19 @@ use crate::switchover::permissions;
 use crate::switchover::revisions::{self, LARGEST_GAP, MARGIN, may_compact, too_large};
 use crate::text::shown;
 
-/// How often the fence is checked. A check reads all users and roles, and etcd logs its question whether auth is on.
-const CHECK_AGAIN: Duration = Duration::from_mins(1);
-/// The same while a switch would be refused, so that a user soon sees that the remedy has worked.
-const CHECK_SOONER: Duration = Duration::from_secs(10);
-/// How often the gap is looked at.
-const PAD_AGAIN: Duration = Duration::from_millis(200);
-/// How long the revision of a former active site is not raised, so that its readers can leave with a revision that the new site
-/// has compacted.
-const READERS_LEAVE: Duration = Duration::from_mins(1);
+/// How often readiness is checked. A check reads all users and roles, and etcd logs each request for its auth status.
+const READY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
+/// How often readiness is checked while a switchover would be refused, so that a user soon sees that the remedy has worked.
+const NOT_READY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How often the gap of revisions is checked, and whether a readiness check is due.
+const GAP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the revision of a formerly active site is left alone, so that its readers move to the new site with a revision that
+/// is compacted there.
+const FORMER_READERS_GRACE: Duration = Duration::from_mins(1);
 /// Leases whose keys a check reads, with one request each.
 const MAX_CHECKED_LEASES: usize = 256;
 
-/// An alarm of etcd, with which it refuses all puts.
+/// An alarm with which etcd refuses all puts.
 #[derive(Clone, Copy, Debug)]
 enum Alarm {
     NoSpace,
@@ -58,9 +58,10 @@ impl Agent {
     pub(super) async fn check_readiness(&self, config: &AgentConfig) -> Infallible {
         let mut last: Option<(u64, Instant)> = None;
         loop {
-            tokio::time::sleep(PAD_AGAIN).await;
+            tokio::time::sleep(GAP_CHECK_INTERVAL).await;
             if self.state().known.situation(config).realignment_term().is_some() {
-                (self.state().known.readiness, last) = (None, None);
+                self.state().known.readiness = None;
+                last = None;
             }
             let direction = self.state().known.direction(config);
             let Some(ActiveSite { site: active, term }) = direction else { continue };
@@ -68,7 +69,7 @@ impl Agent {
                 continue;
             }
             let is_ready = self.state().known.readiness.as_ref().is_some_and(|last| last.obstacle.is_none());
-            let pause = if is_ready { CHECK_AGAIN } else { CHECK_SOONER };
+            let pause = if is_ready { READY_CHECK_INTERVAL } else { NOT_READY_CHECK_INTERVAL };
             if last.is_some_and(|(checked, at)| checked == term && at.elapsed() < pause) {
                 continue;
             }
@@ -108,7 +109,7 @@ impl Agent {
         })
     }
 
-    /// What is checked before a switch begins, so that a misconfiguration is found without stopping writers.
+    /// The checks before a switchover begins, which find a misconfiguration without stopping writers.
     pub(super) async fn may_switch(&self, old: &AgentConfig, to: &str) -> Result<(), Problem> {
         list_writable(old, &old.active).await?;
         self.check_sites(old, to).await
@@ -124,7 +125,9 @@ impl Agent {
                 alarm.with_remedy()
             )));
         }
-        if let (Some(alarm), true) = (own_alarm, old.fences_roles()) {
+        if let Some(alarm) = own_alarm
+            && old.fences_roles()
+        {
             return Err(refusal_problem(format!(
                 "the fence cannot be recorded at {from}, because it has {}. To switch without that, stop the writers and set \
                  the fence to Manual",
@@ -149,8 +152,14 @@ impl Agent {
         self.state().known.revision_gap(config)
     }
 
-    /// Keeps the follower's revision ahead while the mirror copies. A switch does not wait for the follower's former readers.
-    pub(super) async fn keep_ahead(&self, config: &AgentConfig, id: &MirrorId, switches: bool) -> Infallible {
+    /// Keeps the follower's revision ahead while the mirror copies. During a switchover (`switches`), it does not wait for the
+    /// follower's former readers to leave.
+    pub(super) async fn keep_revision_ahead(
+        &self,
+        config: &AgentConfig,
+        id: &MirrorId,
+        switches: bool,
+    ) -> Infallible {
         if config.revisions != Revisions::Rising {
             return std::future::pending().await;
         }
@@ -159,9 +168,9 @@ impl Agent {
         let mut connection = None;
         let mut padded = 0;
         loop {
-            tokio::time::sleep(PAD_AGAIN).await;
+            tokio::time::sleep(GAP_CHECK_INTERVAL).await;
             let has_readers =
-                |(term, since): (u64, Instant)| term > FIRST_TERM && since.elapsed() < READERS_LEAVE;
+                |(term, since): (u64, Instant)| term > FIRST_TERM && since.elapsed() < FORMER_READERS_GRACE;
             let waits = !switches && self.state().term_seen.is_none_or(has_readers);
             let source = self.reading(&config.active);
             let own = self.reading(follower);
@@ -177,21 +186,24 @@ impl Agent {
                 continue;
             };
             match revisions::raise_revision(&client, id, head, goal).await {
-                Ok(head) => (padded, connection) = (head, Some(client)),
+                Ok(head) => {
+                    padded = head;
+                    connection = Some(client);
+                }
                 Err(error) => tracing::debug!("the revision of {follower} was not raised: {error}"),
             }
         }
     }
 }
 
-/// The mirrored ranges that applications can write at a site; none without a fence of roles. It fails if that fence would not hold.
+/// The mirrored ranges that applications can write at a site; empty without a fence of roles. Fails if that fence would not hold.
 async fn list_writable(config: &AgentConfig, site: &str) -> Result<Vec<(String, Span)>, Problem> {
     access_to_both_sites(config, config.other(&config.active))?;
     let Some(writers) = writers(config, site)? else { return Ok(Vec::new()) };
     Ok(permissions::list_writable(&writers).await?)
 }
 
-/// A member's status has the alarms of all members. Asking for them directly would go through etcd's log.
+/// Reads the site's alarm from a member's status, which has the alarms of all members. An alarm request would go through etcd's log.
 /// A site that does not answer, or refuses the credentials, is reported by the other checks.
 async fn read_alarm(config: &AgentConfig, site: &str) -> Option<Alarm> {
     let client = reach(&strongest_access(config, site)).await.ok()?;

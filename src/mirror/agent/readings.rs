@@ -12,7 +12,7 @@ use super::sites::{Reader, Reading};
 use crate::config::MirrorId;
 
 /// How often each site's records are read.
-const SITES_AGAIN: Duration = Duration::from_secs(1);
+const SITE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Agent {
     /// The last reading of a site.
@@ -24,10 +24,10 @@ impl Agent {
     async fn read_site(&self, config: &AgentConfig, site: &str, reader: &mut Reader<'_>) {
         let attempt = self.state().attempt.clone();
         let reading = reader.read(attempt.as_ref()).await;
-        self.state().note(config, site, reading);
+        self.state().record_reading(config, site, reading);
     }
 
-    /// Reads both sites now, by new connections.
+    /// Reads both sites now, on new connections.
     pub(super) async fn read_sites(&self, config: &AgentConfig, id: &MirrorId) {
         let reads = config.sites.iter().map(async |site| {
             let access = site_access(config, &site.name);
@@ -36,13 +36,13 @@ impl Agent {
         join_all(reads).await;
     }
 
-    /// Reads each site again and again.
+    /// Polls both sites until the future is dropped.
     pub(super) async fn watch_sites(&self, config: &AgentConfig, id: &MirrorId) -> Infallible {
         let watch = async |site: &str| {
             let access = site_access(config, site);
             let mut reader = Reader::new(&access, id);
             loop {
-                tokio::time::sleep(SITES_AGAIN).await;
+                tokio::time::sleep(SITE_POLL_INTERVAL).await;
                 self.read_site(config, site, &mut reader).await;
             }
         };

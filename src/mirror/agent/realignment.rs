@@ -68,7 +68,7 @@ impl Agent {
         }
     }
 
-    /// `old` has the site that is to follow as its active one. `None` once it does.
+    /// Carries out the plan if it is approved, and returns it otherwise. In `old`, `active` names the site that is to follow.
     async fn realign_if_approved(
         &self,
         old: &AgentConfig,
@@ -92,7 +92,7 @@ impl Agent {
         // The plan is checked again behind the fence, because a write may have come before it.
         let found = loop {
             let (found, counts) = plan_for_approval(&pair, other, term, Baseline::None).await?;
-            if !self.is_approved(old, &found, counts) {
+            if !self.check_approval(old, &found, counts) {
                 let gives_up = self.state().known.situation(old).failover(other);
                 let problem = mismatch_problem(old, own_records, other_records, &found, gives_up.as_ref());
                 return Ok(Some(Unapproved { problem, revision: found.revision }));
@@ -106,7 +106,7 @@ impl Agent {
             is_fenced = true;
         };
         self.step("Promote");
-        // Both come before the record: while an opening waits for them, the other site would be published.
+        // The queues and the revision come before the record: while an opening waits for them, the other site would be published.
         let access = strongest_access(old, site);
         let connection = connect_to_site(&access).await?;
         if old.leases == LeasePolicy::Recreate && own_records.is_some_and(|own| !own.is_active()) {
@@ -153,7 +153,7 @@ fn mismatch_problem(
         Some(records) if records.is_active() => format!("is active in term {}", records.term()),
         Some(records) => format!("follows in term {}", records.term()),
     };
-    // The other site gets no plan against one without records, which counts as lost.
+    // A site without records counts as lost, so the other site needs `givesUp` instead of a plan.
     let and_give_up = match (own, gives_up) {
         (None, Some(gives_up)) => format!(" and {gives_up}"),
         (_, _) => String::new(),

@@ -24,12 +24,12 @@ use crate::text::shown;
 
 /// How long a side may be silent before it is reported: a leader election or a member's restart takes this long.
 const SILENCE_BEFORE_REPORT: Duration = Duration::from_secs(5);
-/// How long etcd may refuse writes before it is reported, since permissions may be changing just then. It is short so
-/// that an operator that polls every five seconds learns of it within ten.
-const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
+/// How long etcd may refuse writes before that is reported, since permissions may be changing just then. The time is short so
+/// that an operator that polls every five seconds learns of the refusal within ten.
+const REFUSAL_BEFORE_REPORT: Duration = Duration::from_secs(2);
 
-/// What is reported of a site that answers, but has lost its data.
-const OF_A_LOST_SITE: [ProblemReason; 2] = [ProblemReason::PairIncomplete, ProblemReason::ActiveMismatch];
+/// The reasons that are reported for a site that answers, but has lost its data.
+const LOST_DATA_REASONS: [ProblemReason; 2] = [ProblemReason::PairIncomplete, ProblemReason::ActiveMismatch];
 
 /// What an observer sees the other agent do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub struct AgentFacts {
 }
 
 impl AgentFacts {
-    /// Takes over the engine's last resync. The engine reports the same one repeatedly.
+    /// Stores the engine's last resync with its time. The engine reports the same resync repeatedly.
     pub fn resynced(&mut self, resynced: Option<Resynced>, now: Timestamp) {
         let Some(resynced) = resynced else { return };
         if self.resync.as_ref().is_none_or(|(known, _)| *known != resynced) {
@@ -196,10 +196,10 @@ pub fn status(config: &AgentConfig, report: &Report, known: &AgentFacts, now: In
             status.phase = AgentPhase::Starting;
         }
     }
-    // In Kubernetes the operator says how.
+    // In Kubernetes the operator adds this advice.
     if let (Some(problem), Some(failover)) = (&mut status.problem, &status.failover)
         && !config.is_in_kubernetes()
-        && (problem.reason.may_pass() || OF_A_LOST_SITE.contains(&problem.reason))
+        && (problem.reason.may_pass() || LOST_DATA_REASONS.contains(&problem.reason))
     {
         let lost = &failover.site;
         let remaining = config.other(&failover.site);
@@ -342,7 +342,7 @@ fn blocking_problem(config: &AgentConfig, report: &Report, now: Instant) -> Opti
 /// The target answers, but refuses writes.
 fn unwritable_target_problem(config: &AgentConfig, trouble: &Trouble, now: Instant) -> Option<Problem> {
     let reason = denied_reason(trouble.denial);
-    let patience = if reason.is_some() { REFUSAL_PATIENCE } else { SILENCE_BEFORE_REPORT };
+    let patience = if reason.is_some() { REFUSAL_BEFORE_REPORT } else { SILENCE_BEFORE_REPORT };
     if now.duration_since(trouble.since) < patience {
         return None;
     }
@@ -394,7 +394,7 @@ fn foreign_writes_problem(config: &AgentConfig, report: &Report) -> Option<Probl
     })
 }
 
-/// What a server denies that is reachable.
+/// The reason for a denial by a reachable server; `None` for denials that are reported as an unreachable site.
 fn denied_reason(denial: Option<Denial>) -> Option<ProblemReason> {
     Some(match denial? {
         Denial::Space => ProblemReason::TargetNoSpace,
@@ -571,8 +571,8 @@ mod tests {
         let reported_after = |text: &str, patience| reported(&refusing(text), since + patience);
         assert_eq!(reported_after(full, Duration::ZERO), (AgentPhase::Streaming, None));
         let problem = Some(ProblemReason::TargetNoSpace);
-        assert_eq!(reported_after(full, REFUSAL_PATIENCE), (AgentPhase::Stopped, problem));
-        assert_eq!(reported_after(late, REFUSAL_PATIENCE), (AgentPhase::Streaming, None));
+        assert_eq!(reported_after(full, REFUSAL_BEFORE_REPORT), (AgentPhase::Stopped, problem));
+        assert_eq!(reported_after(late, REFUSAL_BEFORE_REPORT), (AgentPhase::Streaming, None));
         let problem = Some(ProblemReason::TargetUnreachable);
         assert_eq!(reported_after(late, SILENCE_BEFORE_REPORT), (AgentPhase::Stopped, problem));
         let reachable =

@@ -11,7 +11,7 @@ use super::handover;
 use super::next_action::unfinished_switchover_problem;
 use super::opening::{admit_writers, let_expire, raise_revision};
 use super::report::describe_approval;
-use super::run::{Agent, RECORDS_AGAIN, RunOutcome, SWITCH_AGAIN};
+use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome, SWITCHOVER_RETRY_PAUSE};
 use super::status::{Problem, ProblemReason, Switch, SwitchStep, WaitingPlan};
 use super::withdraw::keep_writers_out;
 use crate::config::LeasePolicy;
@@ -55,13 +55,14 @@ impl Agent {
             Err(problem) => {
                 tracing::error!(reason = %problem.reason, "{}", problem.message);
                 self.state().known.problem = Some(problem);
-                tokio::time::sleep(RECORDS_AGAIN).await;
+                tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
             }
         }
         RunOutcome::Again
     }
 
-    /// Writers that are still kept out of the new site are reported first, because they keep applications from working.
+    /// Runs the steps after a promotion. If writers are still kept out of the new site, that is reported first, because it stops
+    /// applications.
     async fn end_steps(&self, old: &AgentConfig, to: &str, term: u64) -> Result<Ending, Problem> {
         let waits = |problem: Problem| unfinished_switchover_problem(to, &old.active, &problem.message);
         let pair = access_to_both_sites(old, to).map_err(waits)?;
@@ -96,10 +97,10 @@ impl Agent {
     /// Lists the changes that only a returned site has, after the other site was promoted without it, and lets it
     /// follow once a user has approved that. Nothing is merged.
     pub(super) async fn bring_back(&self, old: &AgentConfig, to: &str, term: u64) -> RunOutcome {
-        self.await_approval(old, to, Box::pin(self.come_back(old, to, term)).await).await
+        self.await_approval(old, to, Box::pin(self.rejoin_if_approved(old, to, term)).await).await
     }
 
-    /// Reports the plan or the failure, until it must be made again.
+    /// Reports the plan or the failure, and waits until the plan must be made again.
     pub(super) async fn await_approval(
         &self,
         old: &AgentConfig,
@@ -109,7 +110,7 @@ impl Agent {
         let (problem, again, listed) = match planned {
             Ok(None) => return RunOutcome::Again,
             Ok(Some(Unapproved { problem, revision })) => (problem, RECHECK_INTERVAL, Some(revision)),
-            Err(problem) => (problem, SWITCH_AGAIN, None),
+            Err(problem) => (problem, SWITCHOVER_RETRY_PAUSE, None),
         };
         tracing::warn!(reason = %problem.reason, "{}", problem.message);
         {
@@ -129,8 +130,8 @@ impl Agent {
         }
     }
 
-    /// Whether the file approves this plan. Otherwise the status shows it.
-    pub(super) fn is_approved(&self, config: &AgentConfig, lost: &Lost, counts: Counts) -> bool {
+    /// Whether the file approves this plan. Stores the plan in the status if it does not, and clears it if it does.
+    pub(super) fn check_approval(&self, config: &AgentConfig, lost: &Lost, counts: Counts) -> bool {
         let is_approved = config.requests.resync.as_ref() == Some(&lost.hash);
         let Counts { missing: adds, differing: overwrites, extra: deletes, .. } = counts;
         let plan = WaitingPlan { hash: lost.hash.clone(), adds, overwrites, deletes };
@@ -138,8 +139,13 @@ impl Agent {
         is_approved
     }
 
-    /// `None` once the site follows.
-    async fn come_back(&self, old: &AgentConfig, to: &str, term: u64) -> Result<Option<Unapproved>, Problem> {
+    /// Fences a returned site, and makes it follow if the plan is approved. Otherwise returns the plan.
+    async fn rejoin_if_approved(
+        &self,
+        old: &AgentConfig,
+        to: &str,
+        term: u64,
+    ) -> Result<Option<Unapproved>, Problem> {
         let pair = access_to_both_sites(old, to)?;
         let request = engine_settings::run_request(old, false)?;
         let listed = self.reading(&old.active).sight.records().map(Records::term);
@@ -157,7 +163,7 @@ impl Agent {
         let_expire(&pair, to).await;
         self.step("List");
         let (found, counts) = plan_for_approval(&pair, &old.active, term, Baseline::Checkpoint).await?;
-        if !self.is_approved(old, &found, counts) {
+        if !self.check_approval(old, &found, counts) {
             return Ok(Some(Unapproved {
                 problem: returned_site_problem(old, &found, to),
                 revision: found.revision,
@@ -199,7 +205,7 @@ fn returned_site_problem(config: &AgentConfig, lost: &Lost, to: &str) -> Problem
     Problem { reason: ProblemReason::SiteReturned, message }
 }
 
-/// The first keys of a list in brackets, if it has any.
+/// The first keys of a list of lost writes, in parentheses; empty if the list has none.
 pub(super) fn first_names(Lost { puts, deletes, .. }: &Lost) -> String {
     let names = puts.iter().map(|put| put.key.as_str()).chain(deletes.iter().map(String::as_str));
     let names: Vec<&str> = names.take(MAX_NAMED_KEYS).collect();
@@ -208,7 +214,8 @@ pub(super) fn first_names(Lost { puts, deletes, .. }: &Lost) -> String {
 
 /// Summary of the lost writes.
 fn describe_lost(lost: &Lost, to: &str) -> String {
-    let (Lost { site, put_count, delete_count, since, .. }, named) = (lost, first_names(lost));
+    let Lost { site, put_count, delete_count, since, .. } = lost;
+    let named = first_names(lost);
     let scan =
         if *since == 0 { "; it is not known what was copied, so all differences are listed" } else { "" };
     format!(

@@ -23,15 +23,15 @@ use crate::stop::Stop;
 use crate::switchover::steps::Attempt;
 
 /// How often the file is read.
-const READ_AGAIN: Duration = Duration::from_secs(1);
+const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the duty is derived from the newest readings.
-const DUTY_AGAIN: Duration = Duration::from_millis(200);
+const DUTY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause before the records are read again after they contradicted the file's direction.
-pub(super) const RECORDS_AGAIN: Duration = Duration::from_secs(5);
+pub(super) const RECORDS_RECHECK_PAUSE: Duration = Duration::from_secs(5);
 /// Pause after a failed switch.
-pub(super) const SWITCH_AGAIN: Duration = Duration::from_secs(30);
+pub(super) const SWITCHOVER_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Pause after a comparison that was not possible, for example before the first sync has ended.
-pub(super) const COMPARE_AGAIN: Duration = Duration::from_secs(5);
+pub(super) const COMPARISON_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// A handle to a running agent.
 #[derive(Clone)]
@@ -74,8 +74,8 @@ impl State {
         self.agreed.or(config.agreed_term)
     }
 
-    /// Takes over a reading of a site.
-    pub(super) fn note(&mut self, config: &AgentConfig, site: &str, reading: Reading) {
+    /// Stores a reading of a site, and updates the published site and the term.
+    pub(super) fn record_reading(&mut self, config: &AgentConfig, site: &str, reading: Reading) {
         config.of_site(site, self.known.readings.each_mut()).update(reading);
         // The first site alone may name an active site that the second one is about to contradict.
         if self.known.readings.iter().all(|reading| reading.at.is_some()) {
@@ -112,12 +112,12 @@ impl Agent {
 
     /// The content of `/status`.
     pub fn status(&self) -> AgentStatus {
-        // The file first, then the requests that were done with it: `take` replaces both.
+        // The lock on the state is taken first, because `switch_to_file` replaces both the file and the report under it.
         let mut state = self.state();
         let report = self.shared_report.read().clone();
         state.known.resynced(report.view.as_ref().and_then(|view| view.resynced), Timestamp::now());
         state.known.synced |= report.view.as_ref().is_some_and(|view| view.synced);
-        // The scan that was requested has ended by then.
+        // Once the target is exact, a scan that was requested has ended.
         if report.view.as_ref().is_some_and(|view| view.exact) {
             let State { config, known, .. } = &mut *state;
             known.done.resync.clone_from(&config.requests.resync);
@@ -125,8 +125,8 @@ impl Agent {
         report::status(&state.config, &report, &state.known, Instant::now())
     }
 
-    /// What monitoring is told: the engine's report, what keeps this agent from running an engine, and writers that are
-    /// kept out although it copies.
+    /// The report for monitoring: the engine's report, the problem that keeps this agent from running an engine, and writers that
+    /// are kept out although it copies.
     pub fn report(&self) -> Report {
         let notice = self.state().known.notice.clone();
         let kept_out = notice.filter(|notice| notice.reason.keeps_writers_out());
@@ -167,24 +167,24 @@ impl Agent {
             let config = self.state().config.clone();
             tokio::select! {
                 ended = self.follow(&config) => return ended,
-                next = self.changed(file, &config) => {
+                next = self.wait_for_changed_file(file, &config) => {
                     tracing::info!(fingerprint = next.fingerprint, "the file has changed; the agent continues with the \
                         new one");
-                    self.take(next);
+                    self.switch_to_file(next);
                 }
             }
         }
     }
 
     /// Waits until the file has new, valid content.
-    async fn changed(&self, file: &Path, config: &AgentConfig) -> AgentConfig {
-        let mut clock = tokio::time::interval(READ_AGAIN);
+    async fn wait_for_changed_file(&self, file: &Path, config: &AgentConfig) -> AgentConfig {
+        let mut clock = tokio::time::interval(FILE_POLL_INTERVAL);
         loop {
             clock.tick().await;
             let next = read(file).map_err(|error| error.to_string());
             let before = std::mem::replace(&mut self.state().known.file_error, next.as_ref().err().cloned());
             match next {
-                Ok(next) if self.says_more(config, &next) => return next,
+                Ok(next) if self.requires_restart(config, &next) => return next,
                 Err(error) if before.as_ref() != Some(&error) => {
                     tracing::warn!("{error}; the agent continues with the last valid content");
                 }
@@ -193,9 +193,9 @@ impl Agent {
         }
     }
 
-    /// Whether the new file matters to this running agent. `agreedTerm` does not while the agent already copies as
-    /// wished, and `done` and `lastActive` only matter to the next agent.
-    fn says_more(&self, config: &AgentConfig, next: &AgentConfig) -> bool {
+    /// Whether the new file requires a restart of the engine. `agreedTerm` does not while the agent already copies in the requested
+    /// direction, and `done` and `lastActive` only matter to the next agent.
+    fn requires_restart(&self, config: &AgentConfig, next: &AgentConfig) -> bool {
         let next = AgentConfig {
             done: config.done.clone(),
             last_active: config.last_active.clone(),
@@ -206,8 +206,8 @@ impl Agent {
         same_wish != *config || (next != *config && differs)
     }
 
-    /// What a user must decide before anything is copied. A switch that is under way, or is being finished, is none: it may
-    /// keep writers out.
+    /// The problem that a user must solve before anything is copied. `None` during a switchover, because an agent that ends then
+    /// may leave writers kept out.
     pub fn decision(&self) -> Option<Stop> {
         let stop = self.report().stopped?;
         // The agent of a pair is needed for a failover, whatever keeps it from copying.
@@ -226,22 +226,22 @@ impl Agent {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets what the engine has reported. The target does not become newer by that.
+    /// Clears the engine's report except for the lag, since the target has not become any newer.
     fn forget_report(&self) {
         let mut report = self.shared_report.read();
         *report = Report { lag_seconds: report.lag_seconds, ..Report::default() };
     }
 
-    /// Copies nothing, until this is dropped. The target grows older meanwhile.
+    /// Copies nothing until the future is dropped. The reported lag grows meanwhile.
     pub(super) async fn stand_still(&self) -> Infallible {
         self.shared_report.grow_older().await
     }
 
-    /// Stands still for a pause or an invalid file. Writers do not wait for the end of either.
-    async fn rest(&self) -> Infallible {
+    /// Copies nothing during a pause or while the file is invalid. An open switchover is cancelled, so that writers need not wait.
+    async fn stand_still_and_cancel_switchover(&self) -> Infallible {
         let left = async {
             while !self.leave_switch().await {
-                tokio::time::sleep(RECORDS_AGAIN).await;
+                tokio::time::sleep(RECORDS_RECHECK_PAUSE).await;
             }
         };
         tokio::select! {
@@ -251,7 +251,7 @@ impl Agent {
         self.stand_still().await
     }
 
-    fn take(&self, config: AgentConfig) {
+    fn switch_to_file(&self, config: AgentConfig) {
         let current = self.status();
         let mut state = self.state();
         self.forget_report();
@@ -275,11 +275,11 @@ impl Agent {
         state.config = config;
     }
 
-    /// Resolves when the agent has another duty. A switch is not interrupted, because its own steps change the records. Nor is
-    /// an engine when its own site is silent for a moment.
-    async fn relieved(&self, config: &AgentConfig, duty: &Duty) {
+    /// Resolves when the agent's duty has changed. It does not resolve during a switchover, whose own steps change the records, nor
+    /// while the agent's own site is silent.
+    async fn wait_for_new_duty(&self, config: &AgentConfig, duty: &Duty) {
         loop {
-            tokio::time::sleep(DUTY_AGAIN).await;
+            tokio::time::sleep(DUTY_CHECK_INTERVAL).await;
             let state = self.state();
             let situation = state.known.situation(config);
             let is_silent = config.site.as_ref().is_some_and(|site| *situation.sight(site) == Sight::Silent);
@@ -310,7 +310,7 @@ impl Agent {
                     }
                 };
                 tokio::select! {
-                    never = self.rest() => match never {},
+                    never = self.stand_still_and_cancel_switchover() => match never {},
                     never = watch => match never {},
                 }
             }
@@ -319,14 +319,14 @@ impl Agent {
         if config.state == RunState::Paused && config.site.is_none() {
             tracing::info!("paused: nothing is copied");
             tokio::select! {
-                never = self.rest() => match never {},
+                never = self.stand_still_and_cancel_switchover() => match never {},
                 never = Box::pin(self.end_former_leases(config)) => match never {},
             }
         }
         if config.fence.is_none()
             || config.sites.iter().any(|site| engine_settings::writers(config, &site.name).is_err())
         {
-            // Only the former file has root's credentials. If this fails, the records say so.
+            // Only the former file has root's credentials. If this fails, the records still show the fence.
             self.leave_switch().await;
         }
         for endpoint in engine_settings::unencrypted_endpoints(config) {
@@ -353,7 +353,7 @@ impl Agent {
         }
     }
 
-    /// Reads both sites, and does what they ask of this agent until that is done or has changed.
+    /// Reads both sites, and carries out the duty that follows from them until it is done or has changed.
     async fn do_duty(&self, config: &AgentConfig, id: &MirrorId) -> RunOutcome {
         let asked = Instant::now();
         self.read_sites(config, id).await;
@@ -382,35 +382,39 @@ impl Agent {
         let work = async {
             match &duty {
                 Duty::Act | Duty::Realign { .. } if config.state == RunState::Paused => {
-                    match self.rest().await {}
+                    match self.stand_still_and_cancel_switchover().await {}
                 }
                 Duty::Act => Box::pin(self.act(config)).await,
                 Duty::Realign { term, .. } => Box::pin(self.realign(config, id, *term)).await,
                 Duty::TakeOver { site, term } => {
-                    self.retry(self.take_over(config, (site, *term), asked).await).await
+                    self.pause_if_failed(self.take_over(config, site, *term, asked).await).await
                 }
-                Duty::Refuse => self.retry(self.refuse(config, id).await).await,
-                Duty::Open { site } => self.retry(self.open(config, site).await).await,
-                Duty::Rejoin { site, term } => self.retry(self.rejoin(config, id, (site, *term)).await).await,
+                Duty::Refuse => self.pause_if_failed(self.refuse(config, id).await).await,
+                Duty::Open { site } => self.pause_if_failed(self.open(config, site).await).await,
+                Duty::Rejoin { site, term } => {
+                    self.pause_if_failed(self.rejoin(config, id, site, *term).await).await
+                }
                 Duty::Observe => observed(Box::pin(stay())).await,
                 Duty::Withdraw { site, .. } => {
                     let step = async {
                         match keep_writers_out(config, id, site).await {
                             Ok(()) => stay().await,
-                            failed => self.retry(failed).await,
+                            failed => self.pause_if_failed(failed).await,
                         }
                     };
                     observed(Box::pin(step)).await
                 }
                 Duty::Lift { site, fenced_at } => {
-                    observed(Box::pin(async { self.retry(self.lift(config, site, *fenced_at).await).await }))
-                        .await
+                    observed(Box::pin(async {
+                        self.pause_if_failed(self.lift(config, site, *fenced_at).await).await
+                    }))
+                    .await
                 }
             }
         };
         tokio::select! {
             outcome = work => outcome,
-            () = self.relieved(config, &duty) => RunOutcome::Again,
+            () = self.wait_for_new_duty(config, &duty) => RunOutcome::Again,
         }
     }
 }

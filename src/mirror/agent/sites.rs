@@ -1,4 +1,4 @@
-//! Reads the mirror's own keys at a site. Each site is read by itself, so that a lost one hides nothing about the other.
+//! Reads the mirror's own keys at a site. Each site is read separately, so that a lost one hides nothing about the other.
 
 use std::time::{Duration, Instant};
 
@@ -18,18 +18,18 @@ use crate::switchover::steps::Attempt;
 
 /// Deadline for connecting to a site and reading its records.
 const DEADLINE: Duration = Duration::from_secs(8);
-/// How long a connection that has worked may take, before all endpoints are tried.
-const KNOWN_DEADLINE: Duration = Duration::from_secs(3);
+/// Deadline for a read on the existing connection. After it, all endpoints are tried.
+const EXISTING_CONNECTION_DEADLINE: Duration = Duration::from_secs(3);
 /// How long a site must be silent, or answer as an empty etcd, to count as lost: longer than an election of its leader.
 pub(super) const LOST_AFTER_SILENCE: Duration = Duration::from_secs(4);
-/// Of a fence only the existence matters here, and its record can be large.
+/// The key `fence` is read without its value: only its existence matters here, and the value can be large.
 const FENCE: &str = "fence";
 const KEYS: [&str; 7] = ["site", FENCE, "switch", "unsent", "opening", "refused", "checkpoint"];
 
 /// The last reading of a site. The cluster, revision and checkpoint stay while it does not answer.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
-    /// When it began; `None` if the site has not been read yet.
+    /// When the read began; `None` if the site has not been read yet.
     pub at: Option<Instant>,
     pub sight: Sight,
     /// Why the site is silent or unreadable.
@@ -38,7 +38,7 @@ pub struct Reading {
     /// The site's own revision.
     pub revision: i64,
     pub checkpoint: Option<Checkpoint>,
-    /// Since when another, empty cluster answers in its place.
+    /// Since when another, empty cluster has answered in the site's place.
     pub replaced: Option<Instant>,
     /// When the agent learnt that the site has records.
     pub recorded: Option<Instant>,
@@ -47,12 +47,13 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Takes over a reading, unless that began before this one.
+    /// Merges a newer reading into this one. A reading that began earlier is ignored.
     pub(super) fn update(&mut self, next: Self) {
         if next.at < self.at {
             return;
         }
-        // That may be one stray member behind a load balancer, or the only one that answers during an election.
+        // An empty cluster with another ID may be one stray member behind a load balancer, or the only member that answers
+        // during an election.
         let is_another =
             next.sight == Sight::Empty && self.cluster.is_some_and(|known| Some(known) != next.cluster);
         if is_another
@@ -74,8 +75,8 @@ impl Reading {
         self.trouble = Some(Trouble { since, ..trouble });
     }
 
-    /// An empty site beside one with records has lost its data, unless a new pair has written both records since this reading
-    /// began.
+    /// Whether this reading found the site empty before the other site was seen with records. A new pair may have written both
+    /// records in between, so the empty site has not necessarily lost its data.
     pub(super) fn is_outdated_by(&self, other: &Self) -> bool {
         self.sight == Sight::Empty && self.at < other.recorded
     }
@@ -93,7 +94,7 @@ impl<'a> Reader<'a> {
         Self { access, id, client: None }
     }
 
-    /// `attempt` is this agent's last one to switch.
+    /// Reads the site once. `attempt` is this agent's last attempt at a switchover.
     pub(super) async fn read(&mut self, attempt: Option<&Attempt>) -> Reading {
         let at = Instant::now();
         let keys = tokio::time::timeout(DEADLINE, Box::pin(self.keys())).await.unwrap_or_else(|_| {
@@ -124,7 +125,8 @@ impl<'a> Reader<'a> {
         });
         if let Some(client) = &self.client
             && let Ok(Ok(keys)) =
-                tokio::time::timeout(KNOWN_DEADLINE, read_with(&client.kv_client(), &wanted)).await
+                tokio::time::timeout(EXISTING_CONNECTION_DEADLINE, read_with(&client.kv_client(), &wanted))
+                    .await
         {
             return Ok(keys);
         }
@@ -174,7 +176,7 @@ fn parse_reading(keys: &Keys, attempt: Option<&Attempt>) -> Result<Reading, Stri
     })
 }
 
-/// The records of one site, by a new connection.
+/// Reads the records of one site on a new connection.
 pub(super) async fn read_records(access: &Access, id: &MirrorId) -> Option<Records> {
     Reader::new(access, id).read(None).await.sight.records().cloned()
 }

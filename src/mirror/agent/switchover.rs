@@ -15,7 +15,7 @@ use super::opening::{admit_writers, let_in, raise_revision};
 use super::problems::refusal_problem;
 use super::progress::close_finished_switchover;
 use super::reversal::{late_writes, make_old_site_follow};
-use super::run::{Agent, RECORDS_AGAIN, RunOutcome, SWITCH_AGAIN};
+use super::run::{Agent, RECORDS_RECHECK_PAUSE, RunOutcome, SWITCHOVER_RETRY_PAUSE};
 use super::sites::read_records;
 use super::status::{Problem, ProblemReason, SwitchStep};
 use crate::run::RunRequest;
@@ -26,20 +26,21 @@ use crate::switchover::{permissions, revisions, steps};
 use crate::text::shown;
 use crate::verify::VerifyResult;
 
-/// Pause after a failed switch that has kept writers out for longer than [`UNNOTICED_PAUSE`]: they are let in for most of the time.
-const SWITCH_LATER: Duration = Duration::from_mins(5);
-/// For so long applications hardly notice that they are kept out.
+/// Pause after a failed switchover that has kept writers out for longer than [`UNNOTICED_PAUSE`], so that they can write
+/// most of the time.
+const LONG_SWITCHOVER_RETRY_PAUSE: Duration = Duration::from_mins(5);
+/// Applications hardly notice being kept out for this long.
 const UNNOTICED_PAUSE: Duration = Duration::from_secs(3);
-/// How long writers wait for the follower to say whether a user has promoted it.
-pub(super) const ASK_FOLLOWER: Duration = Duration::from_secs(3);
-/// How often it is looked whether the follower's revision is raised.
+/// Deadline for asking the follower whether a user has promoted it. Writers wait meanwhile.
+pub(super) const FOLLOWER_ANSWER_DEADLINE: Duration = Duration::from_secs(3);
+/// How often the agent checks whether the follower's revision has been raised.
 const GAP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a promotion is tried.
 const MAX_PROMOTION_ATTEMPTS: u32 = 3;
-/// Revisions that may be left to add to the new site when the comparison begins.
-const SMALL_GAP: i64 = 2_000;
-/// The same when writers are to be fenced: they would wait for several seconds.
-const LARGE_GAP: i64 = 10_000;
+/// Largest gap of revisions at which the comparison begins.
+const MAX_GAP_FOR_COMPARISON: i64 = 2_000;
+/// Largest gap of revisions at which writers are fenced. With a larger one they would wait for several seconds.
+const MAX_GAP_FOR_FENCE: i64 = 10_000;
 
 impl Agent {
     /// Switches the sites. On failure it reports why, and copies in the old direction until the next attempt.
@@ -49,16 +50,16 @@ impl Agent {
             return RunOutcome::Again;
         };
         let long = |closed: Instant| closed.elapsed() > UNNOTICED_PAUSE;
-        let mut pause = SWITCH_AGAIN;
+        let mut pause = SWITCHOVER_RETRY_PAUSE;
         match self.let_in_again(old, to).await {
-            Ok(true) if closed.is_some_and(long) => pause = SWITCH_LATER,
+            Ok(true) if closed.is_some_and(long) => pause = LONG_SWITCHOVER_RETRY_PAUSE,
             Ok(true) => {}
             Ok(false) => {
                 // The promotion took effect after all, or another agent switched the sites.
                 tracing::warn!("{to} is active, although a step of the switch failed: {}", problem.message);
                 return RunOutcome::Again;
             }
-            // Nothing was taken from them, so there is nothing to give back.
+            // The writers were never fenced, so there is nothing to give back.
             Err(_) if !is_fenced(old).await => {}
             Err(more) => {
                 let message = format!(
@@ -66,7 +67,7 @@ impl Agent {
                     problem.message, old.active, more.message
                 );
                 problem = Problem { reason: ProblemReason::WritersKeptOut, message };
-                pause = RECORDS_AGAIN;
+                pause = RECORDS_RECHECK_PAUSE;
             }
         }
         let from = &old.active;
@@ -83,7 +84,7 @@ impl Agent {
     /// Cancels a switch that is no longer wanted, and gives the writers of the active site their permissions back.
     pub(super) async fn take_back(&self, old: &AgentConfig, to: &str) -> RunOutcome {
         let Err(problem) = self.let_in_again(old, to).await else { return RunOutcome::Again };
-        self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCH_AGAIN).await
+        self.copy_for_a_while(old, kept_out(&old.active, &problem.message), SWITCHOVER_RETRY_PAUSE).await
     }
 
     /// Copies in the old direction while the problem waits for a user.
@@ -100,14 +101,14 @@ impl Agent {
         }
     }
 
-    /// Returns `false` if the other site is active already, so that nothing can be taken back.
+    /// Cancels the switchover, and lets the old site's writers in. Returns `false` if the other site is active already.
     async fn let_in_again(&self, old: &AgentConfig, to: &str) -> Result<bool, Problem> {
         let pair = access_to_both_sites(old, to)?;
         if self.state().known.switch.as_ref().is_some_and(|switch| switch.result.is_none()) {
             self.step("Abort");
         }
-        // First of all: a promotion still under way would otherwise take effect after writers were let in. The other site
-        // need not answer if the old one knows that none was sent.
+        // Cancel first: a promotion still under way would otherwise take effect after writers were let in. The other site need
+        // not answer if the old one records that no promotion was sent.
         let own = self.state().attempt.clone();
         let unsent = match (writers(old, &old.active), own) {
             (Ok(Some(writers)), Some(own)) => {
@@ -116,8 +117,8 @@ impl Agent {
             (Ok(_) | Err(_), _) => false,
         };
         let follows = if unsent {
-            // It is asked all the same, because a user may have promoted it.
-            tokio::time::timeout(ASK_FOLLOWER, take_back(&pair)).await.ok().and_then(Result::ok)
+            // The follower is asked anyway, because a user may have promoted it.
+            tokio::time::timeout(FOLLOWER_ANSWER_DEADLINE, take_back(&pair)).await.ok().and_then(Result::ok)
         } else {
             Some(take_back(&pair).await?)
         };
@@ -125,7 +126,7 @@ impl Agent {
             return Ok(false);
         }
         let_in(old, &pair, &old.active).await?;
-        // The attempt's word at a silent site is void then, but asks for this again as long as it is there.
+        // A stale token on an unreachable site is harmless, but triggers another cancellation until it is deleted.
         Ok(follows.is_some() || take_back(&pair).await.unwrap_or(true))
     }
 
@@ -169,15 +170,15 @@ impl Agent {
         if let Some(writers) = &writers {
             steps::note_unsent(&writers.root, &pair, &attempt).await?;
             self.state().attempt = Some(attempt.clone());
-            // An agent that has ended may have kept them out. They do not wait for the comparison of all keys.
+            // An earlier agent may have left writers fenced. They must not wait for the comparison of all keys.
             permissions::give_back(&writers.root, &pair.id).await?;
         }
         // A resync may be what the switch needs.
         let copying = self.run_request(old)?;
-        // The mirror runs on during the fence: one that starts anew would keep writers waiting.
+        // The engine keeps running during the fence, because a restart would keep writers waiting.
         let (copied, handover) = tokio::select! {
             ended = self.mirror(copying) => return Err(refusal_problem(format!("the mirror ended: {ended:?}"))),
-            never = self.keep_ahead(old, &pair.id, true) => match never {},
+            never = self.keep_revision_ahead(old, &pair.id, true) => match never {},
             copied = Box::pin(self.keep_out(old, &pair, &request, writers.as_ref(), closed)) => copied?,
         };
         let closed = *closed;
@@ -187,11 +188,11 @@ impl Agent {
                 .map_err(|_| not_drained_problem())??;
         }
         self.step("Compare");
-        let again = || self.compared(&request, writers.as_ref(), copied.as_ref());
+        let again = || self.compare_again(&request, writers.as_ref(), copied.as_ref());
         let compared = async {
             if let (None, Some(copied)) = (&writers, &copied) {
-                // Their writes would also look like differences.
-                stand_still(&pair, &request, copied.changes.through, &old.active).await?;
+                // Check first that the writers have stopped, because their writes would also look like differences.
+                require_no_writes(&pair, &request, copied.changes.through, &old.active).await?;
             }
             let compared = again().await?;
             match &writers {
@@ -202,12 +203,12 @@ impl Agent {
                     sends?;
                 }
                 None if copied.is_some() => {}
-                None => stand_still(&pair, &request, compared.revision, &old.active).await?,
+                None => require_no_writes(&pair, &request, compared.revision, &old.active).await?,
             }
             Ok::<VerifyResult, Problem>(compared)
         };
         let mut tries = 1;
-        let mut compared = self.in_time(closed, Box::pin(compared)).await?;
+        let mut compared = self.within_fence_deadline(closed, Box::pin(compared)).await?;
         self.step("Promote");
         let has_queues = handover.as_ref().is_some_and(Handover::has_queues);
         let (term, above) = loop {
@@ -222,7 +223,7 @@ impl Agent {
                 Ok(term) => break (term, above),
                 // The last transaction of the mirror may have come after the comparison.
                 Err(error) if tries == MAX_PROMOTION_ATTEMPTS || copied.is_none() => return Err(error.into()),
-                Err(_) => compared = self.in_time(closed, Box::pin(again())).await?,
+                Err(_) => compared = self.within_fence_deadline(closed, Box::pin(again())).await?,
             }
             tries += 1;
         };
@@ -240,7 +241,7 @@ impl Agent {
             self.read_sites(old, &pair.id),
         );
         if lost.is_some() && old.site.is_some() {
-            // The records now ask for `end_switch`, which lists them.
+            // The records now call for `end_switch`, which lists the late writes.
             return Ok(());
         }
         make_old_site_follow(old, &pair, term.checked_sub(1), term, Scan::new(0)).await?;
@@ -248,8 +249,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Keeps writers out of the active side, and waits until the other one has all that they have written. The first
-    /// result is `None` if it is not known what that is.
+    /// Keeps writers out of the active site, and waits until the follower has all of their writes. The first result is `None` if the
+    /// last writes are not known.
     async fn keep_out(
         &self,
         old: &AgentConfig,
@@ -258,8 +259,10 @@ impl Agent {
         writers: Option<&Writers>,
         closed: &mut Option<Instant>,
     ) -> Result<(Option<Copied>, Option<Handover>), Problem> {
-        let is_ahead =
-            || old.revisions != Revisions::Rising || self.gap(old).is_some_and(|gap| gap < SMALL_GAP);
+        let is_ahead = || {
+            old.revisions != Revisions::Rising
+                || self.gap(old).is_some_and(|gap| gap < MAX_GAP_FOR_COMPARISON)
+        };
         let too_slow =
             || refusal_problem("the follower's revision is not raised as fast as clients write".to_owned());
         let raised = async {
@@ -268,10 +271,10 @@ impl Agent {
             }
         };
         tokio::time::timeout(DRAIN_LIMIT, raised).await.map_err(|_| too_slow())?;
-        let equal = self.equal(request).await?.revision;
+        let equal = self.require_equal_sites(request).await?.revision;
         let mut handover = Box::pin(handover::prepare_handover(old, pair)).await?;
-        let equal = self.approach(request, writers, equal).await?;
-        if old.revisions == Revisions::Rising && self.gap(old).is_some_and(|gap| gap > LARGE_GAP) {
+        let equal = self.catch_up(request, writers, equal).await?;
+        if old.revisions == Revisions::Rising && self.gap(old).is_some_and(|gap| gap > MAX_GAP_FOR_FENCE) {
             return Err(too_slow());
         }
         self.step("Fence");
@@ -279,8 +282,10 @@ impl Agent {
             (Some(Fence::Roles { .. }), Some(writers)) => {
                 *closed = Some(Instant::now());
                 Some(
-                    self.in_time(*closed, async { Ok(permissions::remove_permissions(writers).await?) })
-                        .await?,
+                    self.within_fence_deadline(*closed, async {
+                        Ok(permissions::remove_permissions(writers).await?)
+                    })
+                    .await?,
                 )
             }
             // The user has confirmed that the writers are stopped.
@@ -297,20 +302,20 @@ impl Agent {
             handover.complete(request, writers).await
         };
         let drained = async {
-            // At the same time, because writers wait for every round trip.
+            // Concurrently, because writers wait for every round trip.
             let (confirmed, handed_over, changes) =
                 tokio::join!(confirmed, Box::pin(handed_over), read_source_changes(request, writers, equal));
             confirmed?;
             handed_over?;
             let Some(changes) = changes else { return Ok(None) };
             let last = last_revision(&changes);
-            self.copied(last).await?;
+            self.wait_until_copied(last).await?;
             Ok::<_, Problem>(Some(Copied { equal, last, changes }))
         };
         let drained = async {
             tokio::time::timeout(DRAIN_LIMIT, Box::pin(drained)).await.map_err(|_| not_drained_problem())?
         };
-        match self.in_time(*closed, Box::pin(drained)).await? {
+        match self.within_fence_deadline(*closed, Box::pin(drained)).await? {
             // To compare all keys takes too long for writers to wait.
             None if writers.is_some() => {
                 Err(refusal_problem("it is not known what was written last".to_owned()))
@@ -319,9 +324,9 @@ impl Agent {
         }
     }
 
-    /// Does what is left to do before the promotion, and gives up when roles have been fenced for too long. A user who has
-    /// stopped the writers decides how long they wait.
-    async fn in_time<T>(
+    /// Runs a step before the promotion, and fails once roles have been fenced for too long. Without a fence of roles there is no
+    /// deadline: a user who has stopped the writers decides how long they wait.
+    async fn within_fence_deadline<T>(
         &self,
         closed: Option<Instant>,
         step: impl Future<Output = Result<T, Problem>>,
@@ -348,8 +353,13 @@ async fn is_fenced(old: &AgentConfig) -> bool {
     read_records(&request.source, &request.settings.id).await.is_none_or(|records| records.keys.fenced)
 }
 
-/// A user's word that writers are stopped is no fence: if one still writes, its next writes would be lost.
-async fn stand_still(pair: &BothSides, request: &RunRequest, since: i64, old: &str) -> Result<(), Problem> {
+/// Fails if a key was put at the old site after `since`. A user's confirmation is no fence: a remaining writer would lose writes.
+async fn require_no_writes(
+    pair: &BothSides,
+    request: &RunRequest,
+    since: i64,
+    old: &str,
+) -> Result<(), Problem> {
     match put_since(pair, &request.settings.config, since).await? {
         None => Ok(()),
         Some(key) => Err(refusal_problem(format!(

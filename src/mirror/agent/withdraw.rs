@@ -23,7 +23,7 @@ pub(super) async fn keep_writers_out(config: &AgentConfig, id: &MirrorId, site: 
         .map_err(|error| failed(error.into()))?;
     let Some(writers) = writers else { return Ok(()) };
     let mut fenced = permissions::fence(&writers).await;
-    // Both agents of a pair fence it at the same moment. The second try finds the other one's record.
+    // Both agents of a pair may fence the site at the same time. The second try finds the other agent's record.
     if matches!(fenced, Err(FenceError::Failed(_))) {
         fenced = permissions::fence(&writers).await;
     }

@@ -1,6 +1,6 @@
 //! Reads which mirrored keys of a side were changed after a revision, up to now.
 //!
-//! First a key of the mirror's own is written, and the watch ends with it: etcd sends the events of a watch in order, so
+//! A key of the mirror's own is written first, and the watch ends at that key: etcd sends the events of a watch in order, so
 //! none is missing then. Progress answers would not prove that in every release (see `quirks.rs`).
 
 use std::time::Duration;
@@ -18,14 +18,14 @@ use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 
 /// How long the changes may take to arrive.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// More than this is not kept.
+/// Maximum total size of the changes that are collected.
 const MAX_BYTES: usize = 64 << 20;
 
 /// Changes of mirrored keys, in order.
 #[derive(Clone, Debug)]
 pub struct Changes {
     pub events: Vec<WatchEvent>,
-    /// None up to this revision is missing.
+    /// The revision up to which `events` is complete.
     pub through: i64,
 }
 

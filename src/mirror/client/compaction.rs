@@ -1,4 +1,4 @@
-//! Finds the compacted revision of the source. etcd's status does not tell it, but a watch of compacted history ends
+//! Finds the compacted revision of the source. etcd's status does not contain it, but a watch of compacted history ends
 //! with it (`compact_revision` of etcd's WatchResponse).
 //! Also finds out, without reading their keys, whether the sides have changed.
 
@@ -73,13 +73,13 @@ pub(crate) struct Heads {
 }
 
 impl Heads {
-    /// The mirror's own writes do not count: each turn makes one when it takes the target over.
+    /// Whether either side has changed. The mirror's own writes do not count: each run makes one when it takes the target over.
     pub(crate) fn changed_since(self, before: Self) -> bool {
         self.source != before.source || (self.target != before.target && !self.wrote_last)
     }
 }
 
-/// Where both sides are, for the run with this epoch; `None` if one does not answer.
+/// The heads of both sides, for the run with this epoch; `None` if a side does not answer.
 pub(crate) async fn read_heads(
     source: &Access,
     target: &Access,

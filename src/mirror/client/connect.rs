@@ -2,8 +2,8 @@
 //!
 //! Credential files are read for every connection, so renewed certificates and passwords are used without a restart.
 //!
-//! It does not use `quorate_client`'s `Dialer`, which reaches one known member within 2 s. A side is a list of URLs or SRV
-//! domains across a WAN, with other deadlines and keep-alives, and the engine needs the [`ErrorKind`] of each failure.
+//! This module does not use `quorate_client`'s `Dialer`, which reaches one known member within 2 s. A side is a list of URLs or
+//! SRV domains across a WAN, with other deadlines and keep-alives, and the engine needs the [`ErrorKind`] of each failure.
 
 use std::future::ready;
 use std::path::{Path, PathBuf};
@@ -60,7 +60,7 @@ pub enum UserName {
 /// A member to dial.
 struct Member {
     url: String,
-    /// The DNS name that its certificate must have; default: the host of the URL.
+    /// The DNS name that the member's certificate must have; default: the host of the URL.
     name: Option<String>,
 }
 
@@ -75,7 +75,7 @@ impl Connection {
     }
 }
 
-/// Everything that a request needs, as a copy of its own.
+/// Everything that a request needs, owned so that it can move into a task.
 #[derive(Clone)]
 pub(crate) struct RequestContext {
     pub(crate) access: Access,
@@ -124,11 +124,11 @@ pub async fn reach(access: &Access) -> Result<Client, RequestError> {
 /// An endpoint that has answered.
 struct Reached {
     client: Client,
-    /// Whether no mirror has any key there. It may be a member that was wiped, and started as a cluster of its own.
+    /// Whether the endpoint has no key of any mirror. It may be a member that was wiped, and started as a cluster of its own.
     is_blank: bool,
 }
 
-/// The same for the members behind one endpoint. Other endpoints do not wait for its SRV records.
+/// Reaches the first member with quorum behind one endpoint. Other endpoints do not wait for this one's SRV lookup.
 async fn reach_at(access: &Access, endpoint: &str) -> Result<Reached, RequestError> {
     let members = list_members(access, endpoint).await?;
     let dials: FuturesUnordered<_> =
@@ -175,7 +175,7 @@ async fn connect_with_quorum(access: &Access, member: &Member) -> Result<Reached
     }
 }
 
-/// The status of the member that answers. `None` if etcd tells it to root only: see [`quirks`](super::quirks).
+/// The status of the member that answers. `None` if etcd reports it to root only: see [`quirks`](super::quirks).
 pub(crate) async fn read_status(client: &Client) -> Result<Option<StatusResponse>, Error> {
     match client.maintenance_client().status().await {
         Err(error) if classify(&error) == Some(EtcdError::PermissionDenied) => Ok(None),
@@ -196,8 +196,8 @@ async fn list_members(access: &Access, endpoint: &str) -> Result<Vec<Member>, Re
     Ok(urls.into_iter().map(|url| Member { url, name: Some(name.clone()) }).collect())
 }
 
-/// Each turn takes the next endpoint, which is the one that [`endpoint_for_attempt`] names. Each round through all endpoints takes the
-/// next member behind them.
+/// Connects to the endpoint that [`endpoint_for_attempt`] names. Each round through all endpoints takes the next member behind
+/// an SRV domain.
 async fn connect(access: &Access, attempt: usize) -> Result<Client, RequestError> {
     let none = || RequestError::new(ErrorKind::Other, "no endpoint was given");
     let count = access.endpoints.len().max(1);

@@ -1,5 +1,4 @@
-//! Errors of a side that answers, and denies what the mirror needs. Trying again does not help until a user has changed
-//! something.
+//! Errors with which a side denies what the mirror needs. Retrying does not help until a user has changed something.
 
 use quorate_etcd::error::EtcdError;
 
@@ -14,9 +13,9 @@ pub enum Denial {
     Credentials,
     /// A certificate, on either end.
     Certificate,
-    /// A connection of gRPC: what answers speaks only HTTP/1.1, or is a proxy that does not pass watches on as they are.
+    /// A gRPC connection: the server speaks only HTTP/1.1, or is a proxy that does not pass watches on unchanged.
     Protocol,
-    /// A file with credentials, by the machine on which the mirror runs.
+    /// Access to a credential file, on the machine on which the mirror runs.
     File,
 }
 

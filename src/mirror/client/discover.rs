@@ -1,16 +1,16 @@
-//! The members behind an endpoint such as `https+srv://north.example`: those that SRV records of the domain name.
+//! Resolves an endpoint such as `https+srv://north.example` to the members in the domain's SRV records.
 //!
-//! The records have the names that etcd's own clients look up (etcd/client/pkg/srv/srv.go). As with these, the certificates of the
-//! members must name the domain, because anyone on the way can forge an answer of DNS.
+//! The records have the names that etcd's own clients look up (etcd/client/pkg/srv/srv.go). As with those clients, the members'
+//! certificates must name the domain, because anyone on the network path can forge a DNS answer.
 
 use std::str::FromStr as _;
 
 use domain::base::name::{Name, RelativeName};
 use domain::resolv::StubResolver;
 
-/// The marks in the scheme of such an endpoint.
-const MARK: &str = "+srv://";
-/// Most members that an answer may name.
+/// The end of the scheme of an SRV endpoint.
+const SRV_SCHEME_SUFFIX: &str = "+srv://";
+/// Maximum number of members that are taken from one answer.
 const MAX_MEMBERS: usize = 64;
 
 /// Whether an endpoint is encrypted; `None` if no etcd can be dialled at it.
@@ -22,12 +22,12 @@ pub fn is_encrypted(endpoint: &str) -> Option<bool> {
     }
 }
 
-/// The domain of such an endpoint; `None` if the endpoint is the URL of a member.
+/// The domain of an SRV endpoint; `None` if the endpoint is the URL of a member.
 pub(crate) fn srv_domain(endpoint: &str) -> Option<&str> {
-    Some(endpoint.split_once(MARK)?.1.trim_end_matches('/'))
+    Some(endpoint.split_once(SRV_SCHEME_SUFFIX)?.1.trim_end_matches('/'))
 }
 
-/// The URLs of its members. Their order stays the same, so that each failed try leads to another one.
+/// The URLs of the members behind an SRV endpoint. Their order is stable, so that each failed attempt leads to another member.
 pub(crate) async fn resolve_members(endpoint: &str, domain: &str) -> Result<Vec<String>, String> {
     let scheme = if is_encrypted(endpoint) == Some(true) { "https" } else { "http" };
     look_up(&StubResolver::new(), scheme, domain).await

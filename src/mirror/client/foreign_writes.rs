@@ -16,7 +16,7 @@ use crate::engine::machine::{GapCheck, KEYS};
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 
 /// Interval of progress requests: etcd answers them only while all watchers are up to date.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const PROGRESS_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Changes of mirrored keys by revision: their number, and one key.
 type Changes = BTreeMap<i64, (u64, Vec<u8>)>;
@@ -26,7 +26,8 @@ pub(crate) async fn check_gap(
     client: &Client,
     id: &MirrorId,
     keyspace: &Keyspace,
-    (from, through): (i64, i64),
+    from: i64,
+    through: i64,
 ) -> Result<GapCheck, Error> {
     let unknown = GapCheck { unknown: true, ..GapCheck::default() };
     if !read_status(client).await?.is_some_and(|status| progress_is_exact(status.version())) {
@@ -46,7 +47,7 @@ pub(crate) async fn check_gap(
     for span in others {
         stream.watch(span.start.clone(), Some(options(span))).await?;
     }
-    let mut clock = tokio::time::interval(ASK_AGAIN);
+    let mut clock = tokio::time::interval(PROGRESS_REQUEST_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut created = 0;
     let mut changes = Changes::new();

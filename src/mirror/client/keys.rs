@@ -17,7 +17,7 @@ const MAX_ATTEMPTS: usize = 3;
 pub(crate) struct Keys {
     pub(crate) cluster: u64,
     pub(crate) revision: i64,
-    /// In the order of the request.
+    /// The values, in the order of the requested keys.
     pub(crate) values: Vec<Option<OwnKey>>,
 }
 
@@ -30,7 +30,7 @@ fn single_key_reads(keys: &[Vec<u8>]) -> Vec<(Vec<u8>, GetOptions)> {
     keys.iter().map(|key| (key.clone(), GetOptions::new())).collect()
 }
 
-/// The same with options for each key.
+/// Reads keys like [`read_keys`], with options for each key.
 pub(crate) async fn read_with(kv: &KvClient, keys: &[(Vec<u8>, GetOptions)]) -> Result<Keys, Error> {
     for _ in 1..MAX_ATTEMPTS {
         match read_once(kv, keys).await {

@@ -1,5 +1,5 @@
-//! Carries out the machine's requests about leases, on connections of their own. So keep-alives do not wait for pages
-//! or transactions, and a side that does not answer here is not treated as down there.
+//! Carries out the machine's lease requests on separate connections. So keep-alives do not wait for pages or transactions, and
+//! a failed lease request does not mark its side as down for copying.
 //!
 //! A request returns what was answered before its deadline; the machine asks for the rest again.
 
@@ -22,7 +22,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// Number of concurrent lease requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// TTL of a target lease that the source no longer has. The deletes of its keys will arrive soon.
-const PASSING_SECONDS: i64 = 60;
+const ORPHAN_TTL_SECONDS: i64 = 60;
 
 /// Access to the leases of both sides.
 pub(crate) struct Lessor {
@@ -168,11 +168,11 @@ fn deadline_error() -> Error {
 
 /// Creates leases in the target with the TTLs of the source's. A lease that already exists is renewed.
 async fn grant_leases(source: &SideClient, target: &SideClient, ids: Vec<i64>) -> Round<(i64, i64)> {
-    let lives = |mut leases: LeaseClient, id| async move {
+    let ttls = |mut leases: LeaseClient, id| async move {
         let seconds = read_ttl(&mut leases, id).await?;
-        Ok((id, if seconds > 0 { seconds } else { PASSING_SECONDS }))
+        Ok((id, if seconds > 0 { seconds } else { ORPHAN_TTL_SECONDS }))
     };
-    let (lives, unknown) = source.each(ids, lives).await;
+    let (ttls, unknown) = source.each(ids, ttls).await;
     let grant = |mut leases: LeaseClient, (id, seconds)| async move {
         match leases.grant(seconds, Some(LeaseGrantOptions::new().with_id(id))).await {
             Ok(granted) => Ok((id, granted.ttl())),
@@ -185,7 +185,7 @@ async fn grant_leases(source: &SideClient, target: &SideClient, ids: Vec<i64>) -
             Err(error) => Err(error),
         }
     };
-    let (granted, failure) = target.each(lives, grant).await;
+    let (granted, failure) = target.each(ttls, grant).await;
     (granted, failure.or(unknown))
 }
 
@@ -216,10 +216,10 @@ async fn check_expiry(source: &SideClient, key: Vec<u8>, ids: Vec<i64>) -> (Vec<
     }
     let check_expiry =
         |mut leases: LeaseClient, id| async move { Ok((id, read_ttl(&mut leases, id).await?)) };
-    let (lives, failure) = source.each(ids, check_expiry).await;
+    let (ttls, failure) = source.each(ids, check_expiry).await;
     match source.read(key).await {
         Ok(revision) => {
-            let gone = lives.iter().filter(|(_, seconds)| *seconds == 0).map(|(id, _)| *id);
+            let gone = ttls.iter().filter(|(_, seconds)| *seconds == 0).map(|(id, _)| *id);
             (gone.collect(), revision, failure)
         }
         Err(failure) => (Vec::new(), 0, Some(failure)),

@@ -19,13 +19,13 @@ const EARLY_PROGRESS: Quirk = Quirk {
     does: "may report a watch's progress before sending its events",
     answer: "the checkpoint moves only with changes, and a compaction may cost a scan",
 };
-/// Every watch begins early, whatever the release.
+/// Because of this quirk, every watch begins one revision early, whatever the release.
 const LOST_EVENTS: Quirk = Quirk {
     patches: [0..34, 0..16, 0..0],
     does: "may lose events when it compacts its history",
     answer: "watches begin one revision early; a slow mirror may still miss changes, so compare both sides regularly",
 };
-/// With auth on. The mirror knows it by the refusal, and has an empty version then.
+/// Applies with auth on. The mirror recognises this quirk by the refusal, and then has an empty version.
 const CLOSED_STATUS: Quirk = Quirk {
     patches: [42..46, 28..32, 0..12],
     does: "reports its status to root only",
@@ -55,7 +55,7 @@ impl Quirk {
     }
 }
 
-/// Whether this etcd sends progress answers only after the events that they cover. One that does not tell its version may
+/// Whether this etcd sends progress answers only after the events that they cover. An etcd that does not report its version may
 /// be 3.6.0.
 pub(crate) fn progress_is_exact(version: &str) -> bool {
     !version.is_empty() && !EARLY_PROGRESS.is_in(version)

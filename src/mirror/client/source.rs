@@ -25,11 +25,11 @@ use crate::store::checkpoint::{Claims, Owner, Role, SourceIdentity, parse_claims
 
 /// Deadline of a linearizable read and a status: etcd itself gives up after 5 s plus two election timeouts.
 const PROBE_DEADLINE: Duration = Duration::from_secs(8);
-/// How long a sample waits behind unread watches before the spare connection is asked, too.
+/// How long a sample waits behind unread watches before it is also requested on the spare connection.
 const SPARE_AFTER: Duration = Duration::from_secs(1);
 /// Deadline of a page, long enough for a slow network.
 pub(crate) const PAGE_DEADLINE: Duration = Duration::from_secs(30);
-/// Owners that are read at the same time.
+/// Maximum number of owner keys that are read at the same time.
 const MAX_CONCURRENT_OWNER_READS: usize = 64;
 
 pub(crate) struct Source {
@@ -37,10 +37,10 @@ pub(crate) struct Source {
     keyspace: Keyspace,
     site: Vec<u8>,
     connection: Connection,
-    /// For samples while watches are not read. Three of them fill the HTTP/2 window that all answers on a connection
-    /// share, and a larger window would cost memory.
+    /// A second connection for samples while watches are not read. Three unread watches fill the HTTP/2 window that all answers
+    /// on a connection share, and a larger window would cost memory.
     spare: Connection,
-    /// Whether watches are not read.
+    /// Whether the machine has stopped reading watch answers.
     held_up: Arc<AtomicBool>,
     attempt: usize,
     /// Tasks that use the current connection.
@@ -51,7 +51,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Also returns the channel with the answers of watches. It is read only while the machine wants more.
+    /// Returns the source and the channel with the answers of watches, which is read only while the machine wants more.
     pub(crate) fn new(
         access: Access,
         keyspace: Keyspace,
@@ -107,7 +107,7 @@ impl Source {
         let spare = RequestContext { connection: self.spare.clone(), ..self.context(Duration::ZERO) };
         let held_up = Arc::clone(&self.held_up);
         self.spawn(async move {
-            // The sample that precedes a watch never goes this way: only a running watch is held up.
+            // The sample that precedes a watch never uses the spare connection: only a running watch is held up.
             let beside = async {
                 loop {
                     tokio::time::sleep(SPARE_AFTER).await;
@@ -192,8 +192,8 @@ fn sample_reply(sample: Result<SourceSample, RequestError>) -> Reply {
 }
 
 impl RequestContext {
-    /// Begins with a linearizable read, so that the status after it on the same connection is just as current. It reads
-    /// a single key: of a range, etcd would count all keys each time.
+    /// Samples the source. A linearizable read comes first, so that the status after it on the same connection is just as current.
+    /// The read covers a single key: for a range, etcd would count all keys each time.
     async fn sample(&self, key: Vec<u8>, site: Vec<u8>) -> Result<SourceSample, RequestError> {
         let client = self.client().await?;
         let mut kv = client.kv_client();
@@ -250,7 +250,7 @@ impl RequestContext {
         Ok(Some(claims))
     }
 
-    /// Written only if the key does not exist: the first writer decides.
+    /// Writes the key `site` unless it exists: the first writer decides.
     async fn write_site(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), RequestError> {
         let client = self.client().await?;
         let absent = Compare::create_revision(key.clone(), CompareOp::Equal, 0);

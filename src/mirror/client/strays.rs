@@ -15,14 +15,14 @@ use crate::store::checkpoint::Checkpoint;
 /// What an endpoint has answered.
 struct Answer {
     cluster: ClusterId,
-    /// The source that its checkpoint names, if it has one.
+    /// The source cluster that the endpoint's checkpoint names, if it has a checkpoint.
     copies: Option<ClusterId>,
 }
 
 type Answers<'a> = BTreeMap<&'a String, Answer>;
 
 /// Source and target without their stray endpoints. The target is the cluster with the checkpoint, and the source the one that
-/// the checkpoint names. It fails if the endpoints of a side disagree and none of them is the recorded cluster.
+/// the checkpoint names. Fails if the endpoints of a side disagree and none of them is the recorded cluster.
 pub(crate) async fn remove_stray_endpoints(
     source: &Access,
     target: &Access,
@@ -39,7 +39,7 @@ pub(crate) async fn remove_stray_endpoints(
     ])
 }
 
-/// Asks all endpoints. After the first answer the others have only a moment, so that a member that is down delays little.
+/// Asks all endpoints. After the first answer the others have a short deadline, so that a member that is down delays little.
 async fn ask_all_endpoints<'a>(side: &'a Access, id: &MirrorId) -> Answers<'a> {
     let asked = side.endpoints.iter().map(async |endpoint| {
         let client = reach(&Access { endpoints: vec![endpoint.clone()], ..side.clone() }).await.ok()?;

@@ -25,10 +25,10 @@ use crate::keyspace::{Keyspace, Side, Span};
 /// Longer than etcd's own timeout (5 s plus two election timeouts), so that most outcomes are known.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(12);
 const PAGE_DEADLINE: Duration = Duration::from_secs(30);
-/// The slowest line that is expected, in bytes a second: a transaction may take so much longer. A connection that is dead
-/// ends sooner, by its keep-alives.
+/// The slowest expected network, in bytes a second, by which a transaction's deadline grows with its size. Keep-alives end a
+/// dead connection sooner.
 const MIN_BYTES_PER_SECOND: u64 = 16 << 10;
-/// Holding leases that are granted at the same time.
+/// Maximum number of holding leases that are granted at the same time.
 const MAX_CONCURRENT_GRANTS: usize = 32;
 /// The longest TTL that etcd grants: 285 years.
 pub(crate) const HOLDING_SECONDS: i64 = 9_000_000_000;
@@ -124,7 +124,7 @@ async fn send_command(
             Ok(Event::Committed(answer_of(&answer)))
         }
         Command::ReadTarget(number, span, keys) => {
-            // Two reads, not a transaction: `keys` says why.
+            // Two reads instead of a transaction, which can crash old releases of etcd: see `keys.rs`.
             let page = page_of(kv.get(span.start.clone(), Some(range_options(&span, keys))).await?);
             if let Some(owner) = owner {
                 let then = GetOptions::new().with_revision(page.revision);
@@ -143,7 +143,7 @@ async fn send_command(
             Ok(Event::TargetCount(count))
         }
         Command::CheckGap { number, from, through } => {
-            let gap = check_gap(&client, id, keyspace, (from, through)).await?;
+            let gap = check_gap(&client, id, keyspace, from, through).await?;
             Ok(Event::GapChecked(number, gap))
         }
         Command::GrantHoldingLease => {
@@ -161,7 +161,7 @@ async fn send_command(
 
 /// Grants the holding leases that do not exist yet.
 async fn grant_holding_leases(client: &Client, holding: HoldingLeases) -> Result<(), Error> {
-    // If they may not be listed, all are granted.
+    // If the user may not list leases, all holding leases are granted.
     let known = with_deadline(client.lease_client().leases()).await;
     let known: BTreeSet<i64> =
         known.map(|known| known.leases().iter().map(LeaseStatus::id).collect()).unwrap_or_default();
@@ -178,14 +178,15 @@ async fn grant_holding_leases(client: &Client, holding: HoldingLeases) -> Result
     futures::stream::iter(missing).buffer_unordered(MAX_CONCURRENT_GRANTS).try_collect().await
 }
 
-/// How long a request may take. That of a transaction grows with its size, because a large value or revision
-/// cannot be halved.
+/// How long a request may take. A transaction's deadline grows with its size, because a large value or revision cannot be
+/// split.
 fn deadline_for(command: &Command) -> Duration {
     let Command::Commit(transaction) = command else { return DEADLINE };
     DEADLINE + Duration::from_secs(transaction.size().1 / MIN_BYTES_PER_SECOND)
 }
 
-/// Runs a request with the usual deadline. It is boxed, because every caller's future would otherwise contain it several times.
+/// Runs a request with the usual deadline. The request is boxed, because every caller's future would otherwise contain it
+/// several times.
 pub(crate) fn with_deadline<T>(
     request: impl Future<Output = Result<T, Error>>,
 ) -> impl Future<Output = Result<T, Error>> {

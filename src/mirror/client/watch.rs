@@ -1,4 +1,4 @@
-//! Watches the source and passes the answers on in order. It reads no faster than the machine can write.
+//! Watches the source and passes the answers on in order, no faster than the machine can write.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -27,7 +27,7 @@ pub(crate) const MAX_BUFFERED_ANSWERS: usize = 4;
 
 /// What to watch.
 pub(crate) struct Watch {
-    /// Number of the watch, which tells its answers from those of an older one.
+    /// Number of the watch, which distinguishes its answers from those of an older watch.
     pub number: u64,
     /// First revision.
     pub from: i64,
@@ -202,7 +202,7 @@ fn watch_options(span: &Span, from: i64) -> WatchOptions {
     options.with_progress_notify().with_fragment()
 }
 
-/// etcd-client's answer has no accessor for `fragment`.
+/// Converts a watch answer from its raw message, because etcd-client has no accessor for `fragment`.
 pub(crate) fn response_of(answer: WatchResponse) -> Response {
     let answer = answer.0;
     let canceled = answer

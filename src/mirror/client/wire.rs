@@ -1,4 +1,4 @@
-//! Requests and answers of etcd, and what the machine makes of them.
+//! Builds etcd's requests, and converts its answers to the types of the engine's state machine.
 
 use etcd_client::{GetOptions, GetResponse, KeyValue, TxnOpResponse, TxnResponse};
 
@@ -8,7 +8,7 @@ use crate::engine::resync::{Page, PageEntry};
 use crate::engine::transaction::{Outcome, OwnKey, TxnAnswer};
 use crate::keyspace::Span;
 
-/// Largest accepted page in bytes; usual pages have a sixteenth of it.
+/// Largest accepted page in bytes; usual pages have a sixteenth of that size.
 pub(crate) const PAGE_BYTES: usize = 64 << 20;
 /// Largest accepted answer of a watch in bytes. etcd sends everything from before `created` in one piece, however
 /// large.

@@ -1,7 +1,7 @@
-//! Gives a mirror a certificate of its own for each EtcdCluster in another namespace, so that it can be revoked with the consent (U-6).
+//! Gives a mirror its own certificate for each EtcdCluster in another namespace, which is revoked if consent is withdrawn (U-6).
 //!
-//! It has the common name of the cluster's client Secret. In the cluster's own namespace a mirror uses that Secret, because there is no
-//! consent to withdraw.
+//! The certificate has the common name of the cluster's client Secret. In the cluster's own namespace a mirror uses that Secret,
+//! because there is no consent to withdraw.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +32,8 @@ const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 #[derive(Default)]
 struct Checked(BTreeMap<String, (Fields, Fields)>);
 
-/// Replaces the fields of each such cluster's client Secret in the observation. If that fails, the mirror keeps what it has, or waits,
-/// and the observation says why.
+/// In `observed`, replaces the client Secret of each EtcdCluster in another namespace by the mirror's own certificate. On failure
+/// the mirror keeps its current certificate, or waits for one, and `certificate_failure` has the reason.
 pub(super) async fn provide_certificates(context: &Context, desired: &Desired, observed: &mut Observed) {
     let mut before = context.memory.take::<Checked>(&desired.uid);
     let mut after = Checked::default();
@@ -51,18 +51,13 @@ pub(super) async fn provide_certificates(context: &Context, desired: &Desired, o
         let copy = observed.children.get(&(ObjectKind::Secret, names::site_secret(&desired.name, site)));
         let copy = copy.and_then(|copy| serde_json::from_value(copy.clone()).ok()).map(Fields::of);
         let is_current = !is_due && known.as_ref().is_some_and(|(checked, _)| *checked == shared);
-        // One that could not be written yet is used again, so that the ledger does not fill.
+        // A certificate whose Secret could not be written yet is reused, so that the ledger does not fill up.
         let present = known.map(|(_, own)| own).or(copy);
         let checked = if is_current && let Some(own) = &present {
             Ok(own.clone())
         } else {
-            current_or_new_certificate(
-                context,
-                desired,
-                (&cluster.namespace, &cluster.name),
-                present.as_ref(),
-            )
-            .await
+            current_or_new_certificate(context, desired, &cluster.namespace, &cluster.name, present.as_ref())
+                .await
         };
         match &checked {
             Ok(own) => drop(after.0.insert(site.clone(), (shared, own.clone()))),
@@ -77,7 +72,8 @@ pub(super) async fn provide_certificates(context: &Context, desired: &Desired, o
 async fn current_or_new_certificate(
     context: &Context,
     mirror: &Desired,
-    (namespace, name): (&str, &str),
+    namespace: &str,
+    name: &str,
     present: Option<&Fields>,
 ) -> Result<Fields, String> {
     let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), namespace);

@@ -19,11 +19,11 @@ pub struct MirrorSample {
     pub ready: bool,
     /// Revisions by which the target is behind; absent while unknown, or while nothing should be copied.
     pub lag_revisions: Option<i64>,
-    /// Age of the newest state of the source that the target has; absent as above.
+    /// Age of the newest state of the source that the target has; absent like `lag_revisions`.
     pub lag_seconds: Option<f64>,
-    /// Maximum of that age; absent while the spec is invalid.
+    /// Objective for `lag_seconds`; absent while the spec is invalid.
     pub lag_objective_seconds: Option<i64>,
-    /// Part of the source's history behind the checkpoint that is still there; absent as above.
+    /// Fraction of the source's history behind the checkpoint that is not compacted; absent like `lag_revisions`.
     pub history_margin: Option<f64>,
     /// Number of keys that differed at the last comparison; absent before the first one.
     pub mismatched_keys: Option<i64>,

@@ -42,7 +42,7 @@ pub async fn observe(
     Ok(Observed { clusters, secrets, children, pods, answer, others, now: context.now() })
 }
 
-/// Asks the running Pod. If there were a second Pod, it would be ending.
+/// Asks the running Pod for its status. Any second Pod is terminating.
 async fn ask_agent(pods: &BTreeMap<String, AgentPod>) -> Option<Result<AgentStatus, String>> {
     let pod = pods.values().find(|pod| pod.running)?;
     Some(probe(pod.ip.as_ref()?).await)

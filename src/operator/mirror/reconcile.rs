@@ -39,7 +39,7 @@ impl Kind for EtcdMirror {
     type Status = EtcdMirrorStatus;
 
     const LABEL: &str = names::MIRROR;
-    // A new EtcdMirror takes two.
+    // A new EtcdMirror takes two reconciles.
     const PASSES: usize = 6;
     const HAS_RECORD: bool = false;
     const TOLD: &[&str] = &[READY, STALLED, INITIAL_SYNC_COMPLETE, VERIFIED];

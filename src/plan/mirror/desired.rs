@@ -28,7 +28,7 @@ pub struct Desired {
     pub uid: String,
     /// Generation of the EtcdMirror.
     pub generation: i64,
-    /// The part that other EtcdMirrors need to know.
+    /// The outline that is checked for conflicts with other EtcdMirrors.
     pub pair: MirrorOutline,
     /// The original spec.
     pub spec: EtcdMirrorSpec,
@@ -40,17 +40,17 @@ pub struct Desired {
     pub lag_objective: Duration,
     /// How the user keeps writers out during a switch; `None` if the user does not.
     pub writers: Option<Fence>,
-    /// Whether spec.fence was only left there by the command of an earlier release.
+    /// Whether `spec.fence` was only left behind by `mirror switch --writers-stopped` of 0.1.0 (format 1).
     pub fence_is_left_over: bool,
-    /// The site in the real `spec.active`, if that is only Git's old value. `spec` then has the site that is active.
+    /// The stored value of `spec.active`, if a GitOps tool has only reverted it. `spec` then names the site that is active.
     pub reverted_to: Option<String>,
-    /// The site that was last published, by the status.
+    /// The site that was last published, according to the status.
     pub last_active: Option<ActiveSite>,
     /// One-time requests of the user.
     pub requests: Requests,
-    /// The requests that were done last, by the status.
+    /// The requests that were done last, according to the status.
     pub done: RequestsDone,
-    /// The last term in which etcd's records and `active` named the same site, by the status.
+    /// The last term in which etcd's records and `active` named the same site, according to the status.
     pub agreed_term: Option<u64>,
     /// Whether the EtcdMirror is being deleted.
     pub deleting: bool,
@@ -130,7 +130,8 @@ impl Desired {
     }
 }
 
-/// A mirror that has run gets a fallback for it, so that its agent and its certificates are still maintained.
+/// The first duration in the spec that cannot be parsed. A mirror that has already run uses a fallback value instead, so that
+/// its agent and its certificates are still maintained.
 pub(super) fn invalid_duration(spec: &EtcdMirrorSpec) -> Option<InvalidSpec> {
     [("verify.interval", &spec.verify.interval), ("lagObjective.time", &spec.lag_objective.time)]
         .into_iter()
@@ -139,8 +140,8 @@ pub(super) fn invalid_duration(spec: &EtcdMirrorSpec) -> Option<InvalidSpec> {
         })
 }
 
-/// The requests that are done. An earlier release kept no record: if the mirror has run with it, all requests count as
-/// done.
+/// The requests that are done. A status of format 1 (0.1.0) has no `requestsDone`: if the mirror has run, all of its requests
+/// count as done.
 fn finished_requests(object: &EtcdMirror) -> RequestsDone {
     let status = object.status.clone().unwrap_or_default();
     let asked = |annotation: &str| {

@@ -1,4 +1,4 @@
-//! The status of an agent on a host, in the form of an EtcdMirror's, so that one command shows and judges both. Pure.
+//! Converts the status of an agent on a host to that of an EtcdMirror, so that one command shows and evaluates both. Pure.
 
 use jiff::Timestamp;
 use quorate_api::condition::{self, PAUSED, READY, STALLED, SWITCHOVER_READY, Statement, VERIFIED};
@@ -15,7 +15,7 @@ use super::status::{
 /// A file has no objective for the lag. This is the default of an EtcdMirror, and the limit of the alert for hosts.
 const LAG_OBJECTIVE_SECONDS: f64 = 60.0;
 
-/// The status that the agent's answer amounts to.
+/// The EtcdMirror status that corresponds to the agent's answer.
 pub fn status(agent: &AgentStatus, now: Timestamp) -> EtcdMirrorStatus {
     let mut status = EtcdMirrorStatus { source: agent.active.clone(), ..EtcdMirrorStatus::default() };
     fill_numbers(&mut status, agent, now);
@@ -80,7 +80,7 @@ fn mismatch_condition(agent: &AgentStatus) -> Option<Statement> {
         .then(|| new_statement(VERIFIED, false, Reason::MismatchFound, message.to_owned()))
 }
 
-/// The agent's last check says nothing about a mirror that has stopped since.
+/// The condition SwitchoverReady, only while the mirror streams: the agent's last check is outdated once it has stopped.
 fn switchover_condition(agent: &AgentStatus) -> Option<Statement> {
     if agent.phase != AgentPhase::Streaming {
         return None;

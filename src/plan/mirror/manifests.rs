@@ -20,7 +20,7 @@ use crate::names;
 
 /// Port of an agent's `/status`, `/metrics`, `/livez` and `/readyz`.
 pub const AGENT_PORT: u16 = PORT;
-/// Folder of the agent's configuration file.
+/// Directory of the agent's configuration file.
 const CONFIG_DIR: &str = "/etc/quorate/mirror";
 /// Name of the configuration file.
 pub const CONFIG_FILE: &str = "config.yaml";
@@ -34,14 +34,14 @@ pub struct Mount {
     pub volume: String,
     /// Name of the Secret.
     pub secret: String,
-    /// Folder in the agent's container.
+    /// Directory in the agent's container.
     pub folder: String,
 }
 
 /// The Deployment of the agent.
 ///
-/// It does not depend on the content of the configuration file. The agent applies changes of the file while it runs, so
-/// that a switch of the sites continues in the process that has started it.
+/// The manifest does not depend on the content of the configuration file. The agent applies changes of the file while it runs,
+/// so that a switchover continues in the process that has started it.
 pub fn deployment(desired: &Desired, mounts: &[Mount], replicas: i32) -> Value {
     sealed(json!({
         "apiVersion": "apps/v1",

@@ -4,11 +4,11 @@
 //! reported by the agent. So an EtcdMirror that is deleted and recreated continues where it was.
 //!
 //! **Invariants:**
-//! - At most one agent runs for an EtcdMirror (strategy Recreate). If two overlap all the same, it is not Kubernetes
-//!   but the engine's fence in etcd that prevents damage.
+//! - At most one agent runs for an EtcdMirror (strategy Recreate). If two overlap anyway, the engine's fence in etcd
+//!   prevents damage.
 //! - No agent runs for an EtcdMirror that would form a replication loop, or into the range of another one, as far as the
 //!   operator can see.
-//! - `<mirror>-active` names the site that is active by etcd's records, and never the one that is only requested.
+//! - `<mirror>-active` names the site that is active according to etcd's records, never one that is only requested.
 //! - A Secret in another namespace is read only after its EtcdCluster has consented.
 //! - An object that has a needed name, but does not belong to this EtcdMirror, is never changed, nor used by an agent.
 //!   Each write has the resourceVersion that was checked, so it is refused if the object was created or changed since.

@@ -59,7 +59,7 @@ impl std::fmt::Debug for Fields {
 }
 
 impl Fields {
-    /// The fields of `secret`. Its `ca.crt` is passed on to applications, so a key in that is left out.
+    /// The fields of `secret`. Its `ca.crt` is passed on to applications, so any private key in that file is removed.
     pub fn of(secret: Secret) -> Self {
         let mut data = secret.data.unwrap_or_default();
         if let Some(ByteString(file)) = data.get_mut("ca.crt") {
@@ -82,15 +82,15 @@ impl Fields {
 /// The EtcdCluster of a site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterSeen {
-    /// It does not exist.
+    /// The EtcdCluster does not exist.
     Missing,
-    /// It is in another namespace, and has not consented.
+    /// The EtcdCluster is in another namespace, and has not consented.
     NoConsent,
-    /// The operator may not read it. The value is the apiserver's message.
+    /// The operator may not read the EtcdCluster. The value is the apiserver's message.
     Forbidden(String),
-    /// It has not formed yet.
+    /// The EtcdCluster has no cluster ID yet.
     Forming,
-    /// It has formed.
+    /// The EtcdCluster has been bootstrapped.
     Formed(Cluster),
 }
 
@@ -105,9 +105,9 @@ pub struct Cluster {
     pub members: Vec<String>,
     /// Whether connections use TLS.
     pub tls: bool,
-    /// Whether the operator issues its certificates.
+    /// Whether the operator issues the cluster's certificates.
     pub has_operators_ca: bool,
-    /// Why the mirror's own certificate for it was not checked or issued.
+    /// Why the mirror's own certificate for this cluster could not be checked or issued.
     pub certificate_failure: Option<String>,
     /// Name of the applications' client Secret, and its fields if it exists; `None` if the EtcdCluster names no such
     /// Secret.
@@ -167,11 +167,11 @@ pub struct AgentPod {
     pub running: bool,
     /// Whether the Pod is being deleted.
     pub deleting: bool,
-    /// The configuration file of which its kubelet was last notified.
+    /// Digest of the configuration file that the Pod's kubelet was last notified of.
     pub config: Option<String>,
     /// The scheduler's message, if it finds no node.
     pub unschedulable: Option<String>,
-    /// When its wait for a node has begun, or with a node that for its image.
+    /// When the Pod began to wait for a node or, once it has a node, for its image.
     pub waits_since: Option<Timestamp>,
     /// The kubelet's reason and message, if the container does not start.
     pub waiting: Option<(String, String)>,
@@ -217,7 +217,7 @@ fn describe_termination(state: &ContainerState) -> Option<String> {
     Some(if log.is_empty() { format!("it ended {code}") } else { format!("it ended {code}: {log}") })
 }
 
-/// The part of an EtcdMirror that other ones need to know.
+/// The part of an EtcdMirror that is needed to find conflicts between mirrors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorOutline {
     /// Namespace of the EtcdMirror.
@@ -232,7 +232,7 @@ pub struct MirrorOutline {
     pub sites: Vec<SiteEtcd>,
     /// Name of the active site.
     pub active: String,
-    /// The site at which it is declared, if it is one half of a pair.
+    /// `spec.agent.site`, if the EtcdMirror is one half of a pair.
     pub agent_site: Option<String>,
     /// Prefixes by the names of the sites; empty for the whole keyspace.
     pub mappings: Vec<BTreeMap<String, String>>,
@@ -243,9 +243,9 @@ pub struct MirrorOutline {
 pub struct SiteEtcd {
     /// Name of the site.
     pub site: String,
-    /// Namespace and name of its EtcdCluster, if it is one.
+    /// Namespace and name of the site's EtcdCluster, if it has one.
     pub cluster: Option<(String, String)>,
-    /// Endpoints of any other etcd.
+    /// Endpoints of an external etcd.
     pub endpoints: BTreeSet<String>,
     /// etcd's cluster ID, once an agent has reported it.
     pub cluster_id: Option<String>,

@@ -1,4 +1,4 @@
-//! Finds conflicts between mirrors: a circle, two mirrors into one range, or a mirror from a cluster into itself.
+//! Finds conflicts between mirrors: a replication loop, two mirrors into one range, or a mirror from a cluster into itself.
 //!
 //! Only EtcdMirrors of this Kubernetes cluster are compared here. Agents find the mirrors of other ones by the claims
 //! that the engine stores in etcd. Of two mirrors in conflict the younger one is refused, so that a mirror that works
@@ -83,8 +83,8 @@ fn same_id(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
     })
 }
 
-/// Older mirrors copy the keys that this one writes back to where this one reads. So the youngest mirror of a circle is
-/// refused, and no other one.
+/// Older mirrors copy the keys that this one writes back to where this one reads. So only the youngest mirror of a loop is
+/// refused.
 fn replication_loop(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Conflict> {
     for (source, target) in mapped_ranges(pair) {
         let mut path: Vec<&MirrorOutline> = Vec::new();
@@ -105,8 +105,8 @@ fn replication_loop(pair: &MirrorOutline, older: &[&MirrorOutline]) -> Option<Co
     None
 }
 
-/// Whether keys in the range `at` reach `goal` through other mirrors, each of which is used once at most. `path` has
-/// these mirrors.
+/// Whether keys in the range `at` reach `goal` through other mirrors, each of which is used once at most. If so, `path` lists
+/// those mirrors.
 fn leads_back<'a>(
     goal: &Range,
     at: &Range,

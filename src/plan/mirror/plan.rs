@@ -5,11 +5,11 @@
 //! 3. Check for conflicts with other mirrors.
 //! 4. Create the configuration file, the Deployment and the ConfigMap of the active site.
 //!
-//! If something is missing that an agent needs, a running agent is left unchanged, because it knows best whether its
-//! etcds work. An agent is stopped only if it may not run, or if the spec says so.
+//! If something is missing that an agent needs, a running agent is left unchanged, because its connections may still work.
+//! An agent is stopped only if it is not allowed to run, or if the spec says so.
 //!
-//! **Invariant:** nothing of a site that is given up is required. The agent gets its file and runs without what is missing, and
-//! gets the site back as soon as that is complete again.
+//! **Invariant:** nothing is required of a site that is given up. The agent gets its file and runs without the missing parts. It
+//! uses the site again as soon as those parts exist.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ use crate::observed::member_pod::{is_image_trouble, may_be_pulled, may_wait};
 use crate::tls::pem;
 
 /// Interval at which the kubelet is notified again while the agent uses an older configuration file.
-const HAND_OVER_AGAIN_SECONDS: i64 = 10;
+const KUBELET_NOTIFY_INTERVAL_SECONDS: i64 = 10;
 
 /// The changes to make, and the findings to report.
 #[derive(Debug, Default, PartialEq)]
@@ -83,7 +83,7 @@ impl std::fmt::Debug for MirrorWrite {
     }
 }
 
-/// Something to report.
+/// A problem that the planner reports in the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorFinding {
     /// The reason, which users and scripts can rely on.
@@ -166,19 +166,19 @@ pub fn plan(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -
         stop_agent(desired, observed, &mut plan);
         return sort_findings(plan);
     }
-    let (Ok([first, second]), Some(fence)) = (<[Input; 2]>::try_from(inputs), fence) else {
+    let (Ok([first, second]), Some((fence, root_mounts))) = (<[Input; 2]>::try_from(inputs), fence) else {
         // The agent would keep its old file, and with it the site that was given up and has withdrawn its consent.
         if observed.clusters.values().any(|seen| *seen == ClusterSeen::NoConsent) {
             stop_agent(desired, observed, &mut plan);
         }
         return sort_findings(plan);
     };
-    run(desired, observed, &mut plan, [first, second], fence);
+    run_agent(desired, observed, &mut plan, [first, second], fence, root_mounts);
     agent_findings(desired, observed, &mut plan);
     sort_findings(plan)
 }
 
-/// Whether the agent runs without those parts of a site that are missing, so that it gets the decision to give it up.
+/// Whether the agent may run without the missing Secrets or EtcdCluster of a site, because `spec.givesUp` names that site.
 fn is_dispensable(desired: &Desired, observed: &Observed, site: &str) -> bool {
     if desired.spec.gives_up.as_ref().is_none_or(|gives_up| gives_up.site != site) {
         return false;
@@ -186,8 +186,8 @@ fn is_dispensable(desired: &Desired, observed: &Observed, site: &str) -> bool {
     if matches!(observed.clusters.get(site), Some(ClusterSeen::Missing | ClusterSeen::NoConsent)) {
         return true;
     }
-    // A running agent keeps the Secrets that it has mounted. Taking a site from it that answers would hide that the site is
-    // not lost, or would stop the copying long after a failover, because `givesUp` may stay in the spec.
+    // A running agent keeps the Secrets that it has mounted. Removing a site that still answers would hide that the site is not
+    // lost, or would stop the copying long after a failover, because `givesUp` may stay in the spec.
     let Some(Ok(agent)) = &observed.answer else { return true };
     let answers = agent.sites.iter().any(|seen| seen.name == site && seen.reachable);
     !answers || agent.failover.as_ref().is_some_and(|failover| failover.site == site)
@@ -208,14 +208,14 @@ fn sort_findings(mut plan: Plan) -> Plan {
     plan
 }
 
-/// The active site by etcd's records: as the agent reports it now, or has reported it earlier; before the first report,
-/// the one in the spec.
+/// The active site according to etcd's records, from the agent's current or last report. Before the first report, the site in
+/// the spec.
 pub fn active(desired: &Desired, observed: &Observed, before: &EtcdMirrorStatus) -> String {
     let reported = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok()?.active.clone());
     let known = |name: &String| desired.sites.iter().any(|site| site.name == *name);
     // Only an agent reports a term. Without a term, `before.source` is only a copy of the spec.
-    let once = if before.term.is_some() { before.source.clone() } else { None };
-    reported.or(once).filter(known).unwrap_or_else(|| desired.spec.active.clone())
+    let last_reported = if before.term.is_some() { before.source.clone() } else { None };
+    reported.or(last_reported).filter(known).unwrap_or_else(|| desired.spec.active.clone())
 }
 
 /// What an agent needs for a site.
@@ -226,14 +226,14 @@ struct Input {
     copy: Option<(String, Fields)>,
     /// Endpoints for applications.
     service: Vec<String>,
-    /// Authorities of the servers' certificates, as PEM.
+    /// CA certificates of the servers, as PEM.
     authority: Option<String>,
     /// Secret in this namespace with the client certificate.
     secret: Option<String>,
 }
 
 impl Input {
-    /// A site without endpoints, which never answers.
+    /// The input for a lost site: it has no endpoints, so it never answers.
     fn gone(site: &MirrorSite) -> Self {
         let name = site.name.clone();
         let credentials = CredentialFiles::default();
@@ -261,8 +261,8 @@ fn client_role(desired: &Desired, site: &MirrorSite) -> Option<String> {
 fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Result<Input, MirrorFinding> {
     match (&site.external, &site.cluster_ref) {
         (Some(external), _) => {
-            let tls = user_secrets(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
-            let auth = user_secrets(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
+            let tls = checked_secret(observed, site, external.tls_secret_ref.as_ref(), check_tls)?;
+            let auth = checked_secret(observed, site, external.auth_secret_ref.as_ref(), check_auth)?;
             let (credentials, mounts) = credential_mounts("site", &site.name, tls, auth);
             Ok(Input {
                 site: Site {
@@ -281,7 +281,7 @@ fn site_input(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Resu
                 }),
             })
         }
-        (None, Some(_)) => of_cluster(desired, site, bootstrapped_cluster(desired, observed, site)?),
+        (None, Some(_)) => cluster_input(desired, site, bootstrapped_cluster(desired, observed, site)?),
         (None, None) => {
             let message = format!(
                 "The site {} has neither clusterRef nor external in spec.sites. Nothing is copied. Add one of them.",
@@ -343,7 +343,7 @@ fn waits_for_certificate(cluster: &Cluster) -> Option<MirrorFinding> {
 }
 
 /// Every voter has its own endpoint: a request to one member must not be answered by another, which may be behind.
-fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, MirrorFinding> {
+fn cluster_input(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result<Input, MirrorFinding> {
     let Cluster { namespace, name, members, tls, client, .. } = cluster;
     let address = |member: &String| url(*tls, &names::address(namespace, name, member), CLIENT_PORT);
     let here = *namespace == desired.namespace;
@@ -387,15 +387,15 @@ fn of_cluster(desired: &Desired, site: &MirrorSite, cluster: &Cluster) -> Result
     })
 }
 
-type Named<'a> = Option<(&'a str, &'a Fields)>;
+type NamedSecret<'a> = Option<(&'a str, &'a Fields)>;
 
-/// A Secret that the spec names, if it is valid.
-fn user_secrets<'a>(
+/// The name and fields of a Secret that the spec names. Fails if the Secret is missing or invalid.
+fn checked_secret<'a>(
     observed: &'a Observed,
     site: &MirrorSite,
     reference: Option<&'a SecretRef>,
     check: fn(&str, &str, &Fields) -> Result<(), MirrorFinding>,
-) -> Result<Named<'a>, MirrorFinding> {
+) -> Result<NamedSecret<'a>, MirrorFinding> {
     let Some(SecretRef { name }) = reference else { return Ok(None) };
     let fields = observed.secrets.get(name).ok_or_else(|| missing_secret_finding(name, &site.name))?;
     check(name, &site.name, fields)?;
@@ -444,11 +444,16 @@ fn incomplete_secret_finding(secret: &str, site: &str, problem: &str) -> MirrorF
 }
 
 /// Paths of the credentials, and the Secrets to mount for them.
-fn credential_mounts(use_: &str, site: &str, tls: Named, auth: Named) -> (CredentialFiles, Vec<Mount>) {
+fn credential_mounts(
+    purpose: &str,
+    site: &str,
+    tls: NamedSecret,
+    auth: NamedSecret,
+) -> (CredentialFiles, Vec<Mount>) {
     let mount = |kind: &str, secret: &str| Mount {
-        volume: format!("{use_}-{site}-{kind}"),
+        volume: format!("{purpose}-{site}-{kind}"),
         secret: secret.to_owned(),
-        folder: format!("/etc/quorate/{use_}/{site}/{kind}"),
+        folder: format!("/etc/quorate/{purpose}/{site}/{kind}"),
     };
     let tls_mount = tls.map(|(secret, _)| mount("tls", secret));
     let auth_mount = auth.map(|(secret, _)| mount("auth", secret));
@@ -466,7 +471,7 @@ fn credential_mounts(use_: &str, site: &str, tls: Named, auth: Named) -> (Creden
     (credentials, [tls_mount, auth_mount].into_iter().flatten().collect())
 }
 
-/// The fence, and the Secrets to mount for it; `None` if something is missing. The agent runs without the site `gone`.
+/// The fence, and the Secrets to mount for it; `None` if something is missing. The site `gone` is left out.
 fn plan_fence(
     desired: &Desired,
     observed: &Observed,
@@ -519,22 +524,23 @@ fn root_credentials(
         return Ok(None);
     }
     let Some(access) = root::access(desired, site) else { return Ok(None) };
-    let tls = user_secrets(observed, site, access.tls_secret_ref.as_ref(), check_tls)?;
-    let auth = user_secrets(observed, site, access.auth_secret_ref.as_ref(), check_auth)?;
+    let tls = checked_secret(observed, site, access.tls_secret_ref.as_ref(), check_tls)?;
+    let auth = checked_secret(observed, site, access.auth_secret_ref.as_ref(), check_auth)?;
     Ok(Some(credential_mounts("fence", &site.name, tls, auth)))
 }
 
 /// Updates the configuration file and the Deployment.
-fn run(
+fn run_agent(
     desired: &Desired,
     observed: &Observed,
     plan: &mut Plan,
     inputs: [Input; 2],
-    (fence, root_mounts): (Option<Fence>, Vec<Mount>),
+    fence: Option<Fence>,
+    root_mounts: Vec<Mount>,
 ) {
-    let mut free = true;
+    let mut owns_names = true;
     for (name, fields) in inputs.iter().filter_map(|input| input.copy.as_ref()) {
-        free &=
+        owns_names &=
             ensure_object(desired, observed, plan, ObjectKind::Secret, secret_copy(desired, name, fields));
     }
     let mounts: Vec<Mount> =
@@ -543,26 +549,26 @@ fn run(
         build_agent_config(desired, inputs.map(|input| as_root(desired, fence.as_ref(), input.site)), fence);
     let text = serde_saphyr::to_string(&config).unwrap_or_default();
     let file = config_map(desired, &names::agent(&desired.name), &[(CONFIG_FILE, text)]);
-    free &= ensure_object(desired, observed, plan, ObjectKind::ConfigMap, file);
-    if !free {
+    owns_names &= ensure_object(desired, observed, plan, ObjectKind::ConfigMap, file);
+    if !owns_names {
         // The agent would use a configuration file or a Secret of another application.
         return stop_agent(desired, observed, plan);
     }
     ensure_object(desired, observed, plan, ObjectKind::Deployment, deployment(desired, &mounts, 1));
-    hand_over(observed, plan, &config);
+    notify_kubelet(observed, plan, &config);
     plan.fingerprint = Some(config.fingerprint);
 }
 
 /// Makes the kubelet update the configuration file in the Pod. This is repeated every few seconds until the agent
 /// reports that it uses the file, because the kubelet may not have seen the change of the ConfigMap yet.
-fn hand_over(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
+fn notify_kubelet(observed: &Observed, plan: &mut Plan, config: &AgentConfig) {
     let Some((name, pod)) = observed.pods.iter().find(|(_, pod)| pod.running) else { return };
     let answer = observed.answer.as_ref().and_then(|answer| answer.as_ref().ok());
-    let by_another = answer.is_some_and(|agent| agent.fingerprint != config.fingerprint);
+    let uses_older_file = answer.is_some_and(|agent| agent.fingerprint != config.fingerprint);
     let digest = config.digest();
     let reported = pod.config.clone().unwrap_or_default();
-    let file = match by_another {
-        true => format!("{digest}-{}", observed.now.as_second() / HAND_OVER_AGAIN_SECONDS),
+    let file = match uses_older_file {
+        true => format!("{digest}-{}", observed.now.as_second() / KUBELET_NOTIFY_INTERVAL_SECONDS),
         false if reported.starts_with(&digest) => return,
         false => digest,
     };
@@ -642,7 +648,7 @@ fn name_taken_finding(desired: &Desired, kind: ObjectKind, name: &str, found: &V
     MirrorFinding::stalled(Reason::NameTaken, message)
 }
 
-/// The ConfigMap that tells applications where to write. Its values are empty if they must write nowhere.
+/// The ConfigMap with the endpoints that applications write to. Its values are empty if they must write nowhere.
 fn active_map(desired: &Desired, input: Option<&Input>) -> Value {
     let endpoints = input.map(|input| input.service.join(",")).unwrap_or_default();
     let mut data = vec![

@@ -1,4 +1,4 @@
-//! The conditions that tell ahead of time whether a mirror will do its job: SwitchoverReady and CertificatesValid. Pure.
+//! The conditions that warn of future problems: SwitchoverReady and CertificatesValid. Pure.
 
 use jiff::SignedDuration;
 use quorate_api::condition::{CERTIFICATES_VALID, SWITCHOVER_READY, Statement};
@@ -12,7 +12,7 @@ use super::observed::{Cluster, ClusterSeen, Observed};
 use super::reason::api_reason;
 use crate::tls::credentials::end_of;
 
-/// A certificate that was copied from another Kubernetes cluster is not renewed with its original.
+/// How long before its expiry a certificate is reported. A copy from another Kubernetes cluster is not renewed with its original.
 const EXPIRY_WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// Begins each of the agent's warnings, which are at the end of the message of SwitchoverReady.
@@ -77,14 +77,14 @@ pub(super) fn checked_by_agent(readiness: &Readiness, otherwise: Statement) -> S
     statement
 }
 
-/// The warnings in the condition SwitchoverReady, each beginning with "Warning: ".
+/// The warnings in the condition SwitchoverReady, each beginning with "Warning: ". They are only for display.
 pub fn switchover_warnings(status: &EtcdMirrorStatus) -> Vec<String> {
     let ready = status.conditions.iter().filter(|condition| condition.type_ == SWITCHOVER_READY);
     let texts = ready.flat_map(|ready| ready.message.split(WARNING_LEAD).skip(1));
     texts.map(|text| format!("{WARNING_LEAD}{}", text.trim_end())).collect()
 }
 
-/// What to do if the failover that the status offers would wait for a gap of revisions, by the last gap that was measured.
+/// Advice if the failover that the status offers would wait for a gap of revisions. Uses the last gap that was measured.
 pub fn failover_gap(name: &str, spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus) -> Option<String> {
     // The gap is the follower's, so it does not matter if the follower is given up.
     let loses_source = status.source.as_ref() == Some(&status.failover.as_ref()?.site);
@@ -108,7 +108,7 @@ pub(super) fn why_no_certificate(
     ))
 }
 
-/// Whether a certificate for a cluster cannot be issued, or else when the first one in the Secrets of an external site expires.
+/// The condition CertificatesValid: a certificate that cannot be issued, or else the earliest expiry in the Secrets of external sites.
 pub(super) fn certificates_condition(desired: &Desired, observed: &Observed) -> Option<Statement> {
     let failure = observed.clusters.values().find_map(|seen| {
         let ClusterSeen::Formed(cluster) = seen else { return None };

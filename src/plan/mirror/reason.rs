@@ -3,7 +3,7 @@
 use quorate_api::reason::Reason;
 use quorate_report::mirror::status::ProblemReason;
 
-/// The reason in the API for a problem of the agent. Each has one of the same name, which a test checks.
+/// The API's reason for a problem of the agent. Both have the same name, which a test checks.
 pub(super) fn api_reason(reason: ProblemReason) -> Reason {
     Reason::parse(&reason.to_string()).unwrap_or(Reason::ReconcileError)
 }

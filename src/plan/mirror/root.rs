@@ -1,4 +1,4 @@
-//! The Secrets of etcd's user root that a fence of roles uses: those in `fence.root`, or else those that follow from `sites`.
+//! The Secrets of etcd's user root that a fence of roles uses: those in `fence.root`, or else those implied by `sites`.
 //!
 //! **Invariant:** root's Secret is never taken from another namespace. Consent to a mirror covers the keys, not the users and roles.
 
@@ -37,7 +37,7 @@ pub fn access(desired: &Desired, site: &MirrorSite) -> Option<RootAccess> {
     Some(RootAccess { site: site.name.clone(), tls_secret_ref, auth_secret_ref })
 }
 
-/// Why a site needs the entry in `fence.root` that it lacks, and what to write there.
+/// The message for a site that needs an entry in `fence.root` and has none.
 pub(super) fn missing_entry(desired: &Desired, observed: &Observed, site: &MirrorSite) -> Option<String> {
     if explicit_root_access(desired, site).is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! Tells a switch that a user has committed from a tool that only restores what Git has always said.
+//! Distinguishes a switchover that a user has committed from a GitOps tool that only reverts `spec.active` to its old value.
 //!
 //! **Invariant:** if `kubectl quorate mirror switch` has overridden a `spec.active` that Git owns, the return of Git's old value
 //! requests no switch, until Git has had the new value.
@@ -12,12 +12,12 @@ use super::writers::{ACTIVE, COMMAND, managed_field_entries};
 /// Annotation on an EtcdMirror: the `active` that Git had when `mirror switch` overrode it, as `SITE in generation N`.
 pub const GIT_HAS: &str = "quorate.dev/git-has";
 
-/// The annotation's value. The generation tells one override from the next.
+/// The value for [`GIT_HAS`]. The generation distinguishes one override from the next.
 pub fn override_annotation(active: &str, generation: i64) -> String {
     format!("{active} in generation {generation}")
 }
 
-/// The site that Git names, as long as it is not known to have caught up.
+/// The old `active` that Git still has; `None` without an override, or once Git is known to have caught up.
 pub fn git_has(object: &EtcdMirror) -> Option<&str> {
     let value = object.annotations().get(GIT_HAS)?;
     let committed =
@@ -28,7 +28,7 @@ pub fn git_has(object: &EtcdMirror) -> Option<&str> {
     value.split(' ').next()
 }
 
-/// The annotation's value, if Git has the site that the command has chosen.
+/// The value of [`GIT_HAS`], once Git has the site that the command has chosen.
 pub fn committed_override(object: &EtcdMirror) -> Option<String> {
     let old = git_has(object)?;
     // A client-side apply that changes no field is not recorded as an owner.

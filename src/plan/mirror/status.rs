@@ -24,13 +24,13 @@ use super::readiness;
 use super::reason::api_reason;
 
 /// Minimum interval between writes that only update numbers.
-const NUMBERS_PAUSE: SignedDuration = SignedDuration::from_secs(10);
+const NUMBERS_WRITE_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 /// A shorter lag counts as none, because the source is polled once a second.
 const NO_LAG_SECONDS: f64 = 2.0;
 /// The step of a switch that has succeeded.
 const DONE: &str = "Done";
 /// Maximum number of steps that are kept from agents that ended during the same switch.
-const EARLIER_STEPS: usize = 20;
+const MAX_EARLIER_STEPS: usize = 20;
 /// If less of the source's history than this is left behind the checkpoint, the next compaction may remove needed
 /// changes.
 pub const SAFE_HISTORY: f64 = 0.5;
@@ -66,7 +66,7 @@ pub fn status(
     status
 }
 
-/// The requests that are done. `status` has the active site.
+/// The one-time requests that are done. `status.source` must be up to date.
 fn finished_requests(
     status: &EtcdMirrorStatus,
     desired: &Desired,
@@ -132,7 +132,7 @@ pub fn invalid(
 
 /// Whether to write `after`: at once if something has changed, but at most every ten seconds if only numbers have.
 pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timestamp) -> bool {
-    let still = |status: &EtcdMirrorStatus| {
+    let without_numbers = |status: &EtcdMirrorStatus| {
         let mut status = status.clone();
         status.checkpoint = None;
         status.lag = None;
@@ -142,7 +142,7 @@ pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timesta
         status.revision_gap = None;
         status
     };
-    if still(before) != still(after) {
+    if without_numbers(before) != without_numbers(after) {
         return true;
     }
     let numbers = |status: &EtcdMirrorStatus| {
@@ -150,7 +150,7 @@ pub fn differs(before: &EtcdMirrorStatus, after: &EtcdMirrorStatus, now: Timesta
     };
     let moved = numbers(before) != numbers(after);
     let last = before.measured_at.as_ref().and_then(|time| time.parse::<Timestamp>().ok());
-    moved && last.is_none_or(|last| now.duration_since(last) >= NUMBERS_PAUSE)
+    moved && last.is_none_or(|last| now.duration_since(last) >= NUMBERS_WRITE_INTERVAL)
 }
 
 /// The agent's answer, whichever configuration file it uses.
@@ -165,7 +165,7 @@ fn current_agent_answer<'a>(observed: &'a Observed, plan: &Plan) -> Option<&'a A
 
 pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, now: Timestamp) {
     if agent.term.is_some_and(|term| status.term.is_some_and(|before| before != to_status_count(term))) {
-        // They were of the other site.
+        // The checkpoint and the gap belonged to the previous direction.
         status.checkpoint = None;
         status.revision_gap = None;
     }
@@ -176,7 +176,7 @@ pub(super) fn fill_numbers(status: &mut EtcdMirrorStatus, agent: &AgentStatus, n
     status.term = agent.term.and_then(|term| i64::try_from(term).ok()).or(status.term);
     status.checkpoint = agent.checkpoint_revision.or(status.checkpoint);
     status.lag = Some(LagStatus { revisions: agent.lag_revisions, time: agent.lag_seconds.map(format_age) });
-    status.synced = last_sync_time(agent).or_else(|| status.synced.take());
+    status.synced = describe_synced(agent).or_else(|| status.synced.take());
     if target_differs(agent) {
         // The target has no state of the source, and earlier numbers were of another target or of other keys.
         status.checkpoint = None;
@@ -252,7 +252,7 @@ fn format_age(seconds: f64) -> String {
     }
 }
 
-fn last_sync_time(agent: &AgentStatus) -> Option<String> {
+fn describe_synced(agent: &AgentStatus) -> Option<String> {
     if let Some(scan) = agent.scan {
         let done = scan.done.min(scan.total).saturating_mul(100).checked_div(scan.total).unwrap_or(0);
         return Some(format!("{done} %"));
@@ -287,7 +287,7 @@ fn switchover_status(
     };
     let earlier: Vec<_> =
         before.filter(same).into_iter().flat_map(|before| before.steps).filter(is_earlier).collect();
-    let earlier = earlier.iter().skip(earlier.len().saturating_sub(EARLIER_STEPS)).cloned();
+    let earlier = earlier.iter().skip(earlier.len().saturating_sub(MAX_EARLIER_STEPS)).cloned();
     let now = switch.steps.iter().map(|step| SwitchStepStatus {
         name: step.name.clone(),
         started_at: step.started_at.to_string(),
@@ -309,14 +309,14 @@ fn switchover_status(
     }
 }
 
-/// The data for the conditions.
+/// The inputs from which the conditions are computed.
 struct StatusInputs<'a> {
     desired: &'a Desired,
     observed: &'a Observed,
     plan: &'a Plan,
     /// The agent's answer, if it uses the current configuration file.
     agent: Option<&'a AgentStatus>,
-    /// What a failover would wait for.
+    /// Advice if a failover would have to wait for a large gap of revisions.
     failover_gap: Option<String>,
 }
 
@@ -327,7 +327,7 @@ impl StatusInputs<'_> {
         let lasting =
             || self.problem().filter(|(may_pass, ..)| !may_pass).map(|(_, reason, text)| (reason, text));
         let invalid = || Some((Reason::InvalidSpec, invalid_duration(&self.desired.spec)?.to_string()));
-        // What a site lacks that is given up must not hide why the other one does not take over.
+        // A missing Secret of the lost site must not hide why the remaining site does not take over.
         let holds_up = |(reason, _): &(Reason, String)| {
             [Reason::FailoverRefused, Reason::WritersKeptOut].contains(reason)
         };
@@ -339,10 +339,10 @@ impl StatusInputs<'_> {
         finding.map(reason_and_message).or_else(lasting).or_else(invalid)
     }
 
-    /// The problem that the agent reports, and whether it is temporary.
+    /// The problem that the agent reports: whether it is temporary, its reason, and its message.
     fn problem(&self) -> Option<(bool, Reason, String)> {
         let problem = self.agent?.problem.as_ref()?;
-        // Something answers at that site, so it may be well.
+        // A site that refuses credentials does answer, so it may be healthy.
         let is_refused =
             matches!(problem.reason, ProblemReason::CertificateRefused | ProblemReason::CredentialsRefused);
         let first = if is_refused {
@@ -360,7 +360,7 @@ impl StatusInputs<'_> {
         Some((problem.reason.may_pass(), api_reason(problem.reason), message))
     }
 
-    /// How to go on without a site, unless the spec says so already.
+    /// Advice on how to fail over; `None` if the spec already requests that failover.
     fn failover_advice(&self) -> Option<String> {
         let failover = self.agent?.failover.as_ref()?;
         let is_written = self.desired.spec.gives_up.as_ref() == Some(&gives_up(failover));
@@ -382,7 +382,7 @@ impl StatusInputs<'_> {
         finding.or_else(problem).or_else(|| self.why_agent_is_silent())
     }
 
-    /// Whether the agent copies. It may do so although the user has to act, for example because a switch was refused.
+    /// Whether the agent copies. It may do so although the user has to act, for example because a switchover was refused.
     fn is_copying(&self) -> bool {
         self.agent.is_some_and(|agent| agent.phase.copies())
     }
@@ -664,7 +664,7 @@ fn previous_condition(before: &EtcdMirrorStatus, type_: &'static str) -> Option<
     ))
 }
 
-/// Sets the summary, and its first word as the reason.
+/// Sets `status.summary` and `status.reason` from the most serious statement.
 pub(super) fn set_summary(status: &mut EtcdMirrorStatus, statements: &[Statement]) {
     let (reason, summary) = condition::headline(worst_condition(statements));
     status.reason = Some(reason);

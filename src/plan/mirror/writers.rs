@@ -4,9 +4,9 @@
 //! that requests the switch. So every later edit ends the confirmation, for example one that cancels the switch. It
 //! also names the term that the switch ends, so that it is used up when the other site is active.
 //!
-//! In an earlier release, `kubectl quorate mirror switch --writers-stopped` wrote `fence: {mode: Manual}` into the
-//! spec, where it stayed. Such a fence is valid only for the `active` that was written with it, until that site is
-//! active for the first time.
+//! Format 1: in 0.1.0, `kubectl quorate mirror switch --writers-stopped` wrote `fence: {mode: Manual}` into the spec, where
+//! it stayed. Such a fence is valid only for the `active` that was written with it, until that site is active for the first
+//! time. Otherwise it would confirm every later switchover.
 
 use kube::ResourceExt;
 use quorate_api::mirror::{EtcdMirror, FenceMode};
@@ -18,8 +18,8 @@ pub const WRITERS_STOPPED: &str = "quorate.dev/writers-stopped";
 /// Field manager of `kubectl quorate`.
 pub const COMMAND: &str = "quorate-cli";
 /// Field managers that Kubernetes records if it does not know which client wrote a field.
-const LOST: [&str; 2] = ["ancient-changes", "before-first-apply"];
-/// Paths of these fields in an entry of `managedFields`.
+const UNKNOWN_MANAGERS: [&str; 2] = ["ancient-changes", "before-first-apply"];
+/// Paths of `spec.fence.mode` and `spec.active` in an entry of `managedFields`.
 const FENCE: &str = "/fieldsV1/f:spec/f:fence/f:mode";
 pub(super) const ACTIVE: &str = "/fieldsV1/f:spec/f:active";
 
@@ -35,15 +35,14 @@ pub fn stopped(object: &EtcdMirror) -> Option<Fence> {
     if manual && (!is_left_over(object) || is_of_this_switch(object)) {
         return Some(Fence::Manual);
     }
-    let said_of = object.annotations().get(WRITERS_STOPPED)?;
+    let annotation = object.annotations().get(WRITERS_STOPPED)?;
     let generation = object.metadata.generation.unwrap_or_default();
-    let term = said_of.rsplit(' ').next()?.parse().ok()?;
-    (*said_of == said(generation, term)).then_some(Fence::Stopped { term })
+    let term = annotation.rsplit(' ').next()?.parse().ok()?;
+    (*annotation == said(generation, term)).then_some(Fence::Stopped { term })
 }
 
-/// Whether `fence.mode` was only left there by the command of an earlier release. It does not count as left over if the
-/// user's own file has a fence: after such a command `kubectl apply` finds nothing to change, and is not recorded as a
-/// writer.
+/// Whether `fence.mode` was only left behind by the command of 0.1.0 (format 1). The fence does not count as left over if the
+/// user's own file has one: after such a command `kubectl apply` finds nothing to change, and is not recorded as a writer.
 pub fn is_left_over(object: &EtcdMirror) -> bool {
     let manual = object.spec.fence.as_ref().is_some_and(|fence| fence.mode == FenceMode::Manual);
     if !manual || is_in_users_file(object) {
@@ -51,11 +50,11 @@ pub fn is_left_over(object: &EtcdMirror) -> bool {
     }
     let entries = managed_field_entries(object);
     let mut owners = entries.iter().filter(|entry| entry.pointer(FENCE).is_some()).peekable();
-    let is_lost = |entry: &Value| {
+    let is_command_or_unknown = |entry: &Value| {
         let manager = entry["manager"].as_str().unwrap_or_default();
-        manager == COMMAND || LOST.contains(&manager)
+        manager == COMMAND || UNKNOWN_MANAGERS.contains(&manager)
     };
-    owners.peek().is_some() && owners.all(is_lost)
+    owners.peek().is_some() && owners.all(is_command_or_unknown)
 }
 
 /// Whether the file of the last `kubectl apply` has a fence.
@@ -76,7 +75,7 @@ fn is_of_this_switch(object: &EtcdMirror) -> bool {
     !is_used && managed_field_entries(object).iter().any(both)
 }
 
-/// The records of which client wrote which fields.
+/// The entries of `metadata.managedFields`, which record the client that wrote each field.
 pub(super) fn managed_field_entries(object: &EtcdMirror) -> Vec<Value> {
     let entries = object.managed_fields().iter().map(serde_json::to_value);
     entries.filter_map(Result::ok).collect()

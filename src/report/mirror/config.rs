@@ -1,7 +1,7 @@
 //! The agent's configuration: the file of `quorate mirror --config FILE`, as YAML.
 //!
-//! It is separate from the engine's settings because the operator, or a user on a host of their own, writes it. It
-//! names both sites, and `active` says which one is the source; a switch changes only that word.
+//! The file is separate from the engine's settings because the operator, or a user on a host of their own, writes it. It
+//! names both sites, and `active` says which one is the source; a switchover changes only that field.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ pub struct AgentConfig {
     /// Whether the revision rises across a switch.
     #[serde(default, skip_serializing_if = "Revisions::are_independent")]
     pub revisions: Revisions,
-    /// The site that was last active, as far as the file's writer knows. It counts while a site does not answer.
+    /// The site that was last active, as far as the file's writer knows. Used while a site does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_active: Option<ActiveSite>,
     /// The last term in which etcd's records and `active` named the same site, as far as the file's writer knows. Only
@@ -95,7 +95,7 @@ pub struct AgentConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Site {
-    /// Its name.
+    /// Name of the site.
     pub name: String,
     /// URLs to dial, or domains whose SRV records name them (https+srv://DOMAIN); no others are used. A running agent takes over a changed list.
     pub endpoints: Vec<String>,
@@ -107,14 +107,14 @@ pub struct Site {
     pub client_role: Option<String>,
 }
 
-/// A site that is lost.
+/// A user's decision that a site is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct GivesUp {
     pub site: String,
-    /// The term that this ends.
+    /// The term that the failover ends.
     pub term: u64,
-    /// Tells this decision from an earlier one of the same term that was refused.
+    /// Distinguishes this decision from an earlier one of the same term that was refused.
     #[serde(default = "first_attempt")]
     pub attempt: u32,
     /// Whether the remaining site may become active with a mix of old and new keys.
@@ -126,7 +126,7 @@ fn first_attempt() -> u32 {
     1
 }
 
-/// As YAML, in one line.
+/// Formats the decision as one line of YAML.
 impl std::fmt::Display for GivesUp {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let attempt = if self.attempt > 1 { format!(", attempt: {}", self.attempt) } else { String::new() };
@@ -146,7 +146,7 @@ pub struct ActiveSite {
 /// What happens to the revision in a switch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Revisions {
-    /// Each site counts for itself.
+    /// Each site has its own, unrelated revisions.
     #[default]
     Independent,
     /// The new site begins above the old one, with its history compacted.
@@ -170,7 +170,7 @@ pub struct CredentialFiles {
     /// Client certificate, in PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_file: Option<String>,
-    /// Its private key, in PEM.
+    /// Private key of the client certificate, in PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_file: Option<String>,
     /// Name of the etcd user.
@@ -252,7 +252,7 @@ pub enum Fence {
     },
 }
 
-/// One-time requests: a word that differs from the last one is a new request. A scan must not be repeated without a
+/// One-time requests: a value that differs from the last one is a new request. A scan must not be repeated without a
 /// request, because it undoes other clients' later writes to the target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -306,7 +306,7 @@ impl CredentialFiles {
 }
 
 impl AgentConfig {
-    /// Whether an EtcdMirror is behind this file. Otherwise a user on a host edits it.
+    /// Whether the operator has written this file for an EtcdMirror. Otherwise a user on a host edits it.
     pub fn is_in_kubernetes(&self) -> bool {
         !self.name.is_empty()
     }
@@ -317,12 +317,12 @@ impl AgentConfig {
         &self.of_site(site, [second, first]).name
     }
 
-    /// Of two things in the order of the sites, that of this site.
+    /// Picks the element for `site` from two that are in the order of `sites`.
     pub fn of_site<T>(&self, site: &str, [first, second]: [T; 2]) -> T {
         if self.sites[0].name == site { first } else { second }
     }
 
-    /// The same configuration with another active site.
+    /// A copy of the configuration with another active site.
     #[must_use]
     pub fn with_active(&self, site: &str) -> Self {
         Self { active: site.to_owned(), ..self.clone() }
@@ -333,8 +333,7 @@ impl AgentConfig {
         matches!(self.fence, Some(Fence::Roles { .. }))
     }
 
-    /// The same configuration with its fingerprint, which changes whenever the request changes, but not with the
-    /// endpoints.
+    /// Sets the fingerprint, which changes whenever the request changes, but not with the endpoints.
     #[must_use]
     pub fn fingerprinted(self) -> Self {
         let mut asked = self.clone();
@@ -391,7 +390,7 @@ fn byte_mistake(pattern: &str) -> Option<String> {
     let sets_unicode = |group: &str| {
         group.chars().take_while(|flag| flag.is_ascii_lowercase() || *flag == '-').any(|flag| flag == 'u')
     };
-    // Its author knows the difference.
+    // An author who sets the flag `u` knows the difference between bytes and characters.
     if pattern.split("(?").skip(1).any(sets_unicode) {
         return None;
     }

@@ -5,14 +5,14 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Number of leases. With 100,000 leased keys, a put checks 400 of them, which takes etcd half a millisecond.
+/// Number of holding leases. With 100,000 leased keys, a put checks 400 keys, which takes etcd half a millisecond.
 const LEASES: i64 = 256;
 
 /// How keys with a lease are copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LeasePolicy {
-    /// Copied with a holding lease that never ends instead of their own, so that a promotion finds them.
+    /// Copied with a holding lease, which never expires, instead of their own, so that a promotion finds them.
     #[default]
     Strip,
     /// Not copied.
@@ -22,7 +22,7 @@ pub enum LeasePolicy {
 }
 
 impl LeasePolicy {
-    /// The lease of a key's copy, by the key's own lease; 0 if it has none.
+    /// The lease for the copy of a key. `id` is the key's lease in the source, or 0 if it has none.
     pub fn of(self, id: i64) -> Lease {
         match (self, id) {
             (_, 0) => Lease::None,
@@ -31,7 +31,7 @@ impl LeasePolicy {
         }
     }
 
-    /// Whether a copy has the right lease, by the key's own lease. 0 stands for none.
+    /// Whether the lease `copy` is the right one for a key whose lease in the source is `id`. 0 stands for no lease.
     pub fn fits(self, id: i64, copy: i64, holding: HoldingLeases) -> bool {
         match self.of(id) {
             Lease::None => copy == 0,
@@ -60,7 +60,7 @@ pub enum Lease {
 pub struct HoldingLeases {
     /// The first ID; the others follow.
     first: i64,
-    /// The only lease of v0.1.0. Keys that it has keep it until they change.
+    /// The single holding lease of 0.1.0 (format 1). Keys stay attached to it until they change.
     former: i64,
 }
 
@@ -82,7 +82,7 @@ impl HoldingLeases {
         self.first + i64::from(crc32c::crc32c(key)) % LEASES
     }
 
-    /// Whether a lease is one of them.
+    /// Whether a lease is one of the holding leases.
     pub fn has(self, lease: i64) -> bool {
         lease == self.former || self.ids().contains(&lease)
     }

@@ -1,7 +1,7 @@
 //! The content of an agent's `/status`, as JSON.
 //!
-//! It is separate because the operator, `--once` and users with `curl` read it. Unknown values are absent, and readers
-//! ignore unknown fields, so operator and agent may have different releases.
+//! The operator, `--once` and users with `curl` read this status. Unknown values are absent, and readers ignore unknown
+//! fields, so operator and agent may have different releases.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,7 @@ pub struct AgentStatus {
     /// The last comparison of both sides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verification: Option<Verification>,
-    /// When the agent started. It knows nothing of earlier work.
+    /// When the agent started. The agent does not remember anything from before that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Timestamp>,
     /// The current switch of the sites, or the last one.
@@ -106,7 +106,7 @@ pub struct AgentStatus {
 pub struct Readiness {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Problem>,
-    /// What a switch would do to leased keys and locks, as whole sentences. None of it refuses a switch.
+    /// What a switchover would do to leased keys and locks, as whole sentences. A warning does not prevent a switchover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -121,20 +121,20 @@ impl AgentStatus {
 /// What an agent does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentPhase {
-    /// It has not read its records in etcd yet.
+    /// The agent has not read its records in etcd yet.
     #[default]
     Starting,
-    /// It makes the first copy.
+    /// The agent makes the first copy.
     InitialSync,
-    /// It follows the source's changes.
+    /// The agent follows the source's changes.
     Streaming,
-    /// It scans both sides and writes the differences.
+    /// The agent scans both sides and writes the differences.
     Resyncing,
-    /// It is paused and writes nothing.
+    /// The agent is paused and writes nothing.
     Paused,
-    /// It switches the sites.
+    /// The agent switches the sites.
     Switching,
-    /// It cannot continue; the problem says why.
+    /// The agent cannot continue; `problem` has the reason.
     Stopped,
 }
 
@@ -202,7 +202,7 @@ reasons! {
     SourceRewound,
     /// Another mirror writes to an overlapping key range.
     ClaimOverlaps,
-    /// Mirrors copy in a circle.
+    /// Mirrors form a replication loop.
     MirrorLoop,
     /// etcd's records name another active site than the file, and no switch was requested.
     ActiveMismatch,
@@ -250,12 +250,12 @@ impl ProblemReason {
         matches!(self, Self::SourceUnreachable | Self::TargetUnreachable | Self::AnotherAgent)
     }
 
-    /// Whether the writers of a site cannot or must not write because of it.
+    /// Whether the problem means that the writers of a site cannot or must not write.
     pub fn keeps_writers_out(self) -> bool {
         matches!(self, Self::WritersKeptOut | Self::SiteGivenUp | Self::SiteReturned)
     }
 
-    /// Whether a switch has not ended because of it, which the agent retries.
+    /// Whether the problem keeps a switchover from ending. The agent retries such a switchover.
     pub fn is_of_switch(self) -> bool {
         matches!(self, Self::SwitchRefused | Self::SwitchUnfinished | Self::WritersKeptOut)
     }
@@ -263,7 +263,7 @@ impl ProblemReason {
 
 impl std::fmt::Display for ProblemReason {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The variant's name is the word used in conditions, metrics and the manual.
+        // Conditions, metrics and the manual use the variant's name.
         write!(formatter, "{self:?}")
     }
 }
@@ -277,7 +277,7 @@ pub struct SiteSeen {
     /// etcd's cluster ID in hex.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// Whether it answers linearizable reads.
+    /// Whether the site answers linearizable reads.
     #[serde(default)]
     pub reachable: bool,
     /// Error message of the site.
@@ -321,7 +321,7 @@ pub struct Resync {
     pub puts: u64,
     /// Keys deleted.
     pub deletes: u64,
-    /// When it ended.
+    /// When the scan ended.
     pub time: Timestamp,
 }
 
@@ -341,7 +341,7 @@ pub struct WaitingPlan {
 /// Result of a comparison of both sides, each at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verification {
-    /// When it ended.
+    /// When the comparison ended.
     pub time: Timestamp,
     /// Revision of the source.
     pub revision: i64,
@@ -373,10 +373,10 @@ pub struct Switch {
     /// Steps so far. The last one is running unless the switch has ended.
     #[serde(default)]
     pub steps: Vec<SwitchStep>,
-    /// When it ended.
+    /// When the switchover ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Timestamp>,
-    /// How it ended.
+    /// How the switchover ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<SwitchResult>,
     /// Writes to the old site that the new one may lack.
@@ -411,7 +411,7 @@ impl Switch {
 pub struct SwitchStep {
     /// Verify, Fence, Drain, Compare, Promote, Reverse or Abort; List for a returned site.
     pub name: String,
-    /// When it began.
+    /// When the step began.
     pub started_at: Timestamp,
     /// When the next step began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -428,7 +428,7 @@ impl SwitchStep {
 pub enum SwitchResult {
     /// The new site is active and the old one follows it.
     Done,
-    /// It was cancelled before the promotion.
+    /// The switchover was cancelled before the promotion.
     Aborted,
 }
 
