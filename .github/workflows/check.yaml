@@ -27,8 +27,6 @@ jobs:
         with:
           cache: test
       - run: cargo lint
-      - if: runner.os == 'Linux'
-        run: cargo exports
       # Some tests read /proc, or use loopback addresses that macOS does not have.
       - run: cargo test --locked ${{ runner.os == 'macOS' && '--no-run' || '' }}
 

@@ -22,7 +22,7 @@ use crate::connect::{Dialer, Sessions};
 use crate::error::{chain, error_message};
 use crate::guest;
 use crate::handshake::find_failure;
-use crate::key_hash::hash_keys;
+
 use crate::pace::{LONG_DEADLINE, wait_for_turn};
 use crate::survey::{
     HASH_DEADLINE, ask_for_peers, comparable_hash, is_cut_off, is_ready, listen_for_members, metrics, survey,
@@ -56,8 +56,8 @@ impl Dialled {
 }
 
 impl Members for Dialled {
-    fn with_login(&self, login: Login) -> Option<Arc<dyn Members>> {
-        Some(Arc::new(self.logged_in(Some(login))))
+    fn with_login(&self, login: Login) -> Arc<dyn Members> {
+        Arc::new(self.logged_in(Some(login)))
     }
 
     fn survey(
@@ -104,28 +104,7 @@ impl Members for Dialled {
         )
     }
 
-    fn hash_keys(
-        &self,
-        member: Address,
-        identity: Option<ClientIdentity>,
-        revision: i64,
-    ) -> Asked<'_, Result<KeyHash, NoAnswer>> {
-        Box::pin(async move {
-            let _turn = wait_for_turn(1, true).await;
-            hash_keys(&member, &self.dialer(identity), revision, None, None, LONG_DEADLINE).await
-        })
-    }
-
     fn compare(
-        &self,
-        members: Participants,
-        identity: Option<ClientIdentity>,
-        depth: Depth,
-    ) -> Asked<'_, Result<Compared, NoAnswer>> {
-        self.resume_comparison(members, identity, depth, Progress::default())
-    }
-
-    fn resume_comparison(
         &self,
         members: Participants,
         identity: Option<ClientIdentity>,
@@ -143,7 +122,7 @@ impl Members for Dialled {
         members: BTreeMap<MemberId, WithCredentials>,
         revision: i64,
         progress: Progress,
-    ) -> Asked<'_, Result<Option<Hashes>, NoAnswer>> {
+    ) -> Asked<'_, Result<Hashes, NoAnswer>> {
         let with_dialer = |(id, WithCredentials { participant, identity, login })| {
             (id, (participant, self.logged_in(login.or(self.login.clone())).dialer(identity)))
         };
@@ -153,7 +132,6 @@ impl Members for Dialled {
                 async { compare_keys(&Connected::with_dialers(dialers).await?, revision, &progress).await };
             compared
                 .await
-                .map(Some)
                 .map_err(|error| error.message(|id| name_of(&members.get(&id)?.participant)))
         })
     }

@@ -72,10 +72,8 @@ pub type Asked<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Access to the members: gRPC in the operator, a model in tests.
 pub trait Members: Send + Sync {
-    /// Access that logs in with a password. `None` if this one has no use for it, as a model.
-    fn with_login(&self, _login: Login) -> Option<Arc<dyn Members>> {
-        None
-    }
+    /// Access to the same members that logs in with a password.
+    fn with_login(&self, login: Login) -> Arc<dyn Members>;
 
     /// Asks every member for its status and its view of the cluster.
     fn survey(
@@ -87,17 +85,9 @@ pub trait Members: Send + Sync {
     fn roll(&self, member: Address, identity: Option<ClientIdentity>)
     -> Asked<'_, Result<Roll, ChangeError>>;
     /// The member list as one member has applied it, which needs no quorum. Empty if it does not answer.
-    fn local_list(
-        &self,
-        _member: Address,
-        _identity: Option<ClientIdentity>,
-    ) -> Asked<'_, Vec<ListedMember>> {
-        Box::pin(std::future::ready(Vec::new()))
-    }
+    fn local_list(&self, member: Address, identity: Option<ClientIdentity>) -> Asked<'_, Vec<ListedMember>>;
     /// Why a TLS handshake with one member fails. `None` if it succeeds, or the member does not answer at all.
-    fn tls_failure(&self, _member: Address, _identity: ClientIdentity) -> Asked<'_, Option<TlsFailure>> {
-        Box::pin(std::future::ready(None))
-    }
+    fn tls_failure(&self, member: Address, identity: ClientIdentity) -> Asked<'_, Option<TlsFailure>>;
     /// Asks one member for the hash of its data at a revision. Until it has answered it serves no client, and it keeps
     /// computing when the request is cancelled.
     fn hash(
@@ -106,61 +96,34 @@ pub trait Members: Send + Sync {
         identity: Option<ClientIdentity>,
         revision: i64,
     ) -> Asked<'_, Result<KeyHash, NoAnswer>>;
-    /// Reads all keys of one member at a revision, in pages, and hashes them. It serves its clients meanwhile.
-    fn hash_keys(
-        &self,
-        member: Address,
-        identity: Option<ClientIdentity>,
-        revision: i64,
-    ) -> Asked<'_, Result<KeyHash, NoAnswer>>;
-
     /// Compares the members with each other while they serve. Learners take part only in the comparison of keys.
+    /// Keys that an earlier attempt with this `progress` has compared are not read again.
     fn compare(
-        &self,
-        _members: Participants,
-        _identity: Option<ClientIdentity>,
-        _depth: Depth,
-    ) -> Asked<'_, Result<Compared, NoAnswer>> {
-        // Implementations that were written against a released version lack this method.
-        Box::pin(std::future::ready(Err("this client cannot compare members".to_owned())))
-    }
-
-    /// The same, but keys that an earlier attempt with this `progress` has compared are not read again.
-    fn resume_comparison(
         &self,
         members: Participants,
         identity: Option<ClientIdentity>,
         depth: Depth,
-        _progress: Progress,
-    ) -> Asked<'_, Result<Compared, NoAnswer>> {
-        self.compare(members, identity, depth)
-    }
+        progress: Progress,
+    ) -> Asked<'_, Result<Compared, NoAnswer>>;
 
-    /// Compares only the keys, at `revision` or later ones. The hashes only tell who equals whom.
-    /// Implementations that were written against a released version return `None`.
+    /// Compares only the keys, at `revision` or later ones. The hashes only show which members equal each other.
     fn compare_keys(
         &self,
-        _members: BTreeMap<MemberId, WithCredentials>,
-        _revision: i64,
-        _progress: Progress,
-    ) -> Asked<'_, Result<Option<Hashes>, NoAnswer>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+        members: BTreeMap<MemberId, WithCredentials>,
+        revision: i64,
+        progress: Progress,
+    ) -> Asked<'_, Result<Hashes, NoAnswer>>;
 
     /// The hashes that the voters have stored, if they have compacted beyond the revision `seen`. No member reads its database for that.
     fn compaction_hashes(
         &self,
-        _voters: Participants,
-        _identity: Option<ClientIdentity>,
-        _seen: Option<i64>,
-    ) -> Asked<'_, Result<Option<CompactionHashes>, NoAnswer>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+        voters: Participants,
+        identity: Option<ClientIdentity>,
+        seen: Option<i64>,
+    ) -> Asked<'_, Result<Option<CompactionHashes>, NoAnswer>>;
 
-    /// How often a member has got the leader's database; `None` if that is not known.
-    fn copies(&self, _member: Address) -> Asked<'_, Option<Copies>> {
-        Box::pin(std::future::ready(None))
-    }
+    /// How often a member has received the leader's database; `None` if that is not known.
+    fn copies(&self, member: Address) -> Asked<'_, Option<Copies>>;
 
     /// Defragments one member. Until it has answered it votes and stores the log, but serves no client.
     fn defragment(
@@ -195,9 +158,7 @@ pub trait Members: Send + Sync {
     ) -> Asked<'_, Result<Inspection, NoAnswer>>;
 
     /// The IP addresses of a name; none if it does not resolve in time.
-    fn resolve(&self, _name: String) -> Asked<'_, Vec<IpAddr>> {
-        Box::pin(std::future::ready(Vec::new()))
-    }
+    fn resolve(&self, name: String) -> Asked<'_, Vec<IpAddr>>;
 
     /// Asks one member for a change.
     fn change(

@@ -49,16 +49,3 @@ async fn every_command_takes_the_same_login_whether_auth_is_on_or_off() {
     let (code, output) = run("health");
     assert!(code == Some(4) && output.contains("refuses the user root"), "{output}");
 }
-
-#[tokio::test]
-#[expect(deprecated, reason = "programs that use the released library depend on this")]
-async fn the_login_of_the_released_library_applies_only_to_its_own_paths() {
-    use quorate::etcd::membership::Members as _;
-    let mut etcd = Etcd::start(Settings::of("3.6")).await;
-    etcd.enable_auth().await;
-    let address = Address { dial: etcd.address(0).to_string(), name: String::new() };
-    quorate::etcd::connect::log_in_as("root".to_owned(), "secret".to_owned());
-    quorate::etcd::connect::connect(&address, None).await.unwrap().put("key", "", None).await.unwrap();
-    assert_eq!(quorate::etcd::change::Dialled.roll(address.clone(), None).await.unwrap().members.len(), 1);
-    assert!(Dialer::default().connect(&address).await.unwrap().put("key", "", None).await.is_err());
-}

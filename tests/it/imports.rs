@@ -35,7 +35,7 @@ fn graph(files: &BTreeMap<String, String>) -> Graph {
         path.trim_end_matches("/mod").trim_end_matches("/lib").replace('/', "::")
     };
     let is_product = |file: &str| {
-        !["tests", "samples.rs", "src/released", "src/lib.rs", "main.rs"]
+        !["tests", "samples.rs", "src/lib.rs", "main.rs"]
             .iter()
             .any(|word| file.contains(word))
     };

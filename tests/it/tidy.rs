@@ -390,20 +390,11 @@ fn links_between_documents_have_a_target() {
 }
 
 #[test]
-fn links_that_releases_print_have_a_target() {
-    let links = read("tests/fixtures/released-links.txt");
-    assert!(links.lines().count() > 50, "{links}");
-    for link in links.lines() {
-        assert!(leads_somewhere("docs/README.md", "", link), "nothing is at docs/{link}");
-    }
-}
-
-#[test]
 fn the_book_has_every_page() {
     let listed = links(&read("docs/SUMMARY.md"));
-    for (path, text) in texts() {
+    for (path, _) in texts() {
         let Some(page) = path.strip_prefix("docs/").filter(|page| page.ends_with(".md")) else { continue };
-        let is_exempt = page == "SUMMARY.md" || text.starts_with("Moved to ");
+        let is_exempt = page == "SUMMARY.md";
         assert!(is_exempt || listed.iter().any(|link| link == page), "docs/SUMMARY.md lacks {page}");
     }
 }

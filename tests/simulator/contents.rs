@@ -21,7 +21,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_api::consistency::Dispute;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Compared, Depth, KeyHash, Participants, Subject};
+use quorate_etcd::hash::{Hashes, WithCredentials, Compared, Depth, KeyHash, Participants, Subject};
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::NoAnswer;
 use quorate_plan::names;
@@ -330,6 +330,36 @@ pub(crate) fn compare(world: &mut World, members: &Participants, depth: Depth) -
         keys.hashes.insert(*id, KeyHash::of_keys(digest(&data.store.keys)));
     }
     Ok(if depth < Depth::Keys || revisions.differs() { revisions } else { keys })
+}
+
+/// What `Members::compare_keys` returns: as in the real client, the number of each member's group, which means nothing in another
+/// comparison. The model has no history, so a write that has reached only some members makes the comparison fail.
+pub(crate) fn compare_keys(
+    world: &World,
+    members: &BTreeMap<MemberId, WithCredentials>,
+    revision: i64,
+) -> Result<Hashes, NoAnswer> {
+    if world.contents.comparisons_fail {
+        return Err("no answer".to_owned());
+    }
+    let mut revisions = BTreeSet::new();
+    let mut groups = Vec::new();
+    let mut hashes = Hashes::new();
+    for (id, member) in members {
+        let process = process(world, &member.participant.address)?;
+        let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
+        let data = world.etcd.data(&process).filter(|data| data.member == *id).ok_or("another member answers")?;
+        revisions.insert(i64::try_from(status.revision).unwrap());
+        if !groups.contains(&&data.store.keys) {
+            groups.push(&data.store.keys);
+        }
+        let group = groups.iter().position(|keys| **keys == data.store.keys).unwrap();
+        hashes.insert(*id, KeyHash::of_keys(u32::try_from(group).unwrap()));
+    }
+    if revisions.len() > 1 || revisions.first().is_some_and(|reached| *reached < revision) {
+        return Err("etcdserver: mvcc: required revision is a future revision".to_owned());
+    }
+    Ok(hashes)
 }
 
 /// One member is damaged at any moment while members join, leave and restart, and at most one other loses its data.

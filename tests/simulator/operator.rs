@@ -15,12 +15,14 @@ use kube::core::{ObjectMeta, PartialObjectMeta};
 use quorate_api::EtcdCluster;
 use quorate_client::survey::HASH_DEADLINE;
 use quorate_etcd::MemberId;
-use quorate_etcd::address::{Address, ClientIdentity};
-use quorate_etcd::hash::{CompactionHashes, Compared, Copies, Depth, KeyHash, Participants};
+use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::hash::{CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
 use quorate_etcd::survey::{
     Answer, GuestMetrics, Inspection, ListedMember, NoAnswer, Peers, QuorumAnswer, Survey,
 };
+use quorate_etcd::progress::Progress;
+use quorate_etcd::tls_failure::TlsFailure;
 use quorate_etcd::version::Minor;
 use quorate_operator::clock::ApiserverClock;
 use quorate_operator::context::Context;
@@ -629,6 +631,21 @@ fn change_error(error: Error) -> ChangeError {
 }
 
 impl Members for Way {
+    /// The simulated guests accept every login.
+    fn with_login(&self, _: Login) -> Arc<dyn Members> {
+        Arc::new(Self(Arc::clone(&self.0)))
+    }
+
+    /// The simulator has no TLS.
+    fn tls_failure(&self, _: Address, _: ClientIdentity) -> Asked<'_, Option<TlsFailure>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    fn local_list(&self, member: Address, _: Option<ClientIdentity>) -> Asked<'_, Vec<ListedMember>> {
+        let mut world = lock(&self.0.world); let members = process(&world, &member).ok().and_then(|process| world.etcd.member_list(&process, false).ok());
+        Box::pin(std::future::ready(members.map(listed).unwrap_or_default()))
+    }
+
     fn survey(&self, members: BTreeMap<String, Address>, _: Option<ClientIdentity>) -> Asked<'_, Survey> {
         Box::pin(async move {
             let ruling = self.0.enter(false, || "survey".to_owned()).await;
@@ -702,19 +719,20 @@ impl Members for Way {
         })
     }
 
-    fn hash_keys(
+    /// One request for each member, each of which may meet a fault.
+    fn compare_keys(
         &self,
-        member: Address,
-        _: Option<ClientIdentity>,
+        members: BTreeMap<MemberId, WithCredentials>,
         revision: i64,
-    ) -> Asked<'_, Result<KeyHash, NoAnswer>> {
+        _: Progress,
+    ) -> Asked<'_, Result<Hashes, NoAnswer>> {
         Box::pin(async move {
-            if self.0.enter(false, || "keys".to_owned()).await.code.is_some()
-                || lock(&self.0.world).contents.comparisons_fail
-            {
-                return Err("no hash".to_owned());
+            for _ in &members {
+                if self.0.enter(false, || "keys".to_owned()).await.code.is_some() {
+                    return Err("no answer".to_owned());
+                }
             }
-            hash(&lock(&self.0.world), &member, revision).map(|hash| KeyHash::of_keys(hash.hash))
+            super::contents::compare_keys(&lock(&self.0.world), &members, revision)
         })
     }
 
@@ -723,6 +741,7 @@ impl Members for Way {
         members: Participants,
         _: Option<ClientIdentity>,
         depth: Depth,
+        _: Progress,
     ) -> Asked<'_, Result<Compared, NoAnswer>> {
         Box::pin(async move {
             if self.0.enter(false, || "compare".to_owned()).await.code.is_some() {
@@ -818,7 +837,6 @@ impl Members for Way {
         Box::pin(async { Ok(Inspection::default()) })
     }
 
-    /// In the world, a kubelet sees at once that etcd is ready.
     fn copies(&self, member: Address) -> Asked<'_, Option<Copies>> {
         let world = lock(&self.0.world);
         let count = process(&world, &member)
@@ -827,6 +845,7 @@ impl Members for Way {
         Box::pin(async move { Some(Copies { started: 0.0, count: count?.into() }) })
     }
 
+    /// In the simulator, a kubelet sees at once that etcd is ready.
     fn is_ready(&self, _: Address) -> Asked<'_, bool> {
         Box::pin(async { false })
     }

@@ -69,7 +69,6 @@ pub(crate) fn tests(deadline: Duration, stop: &AtomicBool, tally: &mut Tally) ->
     let compile = |tally: &mut Tally| {
         verify::format(stop, tally)?;
         tally.step("lints", deadline, stop, process::cargo().arg("lint"))?;
-        tally.step("the library's exports", deadline, stop, process::cargo().arg("exports"))?;
         verify::compile(&["*"], stop, tally)
     };
     let programs = tally.at_once(compile, |tally| {

@@ -157,7 +157,7 @@ async fn only_one_follower_builds_a_page_that_is_too_large() {
     }
     let limits = ReadLimits::default().with_member(Some(128 << 20), None);
     let members = with_pages_of(&etcd, limits.page_keys(33 * VALUE)).await;
-    assert!(!Dialled::default().compare(members.clone(), None, Depth::Keys).await.unwrap().differs());
+    assert!(!Dialled::default().compare(members.clone(), None, Depth::Keys, Progress::default()).await.unwrap().differs());
     let mut values: Vec<u64> = of_each(&etcd, SENT).await.iter().map(|bytes| bytes / VALUE).collect();
     let leader = members.values().find(|member| member.is_leader).unwrap();
     assert_eq!(values[leader.address.name[1..].parse::<usize>().unwrap()], 33);
@@ -198,7 +198,7 @@ async fn a_failed_reading_continues_and_keeps_what_it_has_found() {
     let (mut members, progress, client) =
         (with_pages_of(&etcd, 10).await, Progress::default(), Dialled::default());
     let proxy = behind_proxy(&etcd, &mut members);
-    let compare = || client.resume_comparison(members.clone(), None, Depth::Keys, progress.clone());
+    let compare = || client.compare(members.clone(), None, Depth::Keys, progress.clone());
     let interrupt = async {
         while proxy.traffic().to_client < 1_000_000 {
             tokio::task::yield_now().await;
@@ -224,9 +224,9 @@ async fn a_distant_member_is_compared_although_compactions_are_faster() {
     let guest = |(id, participant)| (id, WithCredentials { participant, identity: None, login: None });
     let (guests, revision) = (members.clone().into_iter().map(guest).collect(), etcd.head().await);
     let comparisons = async {
-        let hashes = client.compare_keys(guests, revision, Progress::default()).await.unwrap().unwrap();
+        let hashes = client.compare_keys(guests, revision, Progress::default()).await.unwrap();
         assert_eq!((hashes.len(), group_by_hash(&hashes).len()), (3, 1));
-        assert!(!client.compare(members, None, Depth::Keys).await.unwrap().differs());
+        assert!(!client.compare(members, None, Depth::Keys, Progress::default()).await.unwrap().differs());
     };
     let compactions = async {
         for _ in 0..1000 {
@@ -254,7 +254,7 @@ async fn no_layout_of_keys_needs_twice_the_requests() {
             fill(&etcd, count, key).await;
             let (members, before) = (with_pages_of(&etcd, 64).await, metrics(&etcd, 0).await);
             let begun = Instant::now();
-            assert!(!Dialled::default().compare(members, None, Depth::Keys).await.unwrap().differs());
+            assert!(!Dialled::default().compare(members, None, Depth::Keys, Progress::default()).await.unwrap().differs());
             let requests = metrics(&etcd, 0).await.since(&before).whole("etcd_mvcc_range_total").unwrap();
             println!("measured: {count} keys, {name}: {requests} requests, {:.1?}", begun.elapsed());
             assert!(requests <= 2 * *of_sequential.get_or_insert(requests));

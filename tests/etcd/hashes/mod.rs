@@ -11,6 +11,7 @@ use futures::StreamExt as _;
 use quorate_client::connect::Dialer;
 use quorate_client::members::Dialled;
 use quorate_client::survey::hashes;
+use quorate_etcd::progress::Progress;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, Login};
 use quorate_etcd::hash::{
@@ -102,7 +103,7 @@ async fn finds(etcd: &Etcd, depth: Depth, subject: Subject, expected: &str) {
 async fn found(etcd: &Etcd, depth: Depth) -> Result<(Subject, String), String> {
     let members = participants(etcd).await;
     let client = Dialled::default().logged_in(etcd.login().map(|(user, password)| Login { user, password }));
-    let compared = client.compare(members.clone(), None, depth).await?;
+    let compared = client.compare(members.clone(), None, depth, Progress::default()).await?;
     let sorted = |mut parts: Vec<String>, separator: &str| {
         parts.sort();
         parts.join(separator)
@@ -271,7 +272,7 @@ async fn alarms_and_auth_prevent_no_comparison_and_a_failure_names_the_member() 
         let members = participants(&etcd).await;
         etcd.enable_auth().await;
         etcd.serves().await;
-        let refused = Dialled::default().compare(members.clone(), None, Depth::Keys).await.unwrap_err();
+        let refused = Dialled::default().compare(members.clone(), None, Depth::Keys, Progress::default()).await.unwrap_err();
         assert!(refused.ends_with("answers \"etcdserver: user name is empty\""), "{refused}");
         let root = Login { user: "root".to_owned(), password: "secret".to_owned() };
         let root = Dialled::default().logged_in(Some(root));
@@ -284,11 +285,11 @@ async fn alarms_and_auth_prevent_no_comparison_and_a_failure_names_the_member() 
         let mut crossed = members.clone();
         let second = crossed.values_mut().find(|member| member.address.name == "m1").unwrap();
         second.address.dial = etcd.address(0).to_string();
-        let failure = root.compare(crossed, None, Depth::Keys).await.unwrap_err();
+        let failure = root.compare(crossed, None, Depth::Keys, Progress::default()).await.unwrap_err();
         assert_eq!(failure, "m1 has an address that leads to another member");
         etcd.kill(2);
         etcd.serves().await;
-        assert_eq!(root.compare(members, None, Depth::Keys).await.unwrap_err(), "m2 cannot be reached");
+        assert_eq!(root.compare(members, None, Depth::Keys, Progress::default()).await.unwrap_err(), "m2 cannot be reached");
     }
 }
 

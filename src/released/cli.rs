@@ -1,3 +1,0 @@
-//! `quorate::cli`.
-
-pub use quorate_cli::main;
