@@ -41,7 +41,7 @@ pub(crate) async fn read_cluster(host: &Host, name: &str) -> anyhow::Result<Etcd
     parse_cluster(&read_untyped(host, name).await?)
 }
 
-/// The same as an untyped object.
+/// Reads one cluster of the chosen namespace as an untyped object.
 pub(crate) async fn read_untyped(host: &Host, name: &str) -> anyhow::Result<DynamicObject> {
     match untyped_clusters(host, Some(&host.namespace)).find(name).await? {
         Some(object) => Ok(object),
@@ -49,7 +49,7 @@ pub(crate) async fn read_untyped(host: &Host, name: &str) -> anyhow::Result<Dyna
     }
 }
 
-/// What the objects of a cluster inherit from it, as its client Service shows. Without the permission to read that, it is nothing.
+/// The metadata that a cluster's objects inherit, as its client Service shows. Empty if the Service cannot be read.
 pub(crate) async fn read_inherited(host: &Host, cluster: &EtcdCluster) -> Inherited {
     let service = host.objects::<Service>().find(&cluster.name_any()).await.unwrap_or_default();
     service.map(|service| Inherited::shared_by(&cluster.metadata, &service.metadata)).unwrap_or_default()
@@ -74,7 +74,6 @@ pub(crate) async fn list_clusters(
     Ok(objects)
 }
 
-/// Turns an object into an `EtcdCluster`.
 pub(crate) fn parse_cluster(object: &DynamicObject) -> anyhow::Result<EtcdCluster> {
     json::parse(object).with_context(|| {
         format!(

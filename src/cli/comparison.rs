@@ -15,7 +15,8 @@ use quorate_plan::names::COMPARE;
 
 use crate::reach::Members;
 
-/// Member lists also differ if a member joins or leaves between two answers. So the members are asked again.
+/// Repeats the survey, up to three times, while the members disagree about their cluster. Member lists also differ if a member
+/// joins or leaves between two answers.
 pub(crate) async fn survey_until_stable(members: &Members, mut answers: Survey) -> Survey {
     for _ in 0..3 {
         if describe_split(&answers).is_some() {
@@ -67,7 +68,8 @@ pub(crate) async fn stored_hashes(
     compaction_hashes(&voters, &members.dialer, None).await.ok()?
 }
 
-/// Only etcd's own hash covers old values. It keeps the clients of a large member waiting, and may differ between minor versions.
+/// Compares old values, too, which only etcd's own hash covers. `None` for large databases, whose clients that hash keeps waiting,
+/// and for mixed minor versions, whose hashes may differ.
 async fn compare_history(members: &Members, survey: &Survey, voters: &Participants) -> Option<Compared> {
     let answers = || survey.values().flatten().filter(|answer| voters.contains_key(&answer.member_id));
     let minors: BTreeSet<_> = answers().map(|answer| Minor::of(&answer.version)).collect();

@@ -23,7 +23,7 @@ pub(crate) fn execute(mut root: Command, arguments: &Arguments) -> anyhow::Resul
     Ok(Exit::Done)
 }
 
-/// What may stand at the place of the last word.
+/// The possible completions of the last word.
 #[derive(Debug, PartialEq, Eq)]
 enum Candidates {
     Words(Vec<String>),
@@ -38,7 +38,7 @@ pub(crate) async fn answer_kubectl(root: Command, words: &[String]) -> anyhow::R
         Candidates::Clusters => list_cluster_names(before).await.unwrap_or_default(),
     };
     let fitting: Vec<String> = all.into_iter().filter(|word| word.starts_with(last)).collect();
-    // Cobra's directive: 4 keeps file names out.
+    // Cobra's directive 4 turns off the completion of file names.
     terminal::print(&if fitting.is_empty() { ":0\n".to_owned() } else { fitting.join("\n") + "\n:4\n" })?;
     Ok(Exit::Done)
 }
@@ -100,7 +100,7 @@ fn possible_values(argument: &clap::Arg) -> Vec<String> {
 /// The EtcdClusters of the namespace that the words name.
 async fn list_cluster_names(words: &[String]) -> anyhow::Result<Vec<String>> {
     #[derive(Parser)]
-    struct Place {
+    struct ScopeFlags {
         #[command(flatten)]
         connection: Options,
     }
@@ -111,7 +111,7 @@ async fn list_cluster_names(words: &[String]) -> anyhow::Result<Vec<String>> {
         .zip(previous)
         .filter(|(word, previous)| is_flag(word) || KUBE_SCOPE_FLAGS.contains(previous));
     let arguments = ["quorate", "--timeout=2s"].into_iter().chain(flags.map(|(word, _)| word.as_str()));
-    let host = Place::try_parse_from(arguments)?.connection.open().await?;
+    let host = ScopeFlags::try_parse_from(arguments)?.connection.open().await?;
     Ok(clusters::list_clusters(&host, Some(&host.namespace))
         .await?
         .iter()

@@ -24,7 +24,7 @@ use crate::restore_keys::Sides;
 use crate::style::{Cell, Ink, Style, format_table, strip_control_characters};
 use crate::{clusters, connect, terminal};
 
-/// So many characters of a value are in the text.
+/// Limit of a value's characters in the text output.
 const MAX_VALUE_CHARACTERS: usize = 200;
 /// The backup's name among those of the members.
 const BACKUP: &str = "backup";
@@ -45,7 +45,7 @@ pub(crate) struct BetweenMembers {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Report {
-    /// By the names of the members, and of the backup.
+    /// The revision of each member and of the backup, by name.
     revisions: BTreeMap<String, i64>,
     revisions_differ: bool,
     keys: Vec<Key>,
@@ -58,13 +58,13 @@ struct Report {
 #[derive(Serialize)]
 struct Key {
     key: String,
-    /// `None` where it does not exist.
-    copies: BTreeMap<String, Option<Held>>,
+    /// The key in each member and in the backup, by name; `None` where it does not exist.
+    copies: BTreeMap<String, Option<KeyCopy>>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Held {
+struct KeyCopy {
     mod_revision: i64,
     create_revision: i64,
     version: i64,
@@ -100,7 +100,7 @@ impl BetweenMembers {
         let limit = usize::from(self.limit);
         // With a seed for this run, nobody can guess a short secret from its digest in a log.
         let hasher = RandomState::new();
-        let held = |record: Record| Held {
+        let copy = |record: Record| KeyCopy {
             mod_revision: record.modified,
             create_revision: record.created,
             version: record.version,
@@ -112,7 +112,7 @@ impl BetweenMembers {
         let name = |id: &MemberId| name_of(survey, *id);
         let cause = |error: &NotCompared| error.message(|id| Some(name(&id)));
         let Differences { revisions, diverged, keys, has_more_keys, unsettled, leases, accounts } =
-            find_differences(&compared, &members.dialer, sides.prefix(), limit, held).await.map_err(
+            find_differences(&compared, &members.dialer, sides.prefix(), limit, copy).await.map_err(
                 |error| Problem::Other(format!("the members cannot be compared: {}", cause(&error))),
             )?;
 
@@ -145,7 +145,7 @@ impl BetweenMembers {
         let mut backed_up = BTreeMap::new();
         if let Some(snapshot) = &snapshot {
             revisions.insert(BACKUP.to_owned(), snapshot.contents.revision);
-            let note = |key, record| backed_up.extend(keys.contains_key(&key).then(|| (key, held(record))));
+            let note = |key, record| backed_up.extend(keys.contains_key(&key).then(|| (key, copy(record))));
             snapshot.contents.for_each_key(&snapshot.database, note).context("could not read the backup")?;
         }
         let keys = keys.into_iter().map(|(key, mut records)| {
@@ -208,7 +208,7 @@ async fn next_step(name: &str, connection: &connect::Options) -> anyhow::Result<
     Ok(format!("The operator has not found this yet. {request}\n"))
 }
 
-/// The members of the member list that take no part.
+/// A phrase for each member of the member list that is not compared.
 fn left_out(survey: &Survey, is_compared: impl Fn(MemberId) -> bool) -> Vec<String> {
     let listed = survey.values().flatten().find_map(|answer| answer.quorum.as_ref());
     let others = listed.iter().flat_map(|quorum| &quorum.members).filter(|member| !is_compared(member.id));
@@ -256,13 +256,13 @@ impl Report {
 
 impl Key {
     fn text(&self, style: &Style) -> String {
-        let has_values = self.copies.values().flatten().any(|held| held.value.is_some());
+        let has_values = self.copies.values().flatten().any(|copy| copy.value.is_some());
         let head = ["  ON", "REVISION", "CREATED", "VERSION", "LEASE", "BYTES", "DIGEST"]
             .into_iter()
             .chain(has_values.then_some("VALUE"));
         let mut rows: Vec<Vec<Cell>> = vec![head.map(|name| (name.to_owned(), Ink::Plain)).collect()];
-        for (name, held) in &self.copies {
-            let cells = held.as_ref().map_or_else(|| vec!["absent".to_owned()], Held::cells);
+        for (name, copy) in &self.copies {
+            let cells = copy.as_ref().map_or_else(|| vec!["absent".to_owned()], KeyCopy::cells);
             rows.push(
                 [format!("  {name}")].into_iter().chain(cells).map(|text| (text, Ink::Plain)).collect(),
             );
@@ -271,7 +271,7 @@ impl Key {
     }
 }
 
-impl Held {
+impl KeyCopy {
     fn cells(&self) -> Vec<String> {
         let mut cells = Vec::from([self.mod_revision, self.create_revision, self.version].map(grouped));
         cells.extend([

@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-/// By command, without the name of the program.
+/// The arguments of each command's examples.
 const EXAMPLES: &[(&str, &[&str])] = &[
     ("status", &["main", "-A --watch"]),
     (

@@ -8,8 +8,9 @@ use crate::terminal;
 const RUNBOOK: &str = include_str!("reasons.md");
 const MANUAL: &str = "https://github.com/quorate/quorate/blob/main/docs/";
 
-/// Words with which `quorate mirror` ends, and the reasons that an EtcdMirror has for the same causes; the illnesses of members; and the defects of etcd.
-const OTHER_NAMES: &[(&str, &str)] = &[
+/// Words that are explained by the entry of another word: the errors with which `quorate mirror` ends, the illnesses of members,
+/// and the defects of etcd.
+const SYNONYMS: &[(&str, &str)] = &[
     ("RangeClaimed", "ClaimOverlaps"),
     ("Fenced", "AnotherAgent"),
     ("Promoted", "ActiveMismatch"),
@@ -54,7 +55,7 @@ pub(crate) fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// For tests of what other crates print.
+/// Whether the runbook has an entry for a word. Tests use it to check the words that other crates print.
 pub fn is_explained(word: &str) -> bool {
     explain_word(RUNBOOK, word).is_some()
 }
@@ -71,9 +72,9 @@ fn runbook_entries(runbook: &str) -> impl Iterator<Item = (&str, &str)> {
     sections.chain(items).map(|(word, text)| (word.trim_start_matches('#').trim(), text.trim()))
 }
 
-/// A word may have several entries, such as the state STALLED and the condition Stalled.
+/// All entries of a word as plain text. A word may have several, such as the state STALLED and the condition Stalled.
 fn explain_word(runbook: &str, word: &str) -> Option<String> {
-    let other = OTHER_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
+    let other = SYNONYMS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
     // Another name never hides a reason of the same name.
     let words = std::iter::once(word).chain(other.map(|(_, known)| *known));
     let found = words
@@ -221,7 +222,7 @@ It is down.
 
     #[test]
     fn the_last_word_of_a_mirror_leads_to_its_entry() {
-        for (name, reason) in OTHER_NAMES {
+        for (name, reason) in SYNONYMS {
             let text = explain_word(RUNBOOK, name).unwrap();
             let is_own_reason = runbook_entries(RUNBOOK).any(|(word, _)| word == *name);
             assert_eq!(text.lines().next(), Some(if is_own_reason { *name } else { *reason }));

@@ -10,7 +10,8 @@ use quorate_plan::mirror::observed::using;
 use crate::connect::Host;
 use crate::problem::Problem;
 
-/// The EtcdMirrors with this ID that have the cluster as a site: of all namespaces if the user may list them, else of its own.
+/// The names of the EtcdMirrors that have this ID and the cluster as a site, for a message; empty if there is none. All namespaces
+/// are searched if the user may list them, else only the chosen one.
 pub(crate) async fn list_mirrors_with_id(host: &Host, cluster: &str, id: &str) -> Result<String, Problem> {
     let mut mirrors = match host.objects_in::<EtcdMirror>(None).labelled("").await {
         Err(Problem::Forbidden(_)) => host.objects().labelled("").await?,
@@ -20,7 +21,7 @@ pub(crate) async fn list_mirrors_with_id(host: &Host, cluster: &str, id: &str) -
     Ok(using(&mirrors, &host.namespace, cluster))
 }
 
-/// The same as [`find_orphaned_fences`], of the fences that a member has now.
+/// Reads the fences from a member, and returns the IDs of those for which no EtcdMirror is found.
 pub(crate) async fn read_orphans(
     host: &Host,
     cluster: &str,
@@ -48,7 +49,7 @@ pub(crate) async fn read_abandoned_copies(
     Ok(found)
 }
 
-/// Of the IDs of mirrors that have written to an EtcdCluster, those of which no EtcdMirror is found.
+/// Returns those of the mirror IDs for which no EtcdMirror with the cluster as a site is found.
 pub(crate) async fn find_orphaned_fences(
     host: &Host,
     cluster: &str,

@@ -16,7 +16,7 @@ pub(crate) fn owning_tool(metadata: &ObjectMeta, field: &str) -> Option<&'static
     })
 }
 
-/// What to tell a user who writes these fields of the spec; `None` if no such tool owns one of them.
+/// The warning for a user who writes these fields of the spec; `None` if none of [`TOOLS`] owns one of them.
 pub(crate) fn gitops_warning(metadata: &ObjectMeta, spec: &Value) -> Option<String> {
     let fields = spec.as_object()?;
     let (field, tool) = fields.keys().find_map(|field| Some((field, owning_tool(metadata, field)?)))?;
@@ -32,7 +32,7 @@ pub(crate) fn gitops_warning(metadata: &ObjectMeta, spec: &Value) -> Option<Stri
     ))
 }
 
-/// In a merge patch, null removes a field.
+/// Removes the fields that are null, which in a merge patch means removal.
 fn without_nulls(value: &Value) -> Value {
     let Some(fields) = value.as_object() else { return value.clone() };
     fields

@@ -42,7 +42,7 @@ const NO_COMMON_ALGORITHM: &str = ". If etcdctl can connect, the member's certif
 /// Prints a line for each cluster, and returns the worst exit code.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if !arguments.endpoints.urls.is_empty() {
-        return of_endpoints(&arguments).await;
+        return check_endpoints(&arguments).await;
     }
     let host = arguments.connection.open().await?;
     let scope = (!arguments.all_namespaces).then_some(host.namespace.as_str());
@@ -67,7 +67,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(status::worst_exit_code(&clusters))
 }
 
-async fn of_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
+async fn check_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
     let members = arguments.endpoints.open().await?;
     let survey = survey_until_stable(&members, members.survey.clone()).await;
     if survey.values().flatten().all(|answer| answer.quorum.is_none()) {
@@ -123,7 +123,7 @@ fn member_line(url: &str, answer: &Result<Answer, String>) -> String {
     )
 }
 
-/// Judges the cluster by the answers of all members.
+/// The cluster's state, its message and the exit code, from the answers of all members.
 fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
     let answers = || survey.values().flatten();
     if let Some(split) = describe_split(survey) {
@@ -138,24 +138,24 @@ fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
         answers().filter(|answer| answer.quorum.is_some()).map(|answer| answer.member_id).collect();
     let healthy = serving.intersection(&voters).count();
     let alarms = known.alarms.iter().map(|(id, alarm)| format!("{id} has raised the alarm {alarm:?}"));
-    let mut wrong: Vec<String> =
+    let mut problems: Vec<String> =
         alarms.chain(data.problem(survey, None).map(|(_, problem)| problem)).collect();
     if healthy < voters.len() {
         let missing = match voters.len() - healthy {
             1 => "1 voter is".to_owned(),
             count => format!("{count} voters are"),
         };
-        wrong.insert(0, format!("{missing} down or not among the endpoints"));
+        problems.insert(0, format!("{missing} down or not among the endpoints"));
     }
     let tolerance = margin(voters.len(), healthy).map_or_else(
         || format!("too few answer, quorum is {}", quorum(voters.len())),
         |more| format!("can lose {more}"),
     );
     let sum = format!("{healthy} of {} voters healthy, {tolerance}", voters.len());
-    if wrong.is_empty() {
+    if problems.is_empty() {
         ("HEALTHY", sum, Exit::Done)
     } else {
-        ("DEGRADED", format!("{sum}; {}", wrong.join("; ")), Exit::Degraded)
+        ("DEGRADED", format!("{sum}; {}", problems.join("; ")), Exit::Degraded)
     }
 }
 
@@ -166,8 +166,8 @@ mod tests {
     #[test]
     fn a_curve_that_we_cannot_check_is_named() {
         let silence = "received fatal alert: HandshakeFailure: transport error".to_owned();
-        let told = member_line("https://a:1", &Err(silence));
-        assert!(told.contains("DOWN") && told.contains("curve P-521"), "{told}");
+        let line = member_line("https://a:1", &Err(silence));
+        assert!(line.contains("DOWN") && line.contains("curve P-521"), "{line}");
         assert!(!member_line("https://a:1", &Err("connection refused".to_owned())).contains("P-521"));
     }
 

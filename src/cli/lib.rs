@@ -175,10 +175,10 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
 }
 
 /// Subcommands that have subcommands of their own.
-const FAMILIES: [&str; 2] = ["mirror", "backup"];
+const NESTED_COMMANDS: [&str; 2] = ["mirror", "backup"];
 
-/// Moves such flags behind the subcommand.
-fn verb_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
+/// Moves the [`KUBE_SCOPE_FLAGS`] that stand before the subcommand behind it.
+fn move_subcommand_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
     let mut verb = 1;
     while let Some(flag) = arguments.get(verb).and_then(|argument| argument.to_str()) {
         verb += match flag.split_once('=') {
@@ -188,8 +188,8 @@ fn verb_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
         };
     }
     let is_verb = |argument: &OsString| !argument.to_string_lossy().starts_with('-');
-    let begins = |argument: &OsString| FAMILIES.iter().any(|family| argument == family);
-    let verbs = if arguments.get(verb).is_some_and(begins) {
+    let is_nested = |argument: &OsString| NESTED_COMMANDS.iter().any(|family| argument == family);
+    let verbs = if arguments.get(verb).is_some_and(is_nested) {
         1 + usize::from(arguments.get(verb + 1).is_some_and(is_verb))
     } else {
         1
@@ -235,7 +235,7 @@ fn group_subcommands(command: clap::Command) -> clap::Command {
 
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let shown = if is_called(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
-    let arguments = verb_first(arguments);
+    let arguments = move_subcommand_first(arguments);
     let matches = examples::add_examples(group_subcommands(build_command()), shown, "")
         .bin_name(shown)
         .try_get_matches_from(&arguments)

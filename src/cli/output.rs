@@ -32,7 +32,7 @@ impl Output {
         terminal::print(text)
     }
 
-    /// The same, wrapped to the terminal.
+    /// Like [`Self::text`], but wraps the text to the terminal.
     pub(crate) fn sentences(self, text: &str) -> anyhow::Result<()> {
         self.text(&terminal::wrap_to_terminal(text))
     }
@@ -42,7 +42,7 @@ impl Output {
         if self.is_json() { terminal::print(&format!("{result:#}\n")) } else { Ok(()) }
     }
 
-    /// The flag for a command that runs in a Pod. It is left out for text, which the image of an earlier release prints, too.
+    /// This flag, for a command that runs in a Pod. It is left out for text, because the image of an earlier release may lack it.
     pub(crate) fn arguments(self) -> Vec<String> {
         self.is_json().then(|| "--output=json".to_owned()).into_iter().collect()
     }

@@ -20,7 +20,7 @@ pub(crate) enum Problem {
     /// Kubernetes has refused the request.
     #[error("{0}")]
     Forbidden(String),
-    /// kube's own message may quote a program's arguments and output.
+    /// The login to Kubernetes has failed. kube's own message is left out, because it may quote a plugin's arguments and output.
     #[error("the kubeconfig's user has no usable credentials; `kubectl version` shows why")]
     NoCredentials,
     /// There was no answer within the deadline.

@@ -76,7 +76,7 @@ pub(crate) struct MetricsUrls {
 }
 
 impl MetricsUrls {
-    /// The same as [`Target::open`], for a command that reads metrics.
+    /// Like [`Target::open`], and also finds the address of each member's metrics.
     pub(crate) async fn open(&self, target: &Target, name: Option<&str>) -> anyhow::Result<Members> {
         let urls: Vec<String> =
             self.metrics.iter().map(|url| url.trim_end_matches("/metrics").to_owned()).collect();
@@ -100,7 +100,7 @@ impl MetricsUrls {
         let mut members = forward_to_members(&host, name).await?;
         // A member's client port may have only gRPC.
         for member in members.reached.addresses.keys() {
-            // Its Pod may have gone meanwhile.
+            // The member's Pod may have gone meanwhile.
             let Ok(forward) = Forward::to_port(&host, member, METRICS_PORT).await else { continue };
             members.metrics.insert(member.clone(), format!("http://127.0.0.1:{}", forward.port));
             members.forwards.push(forward);
@@ -109,7 +109,7 @@ impl MetricsUrls {
     }
 }
 
-/// Members that can be asked. Forwarded ports are closed when this is dropped.
+/// Reachable members of an etcd. Forwarded ports are closed when this is dropped.
 pub(crate) struct Members {
     reached: Reached,
     /// The URLs of the metrics that are not at a member's client URL.
@@ -198,7 +198,7 @@ impl Endpoints {
         let mut dialer = Dialer::new(identity.as_ref());
         if let (Some(user), Some(file)) = (&self.user, &self.password_file) {
             dialer.login = Some(Login { user: user.clone(), password: read_password_file(file)? });
-            // It is tried first, so that a wrong password does not look like members that are down.
+            // The login is tried first, so that a wrong password does not look like members that are down.
             for address in addresses.values() {
                 let source = match dialer.connect(address).await {
                     Ok(_) => break,
@@ -211,7 +211,7 @@ impl Endpoints {
                     let what = format!("etcd refuses the user {user} with the password in {file}: {why}");
                     return Err(Problem::Forbidden(what).into());
                 }
-                // Like etcdctl and a mirror: auth may be switched off in an emergency.
+                // Like etcdctl and a mirror, go on without a login: auth may be switched off in an emergency.
                 if classify(&source) == Some(EtcdError::AuthNotEnabled) {
                     dialer.login = None;
                     break;
@@ -265,7 +265,7 @@ pub(crate) fn hibernated_problem(cluster: &str) -> Problem {
     Problem::Other(format!("{cluster} is hibernated: set spec.state to Running"))
 }
 
-/// Reads a file with CAs. With none that can be used, every member would look down.
+/// Reads a file with CAs, and fails if none can be used, because every member would then look down.
 fn read_cas(file: &Path) -> anyhow::Result<String> {
     let pem = credential_file(file, certificates)?;
     let all = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();

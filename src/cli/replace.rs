@@ -35,7 +35,7 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// Kubernetes' label for the name of a node.
 const NODE: &str = "kubernetes.io/hostname";
 /// How long the command waits for the operator to accept or reject the request.
-const FIRST_STATUS: Duration = Duration::from_secs(5);
+const FIRST_STATUS_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -106,11 +106,11 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let created = replacements.send("create", None, replacements.api.create(&parameters, &object)).await?;
     let name = created.name_any();
     if arguments.dry_run {
-        let beside = arguments.rehearse(&status).map_err(Problem::Other)?;
+        let description = arguments.check_by_status(&status).map_err(Problem::Other)?;
         arguments.check_size(&cluster.spec.quota_backend)?;
-        arguments.find_place(&host).await?;
+        arguments.check_node_and_class(&host).await?;
         let spec = serde_saphyr::to_string(&created.spec).context("could not write the request as YAML")?;
-        terminal::print(&format!("# It is possible, and nothing was changed yet. {beside}\n{spec}"))?;
+        terminal::print(&format!("# It is possible, and nothing was changed yet. {description}\n{spec}"))?;
         return Ok(Exit::Done);
     }
     terminal::print(&format!("etcdmemberreplacement.quorate.dev/{name} created\n"))?;
@@ -129,13 +129,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// The operator's answer, if it comes soon and the user may read it.
+/// The replacement's first status with a phase, if the operator writes one soon and the user may read it.
 async fn first_status(
     replacements: &Objects<'_, EtcdMemberReplacement>,
     name: &str,
 ) -> Option<EtcdMemberReplacementStatus> {
     let begun = Instant::now();
-    while begun.elapsed() < FIRST_STATUS {
+    while begun.elapsed() < FIRST_STATUS_DEADLINE {
         tokio::time::sleep(Duration::from_millis(200)).await;
         let status = replacements.get(name).await.ok()?.status;
         if status.as_ref().is_some_and(|status| status.phase.is_some()) {
@@ -153,7 +153,7 @@ impl Arguments {
         object
     }
 
-    /// The one of these members that is meant.
+    /// Finds the member that the arguments name, directly or by its node.
     fn find_member<'a>(&self, members: &[&'a MemberStatus]) -> Result<&'a MemberStatus, String> {
         let who = self.member.as_ref().or(self.on_node.as_ref()).map_or("member", |name| name.as_str());
         let is_meant = |member: &&MemberStatus| match &self.member {
@@ -170,22 +170,29 @@ impl Arguments {
         Err(format!("it would be rejected: {who} {what}. The members are {}.", names.join(", ")))
     }
 
-    /// Checks the request as the operator would, by the cluster's status.
-    fn rehearse(&self, status: &EtcdClusterStatus) -> Result<String, String> {
+    /// Checks the request as the operator would, by the cluster's status. Returns a description of the replacement.
+    fn check_by_status(&self, status: &EtcdClusterStatus) -> Result<String, String> {
         let voters: Vec<&MemberStatus> = status.members.iter().filter(|member| !member.joining).collect();
         let member = self.find_member(&voters)?;
-        let is_well = |member: &MemberStatus| member.health == HEALTHY;
-        let healthy = voters.iter().filter(|member| is_well(member)).count();
+        let is_healthy = |member: &MemberStatus| member.health == HEALTHY;
+        let healthy = voters.iter().filter(|member| is_healthy(member)).count();
         let spec = self.spec();
-        let strategy = spec.strategy.resolve(is_well(member), spec.volume);
+        let strategy = spec.strategy.resolve(is_healthy(member), spec.volume);
         let joins_first = strategy == ReplacementStrategy::AddFirst;
-        let beside = may_be_replaced(&member.name, is_well(member), healthy, voters.len(), joins_first)
-            .map_err(|why| format!("it would be rejected: {why}"))?;
-        if is_well(member) && status.dispute.as_ref().is_some_and(quorate_api::consistency::Dispute::is_tie) {
+        let healthy_others =
+            may_be_replaced(&member.name, is_healthy(member), healthy, voters.len(), joins_first)
+                .map_err(|why| format!("it would be rejected: {why}"))?;
+        if is_healthy(member)
+            && status.dispute.as_ref().is_some_and(quorate_api::consistency::Dispute::is_tie)
+        {
             return Err("it would wait, because the members' data differ. Decide that first, with kubectl quorate resolve.".to_owned());
         }
         let order = if joins_first { "the new member joins first" } else { "the old member leaves first" };
-        Ok(format!("{}: {order}; {beside} of the {} other voters are healthy", member.name, voters.len() - 1))
+        Ok(format!(
+            "{}: {order}; {healthy_others} of the {} other voters are healthy",
+            member.name,
+            voters.len() - 1
+        ))
     }
 
     fn check_size(&self, quota: &str) -> Result<(), Problem> {
@@ -198,7 +205,7 @@ impl Arguments {
         Ok(())
     }
 
-    /// It is no error, because an autoscaler may add a node there.
+    /// A zone without nodes is no error, because an autoscaler may add a node there.
     async fn warn_of_empty_zone(&self, host: &Host) {
         let Some(zone) = &self.to_zone else { return };
         if host.global::<Node>().labelled(&format!("{ZONE}={zone}")).await.is_ok_and(|nodes| nodes.is_empty())
@@ -210,7 +217,7 @@ impl Arguments {
     }
 
     /// Checks that node and storage class exist, if the user may read them.
-    async fn find_place(&self, host: &Host) -> anyhow::Result<()> {
+    async fn check_node_and_class(&self, host: &Host) -> anyhow::Result<()> {
         if let Some(node) = &self.to_node {
             check_exists(host.global::<Node>(), node).await?;
         }

@@ -49,7 +49,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = connection.open().await?;
     let cluster = clusters::read_cluster(&host, name).await?;
     if cluster.status.as_ref().is_none_or(|status| status.dispute.is_none()) {
-        // It does not request the comparison itself, which could rebuild the very member that the user wants to keep.
+        // The command does not request the comparison itself, which could rebuild the very member that the user wants to keep.
         let request = how_to_request(&cluster, &connection.for_kubectl(&host));
         return Err(Problem::WithCommand(format!("{NO_DISPUTE}. {request}")).into());
     }

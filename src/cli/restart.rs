@@ -17,9 +17,9 @@ use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::{clusters, connect, terminal};
 
-/// Time between two looks at the members.
+/// Time between two reads of the Pods and the status.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// What the operator has waited for this long is printed. Shorter waits are part of every restart.
+/// A wait of the operator is printed once it has lasted this long. Shorter waits are part of every restart.
 const NOTABLE_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(clap::Args, Debug)]
@@ -37,7 +37,7 @@ pub(crate) struct Arguments {
     connection: connect::Options,
 }
 
-/// Marks the members' Pods. With `--wait` it returns when the members have restarted.
+/// Annotates the members' Pods. With `--wait` it returns when the members have restarted.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let host = arguments.connection.open().await?;
     let cluster = clusters::read_cluster(&host, &arguments.cluster).await?;
@@ -55,7 +55,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let is_meant = |name: &String| arguments.members.is_empty() || arguments.members.contains(name);
     let meant: BTreeMap<String, String> = running.into_iter().filter(|(name, _)| is_meant(name)).collect();
     let objects = host.objects::<Pod>();
-    // The first mark names all, so that the operator knows at once that the leader is not the only one.
+    // Each annotation names all Pods, so that the operator knows from the first one that the leader is not the only one.
     let all = meant.values().map(String::as_str).collect::<Vec<_>>().join(" ");
     for (name, uid) in &meant {
         let patch = json!({"metadata": {"uid": uid, "annotations": {names::RESTART: all}}});
@@ -63,7 +63,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let patch = Patch::Merge(patch);
         let mark = async {
             match objects.api.patch(name, &parameters, &patch).await {
-                // The operator has restarted it already, for the mark of another.
+                // The operator has restarted this Pod already, because the annotation of another Pod names it.
                 Err(kube::Error::Api(status))
                     if meant.keys().next() != Some(name) && matches!(status.code, 404 | 409 | 422) =>
                 {
@@ -114,7 +114,7 @@ async fn follow_restarts(
 ) -> anyhow::Result<Exit> {
     let begun = Instant::now();
     let mut reported = None;
-    let mut work = Work::default();
+    let mut wait = ReconcilingMessage::default();
     while begun.elapsed() < longest {
         tokio::time::sleep(POLL_INTERVAL).await;
         let now = read_pod_uids(host, cluster).await?;
@@ -140,7 +140,7 @@ async fn follow_restarts(
             |type_: &str| conditions.iter().find(|one| one.type_ == type_ && one.status == "True");
         let reconciling = find_true(RECONCILING);
         if let Some(message) =
-            work.take_if_lasting(reconciling.map(|one| one.message.as_str()), Instant::now())
+            wait.take_if_lasting(reconciling.map(|one| one.message.as_str()), Instant::now())
         {
             terminal::print(&format!("{cluster} waits: {message}\n"))?;
         }
@@ -153,15 +153,15 @@ async fn follow_restarts(
     Ok(Exit::Timeout)
 }
 
-/// What the operator says that it works on.
+/// The message of the condition Reconciling, and since when it has been unchanged.
 #[derive(Default)]
-struct Work {
+struct ReconcilingMessage {
     message: Option<String>,
     /// `None` once the message was returned.
     since: Option<Instant>,
 }
 
-impl Work {
+impl ReconcilingMessage {
     /// Returns each message once, when it has lasted for [`NOTABLE_WAIT`].
     fn take_if_lasting(&mut self, message: Option<&str>, now: Instant) -> Option<&str> {
         if self.message.as_deref() != message {
@@ -178,13 +178,13 @@ mod tests {
 
     #[test]
     fn only_a_lasting_wait_is_printed_and_only_once() {
-        let mut work = Work::default();
+        let mut wait = ReconcilingMessage::default();
         let begun = Instant::now();
-        let mut look = |message, seconds| {
-            work.take_if_lasting(Some(message), begun + Duration::from_secs(seconds)).is_some()
+        let mut observe = |message, seconds| {
+            wait.take_if_lasting(Some(message), begun + Duration::from_secs(seconds)).is_some()
         };
         let printed = [("canary", 0), ("quota", 10), ("quota", 20), ("quota", 25), ("quota", 60)]
-            .map(|(message, seconds)| look(message, seconds));
+            .map(|(message, seconds)| observe(message, seconds));
         assert_eq!(printed, [false, false, false, true, false]);
     }
 }

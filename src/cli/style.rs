@@ -41,8 +41,8 @@ impl Ink {
 
 /// Minimum width for wrapped sentences. In a narrower column the terminal wraps the lines.
 const MIN_WRAP_WIDTH: usize = 30;
-/// The same for the last column of a table.
-const NARROWEST_COLUMN: usize = 40;
+/// Minimum width of a table's last column, and of the text after a label. With less, the text goes on a line of its own.
+const MIN_LAST_COLUMN_WIDTH: usize = 40;
 
 impl Style {
     pub(crate) fn paint(&self, text: &str, ink: Ink) -> String {
@@ -95,7 +95,7 @@ impl Style {
             let after_label = words.split_once("  ").map(|(_, rest)| rest.trim_start());
             let rest = words.strip_prefix("- ").or(after_label).unwrap_or(words);
             let label = line.strip_suffix(rest).unwrap_or_default();
-            if self.width.is_some_and(|width| width < display_width(label) + NARROWEST_COLUMN)
+            if self.width.is_some_and(|width| width < display_width(label) + MIN_LAST_COLUMN_WIDTH)
                 && !label.trim().is_empty()
             {
                 return format!("{}\n  {}", label.trim_end(), self.wrap(rest, 2));
@@ -111,7 +111,7 @@ impl Style {
         let minutes = seconds / 60;
         let hours = seconds / 3600;
         let days = seconds / 86_400;
-        // Small units are used up to 120 s, 120 min and 48 h, because 119 s tells more than 1 m.
+        // Small units are used up to 120 s, 120 min and 48 h, because 119 s is more precise than 1 m.
         match () {
             () if seconds < 120 => format!("{seconds}s"),
             () if minutes < 120 => format!("{minutes}m"),
@@ -148,7 +148,9 @@ pub(crate) fn format_table(rows: &[Vec<Cell>], style: &Style) -> String {
             }
             let last = column + 1 == count;
             let room = style.width.map(|width| width.saturating_sub(indent));
-            if last && column > 0 && room.is_some_and(|room| room < display_width(text).min(NARROWEST_COLUMN))
+            if last
+                && column > 0
+                && room.is_some_and(|room| room < display_width(text).min(MIN_LAST_COLUMN_WIDTH))
             {
                 line = format!("{line}\n  {}", style.paint(&style.wrap(text, 2), *ink));
                 continue;

@@ -71,12 +71,12 @@ impl Appearance {
     }
 }
 
-/// For a command without the flags of [`Appearance`]. Its lines are not wrapped.
+/// The style of a command without the flags of [`Appearance`]. It wraps no lines.
 pub(crate) fn default_style() -> Style {
     Style { color: Color::Auto.wanted(), ascii: false, width: None, now: Timestamp::now() }
 }
 
-/// The same with the terminal's width.
+/// Like [`default_style`], but wraps lines to the terminal's width.
 pub(crate) fn fitting_style() -> Style {
     Style { width: width(), ..default_style() }
 }
@@ -146,7 +146,7 @@ pub(crate) fn ask_for_confirmation(question: &str) -> bool {
     io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
-/// A word of a command that the user copies into a shell.
+/// Quotes one word of a command that the user copies into a shell.
 pub(crate) fn shell_quote(word: &str) -> String {
     if word.chars().all(|one| one.is_ascii_alphanumeric() || "-_./:@".contains(one)) {
         return word.to_owned();
@@ -180,7 +180,7 @@ impl Progress {
     }
 }
 
-/// A [`Progress`] for another crate.
+/// A [`Progress`] as a callback, for another crate.
 pub(crate) fn progress_callback(what: &'static str) -> Box<dyn Fn(u64, u64)> {
     let progress = Progress::new(what);
     Box::new(move |done, all| progress.report(done, all))
@@ -195,7 +195,7 @@ fn update_line(line: &str) {
 impl Drop for Progress {
     fn drop(&mut self) {
         if self.shown.get().is_some() {
-            // The line goes.
+            // Erases the line.
             update_line(&format!("\r{}\r", " ".repeat(self.what.len() + 8)));
         }
     }

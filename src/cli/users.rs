@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::style::{Ink, Style, format_table, strip_control_characters};
 use crate::{clusters, ctl, terminal};
 
-/// Pods or users that are named in a sentence.
+/// Limit of the Pods or users that are named in one sentence.
 const MAX_NAMED: usize = 10;
 
 #[derive(clap::Args, Debug)]
@@ -37,7 +37,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let locked_out = if cluster.spec.auth.enabled {
         Vec::new()
     } else {
-        locked_out(&cluster, &users, &shared_by(&host, &cluster).await)
+        locked_out(&cluster, &users, &pods_with_shared_secret(&host, &cluster).await)
     };
     if arguments.output.is_json() {
         let row = |user: &EtcdUser| json!({"namespace": user.namespace(), "name": user.name_any(), "spec": user.spec, "status": user.status});
@@ -56,7 +56,7 @@ fn is_ready(user: &EtcdUser) -> bool {
     user.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY))
 }
 
-/// From all namespaces, or else from those with consent that this user may read.
+/// The cluster's EtcdUsers. If the user may not list all namespaces, the readable ones of `spec.access.namespaces` are searched.
 async fn list_users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<EtcdUser>> {
     let mut users = match host.objects_in::<EtcdUser>(None).labelled("").await {
         Err(Problem::Forbidden(_)) => {
@@ -82,7 +82,7 @@ async fn list_users(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<Vec<Et
 }
 
 /// The Pods in the cluster's namespace that mount the Secret which all applications share; none if they cannot be listed.
-async fn shared_by(host: &Host, cluster: &EtcdCluster) -> Vec<String> {
+async fn pods_with_shared_secret(host: &Host, cluster: &EtcdCluster) -> Vec<String> {
     let Ok(Some(secret)) = ctl::client_secret_name(cluster, &cluster.name_any(), false) else {
         return Vec::new();
     };
@@ -90,12 +90,12 @@ async fn shared_by(host: &Host, cluster: &EtcdCluster) -> Vec<String> {
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         volumes.filter_map(|volume| volume.secret.as_ref()?.secret_name.as_ref()).any(|name| *name == secret)
     };
-    // Mirrors and backups use gRPC.
+    // Quorate's own Pods are left out: mirrors and backups use gRPC, so auth does not lock them out.
     let others = host.objects::<Pod>().labelled("app.kubernetes.io/managed-by!=quorate").await;
     others.into_iter().flatten().filter(mounts).map(|pod| pod.name_any()).collect()
 }
 
-/// etcd does not tell who its clients are, so this is what Kubernetes shows.
+/// The clients that auth would lock out, as far as Kubernetes shows them. etcd does not report who its clients are.
 fn locked_out(cluster: &EtcdCluster, users: &[EtcdUser], pods: &[String]) -> Vec<String> {
     if cluster.spec.tls.mode == TlsMode::Disabled {
         return vec!["All clients: auth needs TLS. Set spec.tls.mode first.".to_owned()];

@@ -11,7 +11,7 @@ use crate::problem::Problem;
 use crate::style::strip_control_characters;
 use crate::terminal;
 
-const OPERATORS: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
+const OPERATOR_SELECTOR: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
 pub(crate) const USUAL_NAMESPACE: &str = "quorate-system";
 
 #[derive(clap::Args, Debug)]
@@ -33,7 +33,7 @@ pub(crate) async fn execute(Arguments { client, output, connection }: Arguments)
     for operator in &found {
         let pod = operator.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
         let image = pod.and_then(|pod| pod.containers.first()?.image.as_deref()).unwrap_or_default();
-        // The first release has no such label.
+        // An operator installed by 0.1.0 has no such label.
         let version = operator.labels().get("app.kubernetes.io/version").map_or("unknown", String::as_str);
         let namespace = operator.namespace().unwrap_or_default();
         let ready = operator.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or_default();
@@ -53,11 +53,13 @@ pub(crate) async fn execute(Arguments { client, output, connection }: Arguments)
     Ok(Exit::Done)
 }
 
-/// Those of all namespaces. A user who may not list these gets those of the usual one.
+/// The operators' Deployments in all namespaces, or only in the usual one if the user may not list all.
 async fn list_operators(connection: &Options) -> anyhow::Result<Vec<Deployment>> {
     let host = connection.open().await?;
-    match host.objects_in(None).labelled(OPERATORS).await {
-        Err(Problem::Forbidden(_)) => Ok(host.objects_in(Some(USUAL_NAMESPACE)).labelled(OPERATORS).await?),
+    match host.objects_in(None).labelled(OPERATOR_SELECTOR).await {
+        Err(Problem::Forbidden(_)) => {
+            Ok(host.objects_in(Some(USUAL_NAMESPACE)).labelled(OPERATOR_SELECTOR).await?)
+        }
         found => Ok(found?),
     }
 }

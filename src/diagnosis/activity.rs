@@ -8,12 +8,12 @@ use crate::tree::{Amount, Grouping, Tree, key_as_single_part};
 pub struct Writes {
     pub puts: u64,
     pub deletes: u64,
-    /// Of keys and values.
+    /// Bytes of the keys and values.
     pub bytes: u64,
 }
 
 impl Writes {
-    fn with(self, other: Self, each: fn(u64, u64) -> u64) -> Self {
+    fn combine(self, other: Self, each: fn(u64, u64) -> u64) -> Self {
         Self {
             puts: each(self.puts, other.puts),
             deletes: each(self.deletes, other.deletes),
@@ -24,11 +24,11 @@ impl Writes {
 
 impl Amount for Writes {
     fn plus(self, other: Self) -> Self {
-        self.with(other, u64::saturating_add)
+        self.combine(other, u64::saturating_add)
     }
 
     fn minus(self, other: Self) -> Self {
-        self.with(other, u64::saturating_sub)
+        self.combine(other, u64::saturating_sub)
     }
 
     /// A write counts like a KiB, so that both many small writes and a few large ones come first.

@@ -17,7 +17,7 @@ pub struct Change {
     pub lease: i64,
     /// Empty unless values were asked for.
     pub value: Vec<u8>,
-    /// etcd stores no times, so only a continuous backup knows it.
+    /// When the change was seen. etcd stores no times, so only a continuous backup has this.
     pub seen: Option<Seen>,
 }
 
@@ -25,12 +25,12 @@ pub struct Change {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
     pub at: i64,
-    /// It was not watching when the change was made, so that may have been much earlier.
+    /// Whether the backup was not watching when the change was made, so that the change may be much older than `at`.
     pub is_late: bool,
 }
 
 impl Change {
-    /// Whether no change of the key lies between `earlier` and this one, as far as their versions tell.
+    /// Whether no change of the key lies between `earlier` and this one, as far as their versions show.
     pub fn follows(&self, earlier: &Self) -> bool {
         if self.version == 0 {
             earlier.version > 0
@@ -44,7 +44,7 @@ pub struct History {
     key: Vec<u8>,
     limit: usize,
     has_values: bool,
-    /// By revision. One more than the limit is kept, to compare the last one with.
+    /// The newest changes by revision. One more than the limit is kept, so that the oldest shown value can be compared with it.
     changes: BTreeMap<i64, Change>,
 }
 
@@ -62,13 +62,13 @@ impl History {
         self.changes.values().rev()
     }
 
-    /// Whether an earlier change would not be kept.
+    /// Whether more changes are known than the limit allows to show.
     pub fn is_full(&self) -> bool {
         self.changes.len() > self.limit
     }
 
-    /// Whether nothing up to this revision would be shown: the limit is reached after it, or, unless `all` earlier lives of the key are
-    /// wanted, its creation.
+    /// Whether no change up to this revision would be shown: later changes fill the limit, or include the key's creation. With `all`,
+    /// changes before a creation are shown, too.
     pub fn ends_after(&self, revision: i64, all: bool) -> bool {
         let mut later = self.changes().take_while(|change| change.revision > revision);
         let is_created = !all && later.any(|change| change.version == 1);

@@ -1,5 +1,5 @@
-//! What fills an etcd, what is busy, what happened to a key, and what is wrong. It reads and counts; the command line makes the
-//! requests and prints.
+//! What fills an etcd, what is busy, what happened to a key, and what is wrong. This crate reads and counts; the command line
+//! makes the requests and prints.
 //!
 //! **Invariant:** memory does not grow with the number of keys or prefixes.
 

@@ -4,8 +4,8 @@ use quorate_backup::bolt::Damage;
 
 use crate::records::DatabaseFile;
 
-/// A row spans no longer pause, in revisions.
-const MAX_PAUSE: i64 = 1000;
+/// Changes that are more revisions apart than this get separate rows.
+const MAX_REVISION_GAP: i64 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
@@ -31,16 +31,17 @@ impl PrefixHistory {
         Self { prefix, limit, rows: Vec::new(), is_full: false }
     }
 
-    /// Adds the change before all that were added.
+    /// Adds a change, which must not be newer than any that was added before.
     pub fn add(&mut self, revision: i64, key: &[u8], is_deletion: bool) {
         if self.is_full || !key.starts_with(&self.prefix) {
             return;
         }
-        let continues =
-            |row: &&mut Row| row.is_deletion == is_deletion && row.first_revision - revision <= MAX_PAUSE;
+        let continues = |row: &&mut Row| {
+            row.is_deletion == is_deletion && row.first_revision - revision <= MAX_REVISION_GAP
+        };
         if let Some(row) = self.rows.last_mut().filter(continues) {
             row.first_revision = revision;
-            row.changes = row.changes + 1;
+            row.changes += 1;
             key.clone_into(&mut row.key);
         } else if self.rows.len() < self.limit {
             let key = key.to_vec();
@@ -56,7 +57,7 @@ impl PrefixHistory {
         }
     }
 
-    /// Adds the history in a database. Returns the revision up to which that was compacted.
+    /// Adds the history in a database. Returns the revision up to which the database was compacted.
     pub fn add_database(&mut self, file: &DatabaseFile) -> Result<i64, Damage> {
         let compacted = file.least_revision;
         file.read(|record| {

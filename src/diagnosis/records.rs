@@ -10,9 +10,10 @@ use quorate_backup::bolt::{Damage, Database, Pages};
 use quorate_backup::contents::{COMPACTED, KEYS, META, revision};
 use quorate_backup::metadata::LEASES;
 
-/// Bytes of one read while the walk moves backwards through the file, and the longest step that counts as such a move.
+/// Bytes of one read while the walk moves backwards through the file.
 const WINDOW_BYTES: u64 = 256 << 10;
-const STEP_BYTES: u64 = 32 << 10;
+/// The longest distance between two reads that counts as such a move.
+const MAX_STEP_BYTES: u64 = 32 << 10;
 
 /// One version of a key (`mvccpb.KeyValue`), or its deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +33,7 @@ impl<'a> Record<'a> {
             let tag = decode_varint(&mut bytes).ok()?;
             let number = decode_varint(&mut bytes).ok()?;
             let mut field: &[u8] = &[];
+            // Protobuf's wire types: 0 is an integer, and 2 is a length followed by so many bytes.
             match tag & 7 {
                 0 => {}
                 2 => (field, bytes) = bytes.split_at_checked(number.try_into().ok()?)?,
@@ -59,7 +61,7 @@ struct Backwards {
 struct Window {
     start: u64,
     bytes: Vec<u8>,
-    /// Offset of the last read outside of it.
+    /// Offset of the last read outside of the window.
     missed: u64,
 }
 
@@ -73,7 +75,7 @@ impl Pages for Backwards {
     fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let window = &mut *self.window.borrow_mut();
         if window.get(offset, length).is_none() {
-            let precedes = |place: u64| (offset + 1..=offset + STEP_BYTES).contains(&place);
+            let precedes = |place: u64| (offset + 1..=offset + MAX_STEP_BYTES).contains(&place);
             if precedes(window.start) || precedes(std::mem::replace(&mut window.missed, offset)) {
                 let end = offset + length as u64;
                 window.start = end.saturating_sub(WINDOW_BYTES);
@@ -90,7 +92,7 @@ pub struct DatabaseFile {
     database: Database<Backwards>,
     /// Before this revision each key has at most one record.
     pub(crate) compacted: i64,
-    /// The revision is at least this, also if no record has it.
+    /// The database's revision is at least this, also if no record has it: the revision of the last finished or scheduled compaction.
     pub(crate) least_revision: i64,
 }
 
@@ -117,7 +119,8 @@ impl DatabaseFile {
 
     /// The number of leases, and the bytes of their pages.
     pub(crate) fn leases(&self) -> Result<(u64, u64), Damage> {
-        let (Some(bucket), mut count) = (self.database.bucket(LEASES)?, 0) else { return Ok((0, 0)) };
+        let Some(bucket) = self.database.bucket(LEASES)? else { return Ok((0, 0)) };
+        let mut count = 0;
         let bytes = bucket.for_each_reversed(&mut |_, _| {
             count += 1;
             Ok(())
@@ -129,7 +132,8 @@ impl DatabaseFile {
     pub(crate) fn read(&self, mut each: impl FnMut(Record)) -> Result<u64, Damage> {
         let mut used = 0;
         for name in self.database.buckets()? {
-            let (Some(bucket), has_keys) = (self.database.bucket(&name)?, name == KEYS) else { continue };
+            let Some(bucket) = self.database.bucket(&name)? else { continue };
+            let has_keys = name == KEYS;
             used += bucket.for_each_reversed(&mut |name, value| {
                 if has_keys {
                     let ((at, _), deleted) = revision(name).ok_or(Damage::Record)?;

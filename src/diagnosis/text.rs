@@ -1,4 +1,4 @@
-//! Values as text. They are bytes from outside, and no control character in them may reach a terminal.
+//! Values as text. Values are bytes from outside, and no control character in them may reach a terminal.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -8,12 +8,12 @@ use serde_json::Value;
 use similar::ChangeTag;
 use similar::algorithms::{Capture, Compact, Replace, myers};
 
-/// After this time a diff is made coarser, not shorter.
+/// After this time the search for a minimal diff ends. The diff is then coarser, but still complete.
 const DIFF_DEADLINE: Duration = Duration::from_millis(500);
 /// Unchanged lines around a change.
 const CONTEXT_LINES: usize = 2;
 /// In a binary value, so many printable bytes in a row count as text.
-const MIN_TEXT: usize = 3;
+const MIN_TEXT_BYTES: usize = 3;
 
 /// A value as lines: JSON is indented, and of a binary value, such as Kubernetes' protobuf, only the text is taken.
 fn value_as_lines(value: &[u8]) -> Vec<String> {
@@ -26,7 +26,7 @@ fn value_as_lines(value: &[u8]) -> Vec<String> {
     }
     value
         .split(|byte| !(b' '..=b'~').contains(byte))
-        .filter(|run| run.len() >= MIN_TEXT)
+        .filter(|run| run.len() >= MIN_TEXT_BYTES)
         .map(escaped)
         .collect()
 }

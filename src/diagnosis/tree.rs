@@ -9,25 +9,25 @@ use foldhash::fast::RandomState;
 
 /// With the longest names, so many prefixes take 25 MiB.
 const MAX_PREFIXES: usize = 50_000;
-/// A longer part of a key is no prefix.
+/// Limit of the bytes in one level of a prefix. A longer part of a key does not count as a prefix.
 pub const MAX_PART: usize = 256;
 /// Where kube-apiserver has its keys by default.
 const REGISTRY: &[u8] = b"/registry/";
 
-/// What is summed.
+/// A quantity that is summed by prefix.
 pub trait Amount: Copy + Default {
     #[must_use]
     fn plus(self, other: Self) -> Self;
     #[must_use]
     fn minus(self, other: Self) -> Self;
-    /// Decides what is folded. It never falls as more is added.
+    /// Prefixes with a low weight are folded first. The weight must never fall as more is added.
     fn weight(self) -> u64;
 }
 
 /// How keys are divided into prefixes.
 #[derive(Clone, Debug)]
 pub struct Grouping {
-    /// Other keys are not counted.
+    /// Keys without this prefix are not counted.
     pub prefix: Vec<u8>,
     pub separator: u8,
     /// Levels below `prefix`.
@@ -81,8 +81,9 @@ struct Node<T> {
 pub struct Row<T> {
     /// 0 for the top level.
     pub level: usize,
-    /// The whole prefix, and the length of the one in the row above it.
+    /// The whole prefix.
     pub prefix: Vec<u8>,
+    /// The length of the part of `prefix` that the parent's row shows already.
     pub inherited: usize,
     pub sum: T,
     pub kind: RowKind,
@@ -100,9 +101,9 @@ pub enum RowKind {
 #[derive(Clone, Copy)]
 pub struct Selection<T> {
     pub rank: fn(T) -> u64,
-    /// The lowest rank.
+    /// The lowest rank that gets a row.
     pub least: u64,
-    /// Most rows directly below a prefix.
+    /// Limit of the rows directly below a prefix.
     pub most: usize,
 }
 
@@ -122,7 +123,7 @@ impl<T: Amount> Tree<T> {
         self.root.sum
     }
 
-    /// `prefix` is that of the [`Grouping`].
+    /// The selected rows, in the order of the output. `prefix` is that of the [`Grouping`].
     pub fn rows(&self, prefix: &[u8], selection: Selection<T>) -> Vec<Row<T>> {
         let mut rows = Vec::new();
         self.root.rows(prefix, 0, selection, &mut rows);
@@ -211,7 +212,7 @@ impl Amount for u64 {
     }
 }
 
-/// A key as the one part of a tree of keys. Longer ones count together if they begin alike.
+/// A whole key as the only part, for a tree of keys. Keys above [`MAX_PART`] count together if they begin alike.
 pub(crate) fn key_as_single_part(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::once(key.get(..MAX_PART).unwrap_or(key))
 }

@@ -12,19 +12,19 @@ use quorate_backup::bolt::Damage;
 use crate::records::{DatabaseFile, Record};
 use crate::tree::{Amount, Grouping, Tree, key_as_single_part};
 
-/// So many remembered keys take 36 MiB. With more, the file is read several times, each for a share of the keys.
-const MAX_REMEMBERED: usize = 3_500_000;
+/// So many remembered keys take 36 MiB. With more, the file is read several times, each for one shard of the keys.
+const MAX_REMEMBERED_KEYS: usize = 3_500_000;
 /// Number of the largest keys that are kept.
 const MAX_LARGEST_KEYS: usize = 5;
 
-/// Bytes are those of keys and values, without etcd's overhead.
+/// The size of a set of keys. Bytes are those of keys and values, without etcd's overhead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     pub keys: u64,
     pub live: u64,
     /// Older versions and deletions, which a compaction removes.
     pub history: u64,
-    /// Live and history in the database with which this one is compared.
+    /// The bytes of live keys and history in the earlier database with which this one is compared.
     pub earlier: u64,
 }
 
@@ -37,7 +37,7 @@ impl Size {
         self.bytes().cast_signed() - self.earlier.cast_signed()
     }
 
-    fn with(self, other: Self, each: fn(u64, u64) -> u64) -> Self {
+    fn combine(self, other: Self, each: fn(u64, u64) -> u64) -> Self {
         Self {
             keys: each(self.keys, other.keys),
             live: each(self.live, other.live),
@@ -49,11 +49,11 @@ impl Size {
 
 impl Amount for Size {
     fn plus(self, other: Self) -> Self {
-        self.with(other, u64::saturating_add)
+        self.combine(other, u64::saturating_add)
     }
 
     fn minus(self, other: Self) -> Self {
-        self.with(other, u64::saturating_sub)
+        self.combine(other, u64::saturating_sub)
     }
 
     fn weight(self) -> u64 {
@@ -64,11 +64,14 @@ impl Amount for Size {
 #[derive(Default)]
 pub struct Usage {
     pub revision: i64,
-    /// Size of the database, and the part of it that a defragmentation would free at least.
+    /// Size of the database.
     pub bytes: u64,
+    /// The bytes that a defragmentation would free at least.
     pub free: u64,
-    /// The number of leases, and the bytes of their pages.
-    pub leases: (u64, u64),
+    /// The number of leases.
+    pub leases: u64,
+    /// The bytes of the pages that hold the leases.
+    pub lease_bytes: u64,
     /// All keys, with any prefix.
     pub all: Size,
     pub prefixes: Tree<Size>,
@@ -80,35 +83,37 @@ pub struct Usage {
 
 impl Usage {
     pub fn of(file: &DatabaseFile, grouping: &Grouping) -> Result<Self, Damage> {
-        Self::with_key_limit(file, grouping, MAX_REMEMBERED)
+        Self::with_key_limit(file, grouping, MAX_REMEMBERED_KEYS)
     }
 
     fn with_key_limit(file: &DatabaseFile, grouping: &Grouping, remembered: usize) -> Result<Self, Damage> {
-        // A key has one share, so the loop ends at the latest with as many shares as keys.
-        let mut shares = 1;
+        // Each key is in one shard, so the loop ends at the latest with as many shards as keys.
+        let mut shards = 1;
         loop {
-            if let Some(usage) = Self::scan_in_shards(file, grouping, remembered, shares)? {
-                return Ok(Self { leases: file.leases()?, ..usage });
+            if let Some(usage) = Self::scan_in_shards(file, grouping, remembered, shards)? {
+                let (leases, lease_bytes) = file.leases()?;
+                return Ok(Self { leases, lease_bytes, ..usage });
             }
-            shares *= 4;
+            shards *= 4;
         }
     }
 
-    /// `None` if a share has too many keys to remember.
+    /// Reads the file once for each shard of the keys. `None` if a shard has too many keys to remember.
     fn scan_in_shards(
         file: &DatabaseFile,
         grouping: &Grouping,
         remembered: usize,
-        shares: u64,
+        shards: u64,
     ) -> Result<Option<Self>, Damage> {
         let mut usage = Self { bytes: file.size(), revision: file.least_revision, ..Self::default() };
         let hasher = RandomState::default();
-        for share in 0..shares {
-            let (mut superseded, mut is_full) = (HashSet::<u64, RandomState>::default(), false);
+        for shard in 0..shards {
+            let mut superseded = HashSet::<u64, RandomState>::default();
+            let mut is_full = false;
             let used = file.read(|record| {
                 let hash = hasher.hash_one(record.key);
                 is_full |= superseded.len() >= remembered;
-                if !is_full && hash % shares == share {
+                if !is_full && hash % shards == shard {
                     let is_oldest = record.version == 1 || record.revision < file.compacted;
                     let is_newest =
                         if is_oldest { !superseded.remove(&hash) } else { superseded.insert(hash) };
@@ -206,7 +211,7 @@ mod tests {
         for seed in 0..5 {
             let (file, expected) = database(seed);
             let file = DatabaseFile::open(file).unwrap();
-            for remembered in [MAX_REMEMBERED, 30] {
+            for remembered in [MAX_REMEMBERED_KEYS, 30] {
                 let usage = Usage::with_key_limit(&file, &GROUPING, remembered).unwrap();
                 assert_eq!((usage.all, usage.prefixes.sum(), usage.revision), (expected, expected, 2999));
             }

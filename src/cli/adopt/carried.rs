@@ -11,14 +11,14 @@ use super::settings::{Flags, etcd_container};
 use super::source::{Report, Source, Verdict};
 
 /// Flags that mean the same for any member, also with the prefix `experimental-`.
-const COPIED: &str = "auth-token-ttl backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bcrypt-cost cipher-suites \
+const COPIED_FLAGS: &str = "auth-token-ttl backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bcrypt-cost cipher-suites \
     compaction-batch-limit compaction-sleep-interval cors election-timeout enable-grpc-gateway grpc-keepalive-interval grpc-keepalive-min-time \
     grpc-keepalive-timeout heartbeat-interval host-whitelist initial-election-tick-advance max-concurrent-streams max-request-bytes max-snapshots \
     max-txn-ops max-wals metrics pre-vote snapshot-catchup-entries snapshot-count tls-max-version warning-apply-duration \
     warning-unary-request-duration watch-progress-notify-interval";
 
-/// Flags for which the manifest has a field or each member its own value, and the variables of Bitnami's scripts.
-const REPLACED: &str = "advertise-client-urls auth-token auto-compaction-mode auto-compaction-retention cert-file client-cert-auth config-file data-dir \
+/// Flags that need no warning: the manifest has a field for them, each member has its own value, or only Bitnami's scripts read them.
+const REPLACED_FLAGS: &str = "advertise-client-urls auth-token auto-compaction-mode auto-compaction-retention cert-file client-cert-auth config-file data-dir \
     initial-advertise-peer-urls initial-cluster initial-cluster-state initial-cluster-token key-file listen-client-urls listen-metrics-urls \
     listen-peer-urls log-level name peer-auto-tls peer-cert-file peer-client-cert-auth peer-key-file peer-trusted-ca-file quota-backend-bytes \
     trusted-ca-file cluster-domain disaster-recovery on-k8s root-password root-password-file start-from-snapshot";
@@ -27,7 +27,7 @@ fn has_flag(list: &str, flag: &str) -> bool {
     list.split(' ').any(|one| one == flag)
 }
 
-/// An object of the fields that have a value.
+/// A JSON object of the given fields, without those that are null or empty.
 pub(super) fn present_fields<const N: usize>(all: [(&str, Value); N]) -> Map<String, Value> {
     let is_set = |value: &Value| !value.is_null() && *value != json!({}) && *value != json!([]);
     all.into_iter().filter(|(_, value)| is_set(value)).map(|(name, value)| (name.to_owned(), value)).collect()
@@ -42,10 +42,10 @@ pub(super) fn carried_over_settings(source: &Source, quota: u64, report: &mut Re
         warn("No compaction flag was found, so spec.compaction is Disabled, and history grows until the quota is full. Remove that field unless a client compacts, as kube-apiserver does.".to_owned());
     }
     let (copied, others): (BTreeMap<_, _>, BTreeMap<_, _>) = flags.iter().partition(|(flag, value)| {
-        has_flag(COPIED, flag.trim_start_matches("experimental-")) && !value.contains("$(")
+        has_flag(COPIED_FLAGS, flag.trim_start_matches("experimental-")) && !value.contains("$(")
     });
-    let lost = others.keys().filter(|flag| !has_flag(REPLACED, flag)).map(|flag| format!("--{flag}"));
-    let lost: Vec<String> = lost.chain(lost_of_pod(pod)).collect();
+    let lost = others.keys().filter(|flag| !has_flag(REPLACED_FLAGS, flag)).map(|flag| format!("--{flag}"));
+    let lost: Vec<String> = lost.chain(lost_pod_settings(pod)).collect();
     if !lost.is_empty() {
         warn(format!(
             "Not carried over: {}. Add what you need to the manifest before you apply it.",
@@ -120,8 +120,8 @@ fn placement_spec(pod: &PodSpec) -> Map<String, Value> {
     ])
 }
 
-/// What has no field, or selects the old Pods by their labels.
-fn lost_of_pod(pod: &PodSpec) -> Vec<String> {
+/// The settings of the Pod that are not carried over: the spec has no field for them, or they select the old Pods by their labels.
+fn lost_pod_settings(pod: &PodSpec) -> Vec<String> {
     let has_pod_affinity = pod
         .affinity
         .as_ref()
@@ -148,7 +148,7 @@ fn lost_of_pod(pod: &PodSpec) -> Vec<String> {
     found.chain(others.map(|container| format!("the container {}", container.name))).collect()
 }
 
-/// etcd compacts nothing by default, and takes a bare number for hours.
+/// The value of `spec.compaction`. etcd compacts nothing by default, and reads a retention without a unit as hours.
 fn compaction_spec(flags: &Flags) -> Value {
     let by_revision = flags.get("auto-compaction-mode").is_some_and(|mode| mode == "revision");
     match flags.get("auto-compaction-retention").filter(|retention| *retention != "0") {

@@ -8,12 +8,13 @@ use super::source::Source;
 use crate::terminal::shell_quote;
 
 pub(super) struct Secrets<'a> {
-    /// kubectl with its flags.
+    /// The command `kubectl`, with the flags that select the cluster and the namespace.
     pub(super) kubectl: &'a str,
     pub(super) cluster: &'a str,
 }
 
 impl Secrets<'_> {
+    /// The command that prints the value of a Secret's key.
     pub(super) fn read(&self, Key { secret, key }: &Key) -> String {
         let template = format!("{{{{index .data \"{key}\" | base64decode}}}}");
         format!(
@@ -24,7 +25,7 @@ impl Secrets<'_> {
         )
     }
 
-    /// It is applied, so that the command can be repeated for a second attempt.
+    /// The command that creates the Secret `CLUSTER-suffix`. It uses `apply`, so that it can be repeated for a second attempt.
     pub(super) fn create(&self, suffix: &str, content: &str) -> String {
         let Self { kubectl, cluster } = self;
         format!(
@@ -32,7 +33,8 @@ impl Secrets<'_> {
         )
     }
 
-    /// Issues the members' certificates, if one CA signs those of the old clients and peers, and its key is beside its certificate.
+    /// The commands that issue the members' certificates. `None` unless one CA signs the certificates of the old clients and peers,
+    /// and the CA's key is mounted beside its certificate.
     pub(super) fn issue(&self, source: &Source, namespace: &str) -> Option<Vec<String>> {
         let flags = source.settings.flags();
         let file = flags
@@ -67,7 +69,7 @@ impl Secrets<'_> {
             .flat_map(forms)
             .chain(peers.clone())
             .chain(["localhost".to_owned()]);
-        let one = |(suffix, subject, names): (&str, &str, Vec<String>)| {
+        let issue_one = |(suffix, subject, names): (&str, &str, Vec<String>)| {
             let file = format!("{}-{suffix}-new", self.cluster);
             let names = shell_quote(&format!("subjectAltName=DNS:{}", names.join(",DNS:")));
             format!(
@@ -83,6 +85,6 @@ impl Secrets<'_> {
             ("peer", "peer", peers.to_vec()),
             ("operator", "root", vec!["root".to_owned()]),
         ];
-        Some(all.map(one).to_vec())
+        Some(all.map(issue_one).to_vec())
     }
 }

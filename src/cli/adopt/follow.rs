@@ -29,10 +29,11 @@ const CONFLICT: u16 = 409;
 
 pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyhow::Result<Exit> {
     let kubectl = format!("kubectl {}", arguments.connection.for_kubectl(host));
-    let mut shown = <(String, Vec<Step>)>::default();
-    let mut since = Instant::now();
+    let mut shown_heading = String::new();
+    let mut shown_steps = Vec::new();
+    let mut last_progress = Instant::now();
     let mut claims = Vec::new();
-    while since.elapsed() < arguments.patience {
+    while last_progress.elapsed() < arguments.patience {
         let cluster = host.objects::<EtcdCluster>().find(&arguments.name).await?.ok_or_else(|| {
             Problem::Other(format!(
                 "there is no EtcdCluster {} in namespace {}; apply the manifest that adopt has printed, or choose the namespace with -n",
@@ -52,42 +53,40 @@ pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyho
             old.iter().flat_map(claim_prefixes).filter(|prefix| !claims.contains(prefix)).collect::<Vec<_>>(),
         );
         let steps = next_steps(host, &cluster, status, &old, &arguments.connection).await?;
-        let now = (
-            if steps.is_empty() {
-                describe_progress(host, &cluster, status, &old, &kubectl)
-            } else {
-                steps_heading(&steps)
-            },
-            steps,
-        );
-        if now != shown {
-            since = Instant::now();
-            terminal::print(&format!("{}\n", strip_control_characters(&now.0)))?;
-            for step in &now.1 {
+        let heading = if steps.is_empty() {
+            describe_progress(host, &cluster, status, &old, &kubectl)
+        } else {
+            steps_heading(&steps)
+        };
+        if heading != shown_heading || steps != shown_steps {
+            last_progress = Instant::now();
+            terminal::print(&format!("{}\n", strip_control_characters(&heading)))?;
+            for step in &steps {
                 terminal::print(&format!(
                     "  {}\n",
                     strip_control_characters(&step.command(&kubectl, &arguments.name))
                 ))?;
             }
-            shown = now;
+            shown_heading = heading;
+            shown_steps.clone_from(&steps);
         }
         let is_given = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Give)
             && has_stage(status, Reason::HandedOver);
         if is_given
             || cluster.spec.handover.is_none()
-                && shown.1.is_empty()
+                && steps.is_empty()
                 && status.reason == Some(Reason::Healthy.to_string())
         {
             terminal::print("The handover has ended.\n")?;
             if is_given {
-                terminal::print(&after_give(&kubectl, &arguments.name, &old))?;
+                terminal::print(&advice_after_give(&kubectl, &arguments.name, &old))?;
             } else {
                 report_leftovers(host, &kubectl, &claims).await?;
             }
             return Ok(Exit::Done);
         }
         if arguments.run {
-            for step in &shown.1 {
+            for step in &steps {
                 match step.run(host, &cluster).await {
                     Ok(false) => {
                         report_leftovers(
@@ -113,7 +112,8 @@ pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyho
     .into())
 }
 
-/// What the operator is doing. It asks for a guest's stop until it has seen that, which the user need not read again.
+/// Describes what the operator is doing. Its status asks for a guest's stop until it has observed the stop; once the
+/// StatefulSet is scaled down, that request is replaced by a sentence that says so.
 fn describe_progress(
     host: &Host,
     cluster: &EtcdCluster,
@@ -126,12 +126,12 @@ fn describe_progress(
     };
     let guests = status.handover.iter().flat_map(|handover| &handover.guests);
     let is_taken = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Take);
-    let is_all_well = is_taken
+    let is_taking_normally = is_taken
         && [Reason::HandingOver, Reason::WaitingForGuest]
             .iter()
             .any(|reason| status.reason == Some(reason.to_string()));
     if let [guest] = guests.clone().filter(is_stopped).collect::<Vec<_>>()[..]
-        && is_all_well
+        && is_taking_normally
         && guests.filter(|other| !other.healthy).all(|other| other == guest)
     {
         return format!("The guest {} stops, and is then removed from the member list.", guest.name);
@@ -151,7 +151,7 @@ fn describe_progress(
     stage.map(|stage| stage.message.clone()).or_else(|| status.summary.clone()).unwrap_or_default()
 }
 
-/// The number of a guest's Pod, if it is of this StatefulSet.
+/// The ordinal of a guest's Pod, if the Pod belongs to this StatefulSet.
 fn guest_ordinal(host: &Host, guest: &GuestStatus, set: &StatefulSet) -> Option<i32> {
     let name = PodName::of_url(guest.client_url.as_ref()?, &host.namespace)
         .filter(|name| name.namespace == host.namespace)?;
@@ -219,7 +219,7 @@ async fn next_steps(
     Ok(match (goal, &status.handover) {
         (Some(Goal::Try), Some(_)) if has_stage(status, Reason::Trying) => vec![Step::Take],
         (Some(Goal::Take), Some(handover)) => {
-            old.iter().find_map(|set| stop_of_guest(host, handover, set)).unwrap_or_default()
+            old.iter().find_map(|set| steps_to_stop_guest(host, handover, set)).unwrap_or_default()
         }
         (Some(Goal::Give), Some(handover)) => {
             let voters = cluster.spec.handover.as_ref().map_or(0, |handover| i32::from(handover.voters));
@@ -230,7 +230,7 @@ async fn next_steps(
             if let Some(set) = old.iter().find(is_short)
                 && handover.guests.iter().all(|guest| guest.healthy)
             {
-                return_of_guest(set, &format!("kubectl {}", options.for_kubectl(host)))
+                steps_to_return_guest(set, &format!("kubectl {}", options.for_kubectl(host)))
             } else {
                 Vec::new()
             }
@@ -244,9 +244,9 @@ async fn next_steps(
     })
 }
 
-/// Scales a StatefulSet so that of all guests only the named one stops. An upgrade of its chart may have raised the replicas, and
-/// left a roll-out that would then restart the others.
-fn stop_of_guest(host: &Host, handover: &HandoverStatus, set: &StatefulSet) -> Option<Vec<Step>> {
+/// The steps that scale a StatefulSet so that only the guest in `handover.stop` stops. An upgrade of the chart may have raised
+/// the replicas, and left a pending roll-out that would then restart the other guests.
+fn steps_to_stop_guest(host: &Host, handover: &HandoverStatus, set: &StatefulSet) -> Option<Vec<Step>> {
     let numbered =
         handover.guests.iter().filter_map(|guest| Some((guest_ordinal(host, guest, set)?, &guest.member_id)));
     let (last, id) = numbered.max()?;
@@ -257,15 +257,16 @@ fn stop_of_guest(host: &Host, handover: &HandoverStatus, set: &StatefulSet) -> O
         status.current_revision != status.update_revision
             || status.observed_generation != set.metadata.generation
     });
-    let hold = (has_update && last > 0 && !is_held(set)).then(|| Step::HoldUpdates(set.name_any()));
+    let hold = (has_update && last > 0 && !has_updates_held(set)).then(|| Step::HoldUpdates(set.name_any()));
     Some(hold.into_iter().chain([Step::Scale { set: set.name_any(), replicas: last }]).collect())
 }
 
-fn is_held(set: &StatefulSet) -> bool {
+fn has_updates_held(set: &StatefulSet) -> bool {
     set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref()) == Some("OnDelete")
 }
 
-/// No step while the StatefulSet has Pods: they are no members, so they may be another etcd with clients of its own.
+/// The steps that remove a StatefulSet after the last guest has left. There are none while it has Pods: those are not members,
+/// so they may be another etcd with clients of its own.
 async fn steps_when_empty(host: &Host, options: &Options, set: &StatefulSet) -> Result<Vec<Step>, Problem> {
     if has_pods(set) || set.metadata.deletion_timestamp.is_some() {
         return Ok(Vec::new());
@@ -277,9 +278,9 @@ fn has_pods(set: &StatefulSet) -> bool {
     set.status.as_ref().is_some_and(|status| status.replicas > 0)
 }
 
-/// The start scripts of some charts neither discard the data of a removed member, nor join while the cluster state is `new`. Without
-/// `OnDelete` the new variable would restart the remaining guests.
-fn return_of_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
+/// The commands that bring the next guest back. The start scripts of some charts neither discard the data of a removed member,
+/// nor join while the cluster state is `new`. Without `OnDelete` the new variable would restart the remaining guests.
+fn steps_to_return_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
     let name = set.name_any();
     let ordinal = replica_count(set);
     let state = [
@@ -293,13 +294,13 @@ fn return_of_guest(set: &StatefulSet, kubectl: &str) -> Vec<Step> {
     state.into_iter().chain(claims).chain([start]).map(Step::Manual).collect()
 }
 
-fn after_give(kubectl: &str, cluster: &str, old: &[StatefulSet]) -> String {
+fn advice_after_give(kubectl: &str, cluster: &str, old: &[StatefulSet]) -> String {
     const ROLLING: &str = r#"{"spec":{"updateStrategy":{"type":"RollingUpdate"}}}"#;
     let volumes = format!(
         "To delete the EtcdCluster and its volumes:\n  {kubectl} delete ec {cluster}\n  {kubectl} delete pvc -l {}={cluster}\n",
         names::CLUSTER
     );
-    let held = old.iter().filter(|set| is_held(set)).map(|set| {
+    let held = old.iter().filter(|set| has_updates_held(set)).map(|set| {
         format!(
             "The StatefulSet {name} has the update strategy OnDelete. If you have set that for the handover, this sets it back and restarts the Pods; the next upgrade by Helm 4 needs --force-conflicts:\n  {kubectl} patch sts {name} --type=merge -p '{ROLLING}'\n",
             name = set.name_any()

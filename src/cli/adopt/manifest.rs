@@ -164,7 +164,7 @@ pub(super) fn propose_manifest(
     Ok(Proposal { manifest, next })
 }
 
-/// With TLS only the names that the members advertise are known to be in their certificates.
+/// The value of `handover.endpoints`. With TLS, only the names that the members advertise are known to be in their certificates.
 fn guest_endpoints(source: &Source, members: &[ListedMember]) -> Vec<String> {
     let advertised = members.iter().filter_map(client_url).take(9);
     if source.endpoints.is_empty() { advertised.collect() } else { source.endpoints.clone() }

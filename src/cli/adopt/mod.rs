@@ -43,7 +43,7 @@ use crate::reach::read_password_file;
 use crate::style::strip_control_characters;
 use crate::terminal;
 
-/// The apiserver's code for an object that breaks a rule.
+/// The apiserver's status code for an object that fails validation.
 const INVALID: u16 = 422;
 
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
@@ -52,7 +52,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if arguments.follow {
         return follow::follow_handover(&host, &arguments).await;
     }
-    // Without Quorate, or without the permission, there is no answer.
+    // The request fails if Quorate is not installed or the permission is missing. The check is then skipped.
     let existing = host.objects::<EtcdCluster>().find(&arguments.name).await.ok().flatten();
     if existing.is_some_and(|cluster| {
         cluster.spec.handover.is_some() && cluster.status.is_some_and(|status| !status.members.is_empty())
@@ -123,7 +123,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// What the apiserver says about the manifest in a dry run. Without Quorate, or without the permission, there is no answer.
+/// The apiserver's refusal of the manifest in a dry run. `None` also if Quorate is not installed or the permission is missing.
 async fn dry_run_manifest(host: &Host, cluster: &EtcdCluster) -> Option<(Verdict, String)> {
     let clusters = host.objects::<EtcdCluster>();
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
@@ -132,7 +132,7 @@ async fn dry_run_manifest(host: &Host, cluster: &EtcdCluster) -> Option<(Verdict
     Some((Verdict::Refused, format!("Kubernetes would refuse the manifest: {message}")))
 }
 
-/// Asks the etcd what the operator would ask it, and for its arguments.
+/// Sends the etcd the requests that the operator would send, and reads its command line into `source`.
 async fn inspect_guests(
     host: &Host,
     source: &mut Source,
@@ -189,7 +189,7 @@ async fn inspect_guests(
     if let Some(words) = command_line(&first.address, first.identity.as_ref()).await {
         source.settings.ran_with(&words);
     }
-    // Without that permission the operator still refuses its own etcd.
+    // The UID shows whether this etcd stores the Kubernetes cluster itself. If it cannot be read here, the operator still checks that.
     let uid = host.global::<Namespace>().get("kube-system").await.ok().and_then(|namespace| namespace.uid());
     let object = uid.map_or_else(
         || ("\0".to_owned(), "\0".to_owned()),

@@ -12,13 +12,13 @@ use serde_json::Value;
 use crate::connect::Host;
 use crate::problem::Problem;
 
-/// Helm's record of a release has less, even unpacked.
+/// Limit of an unpacked release record. Real records are smaller.
 const MAX_RELEASE_BYTES: u64 = 64 << 20;
 
 pub(super) struct Release {
     pub(super) name: String,
     pub(super) chart: Chart,
-    /// Set if the release is an application's, which must stay.
+    /// Set if the release also contains an application, so that it must not be removed.
     pub(super) application: Option<Application>,
     /// Kind and name of the objects of etcd's chart.
     pub(super) objects: Vec<(String, String)>,
@@ -62,7 +62,7 @@ pub(super) fn release_selector(release: &str) -> String {
 }
 
 impl Release {
-    /// The deployed revision, or else the newest that has the StatefulSet. A Secret has one as JSON, packed by gzip, in base64.
+    /// Reads the deployed revision, or else the newest that has the StatefulSet. Each revision is a Secret with gzipped JSON in base64.
     /// `None` if Helm has no record; an error if it may have one that cannot be read.
     pub(super) async fn read(host: &Host, set: &StatefulSet) -> Result<Option<Self>, Problem> {
         let Some(release) = release_name(set) else { return Ok(None) };

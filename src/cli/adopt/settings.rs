@@ -30,7 +30,7 @@ pub(super) struct Settings {
     secret_files: BTreeMap<String, Key>,
     files: BTreeMap<String, String>,
     arguments: Flags,
-    /// Whether the arguments may be changed by a script.
+    /// Whether the container's command is a script, whose arguments for etcd are not known.
     is_script: bool,
     /// Sources that could not be read.
     unread: Vec<String>,
@@ -180,13 +180,13 @@ impl Settings {
         let by_bitnami = (self.files.contains_key(BITNAMI_FILE) || !added.is_empty()).then_some(BITNAMI_FILE);
         let path = named.map(String::as_str).or(by_bitnami)?;
         let flags = match self.files.get(path) {
-            Some(text) => of_file(text),
+            Some(text) => parse_config_file(text),
             None => (!added.is_empty()).then(Flags::new),
         };
         Some((path, flags.map(|flags| flags.into_iter().chain(added).collect())))
     }
 
-    /// The flags that etcd runs with, as far as they can be read. With a configuration file it ignores all others.
+    /// The flags that etcd runs with, as far as they can be read. With a configuration file, etcd ignores arguments and variables.
     pub(super) fn flags(&self) -> Flags {
         match self.file() {
             Some((_, flags)) => flags.unwrap_or_default(),
@@ -194,7 +194,7 @@ impl Settings {
         }
     }
 
-    /// Where further settings may be.
+    /// The sources of settings that could not be read, as phrases for a message.
     pub(super) fn unread(&self) -> Vec<String> {
         let file =
             self.file().filter(|(_, flags)| flags.is_none()).map(|(path, _)| format!("the file {path}"));
@@ -220,7 +220,7 @@ impl Settings {
         self.secret_files.get(path).cloned()
     }
 
-    /// Where Bitnami's chart has root's password.
+    /// The Secret key in which Bitnami's chart has root's password.
     pub(super) fn password(&self) -> Option<Key> {
         let file = || self.secret_file(self.variable("ETCD_ROOT_PASSWORD_FILE")?);
         self.secret_variables.get("ETCD_ROOT_PASSWORD").cloned().or_else(file)
@@ -246,8 +246,8 @@ fn parse_arguments(words: &[String]) -> Flags {
     flags
 }
 
-/// A configuration file has the flags for TLS in two sections, and durations in nanoseconds.
-fn of_file(text: &str) -> Option<Flags> {
+/// Reads a configuration file as flags. The file has the flags for TLS in two sections, and durations in nanoseconds.
+fn parse_config_file(text: &str) -> Option<Flags> {
     let value = |name: &str, value: &Value| match value {
         Value::Null => None,
         Value::String(text) => Some(text.clone()).filter(|text| !text.is_empty()),

@@ -1,4 +1,4 @@
-//! The etcd as the user names it, and what is found out about it.
+//! The arguments of `adopt`, and what Kubernetes shows of the etcd that they name.
 
 use std::time::Duration;
 
@@ -41,18 +41,18 @@ pub(crate) struct Arguments {
     pub(super) connection: connect::Options,
 }
 
-/// What is known of the etcd before it is asked.
+/// What is known of the etcd before any request is sent to it.
 #[derive(Default)]
 pub(super) struct Source {
     pub(super) endpoints: Vec<String>,
-    /// Its Pods, which are reached through forwarded ports.
+    /// The names of etcd's Pods, which are reached through forwarded ports.
     pub(super) pods: Vec<String>,
     /// The client URL that the first Pod advertises.
     pub(super) advertised: Option<String>,
-    /// The first Pod.
+    /// The Pod template of the StatefulSet.
     pub(super) pod: PodSpec,
     pub(super) settings: Settings,
-    /// Its Services, each with the Pods that have names in it.
+    /// The names of etcd's Services, each with the Pods that have DNS names in that Service.
     pub(super) services: Vec<(String, Vec<String>)>,
     /// The claim of the first Pod's data.
     pub(super) claim: PersistentVolumeClaimSpec,

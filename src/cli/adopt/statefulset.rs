@@ -1,4 +1,4 @@
-//! What a StatefulSet, its Services and its Helm release tell about an etcd.
+//! Reads the description of an etcd from its StatefulSet, its Services and its Helm release.
 
 use std::collections::BTreeSet;
 
@@ -106,7 +106,8 @@ pub(super) async fn read_source(
     let first = first.ok_or_else(|| {
         Problem::Other(format!("the Pod {name}-0 does not run; wait until the etcd serves"))
     })?;
-    // The Pod may be older than the template, and has the values of its variables. The template lacks what admission has added.
+    // Settings come from the Pod, which may be older than the template and has the values of its variables.
+    // Placement and resources come from the template, which lacks what admission has added.
     let settings = Settings::read(host, &first).await;
     let template = spec.volume_claim_templates.iter().flatten().next();
     let claim = match template {
@@ -154,7 +155,7 @@ pub(super) async fn read_source(
     if let Some(name) = release::release_name(&set) {
         match Release::read(host, &set).await {
             Ok(Some(release)) => {
-                of_release(host, &arguments.connection, &set, &source, &release, report).await;
+                report_release(host, &arguments.connection, &set, &source, &release, report).await;
             }
             Ok(None) | Err(_) => report.push((
                 Verdict::Warn,
@@ -165,7 +166,7 @@ pub(super) async fn read_source(
     Ok(source)
 }
 
-/// What would work against the handover.
+/// Reports the settings and objects that would disturb the handover.
 async fn report_hazards(host: &Host, set: &StatefulSet, source: &Source, report: &mut Report) {
     let mut add = |verdict, line: String| report.push((verdict, line));
     if let Some(owner) = set.owner_references().first() {
@@ -219,7 +220,7 @@ async fn report_hazards(host: &Host, set: &StatefulSet, source: &Source, report:
             ),
         );
     }
-    // Few may read that namespace. The operator tests DNS itself before a guest stops.
+    // Few users may read that namespace. The operator tests DNS itself before a guest stops.
     let dns = host.objects_in::<Deployment>(Some("kube-system")).find("kube-dns").await.ok().flatten();
     let containers = dns.and_then(|dns| dns.spec?.template.spec).unwrap_or_default().containers;
     if containers.iter().any(|container| container.name == "kubedns") {
@@ -227,8 +228,8 @@ async fn report_hazards(host: &Host, set: &StatefulSet, source: &Source, report:
     }
 }
 
-/// What Helm would do to the etcd, and how the adoption ends.
-async fn of_release(
+/// Reports what Helm would do to the etcd, and how the adoption ends.
+async fn report_release(
     host: &Host,
     options: &Options,
     set: &StatefulSet,

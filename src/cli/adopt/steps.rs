@@ -1,4 +1,4 @@
-//! What a user does in a handover: as a command to print, and as a request.
+//! The steps that a user takes in a handover. Each can be printed as a command, and most can be run.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
@@ -15,7 +15,7 @@ use crate::connect::{Host, Objects, Options};
 use crate::problem::Problem;
 use crate::terminal::shell_quote;
 
-const KEEP: (&str, &str) = ("helm.sh/resource-policy", "keep");
+const KEEP_ANNOTATION: (&str, &str) = ("helm.sh/resource-policy", "keep");
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
@@ -26,10 +26,10 @@ pub(super) enum Step {
     },
     /// Keeps a StatefulSet from restarting its Pods.
     HoldUpdates(String),
-    /// An upgrade heeds the annotation on the object itself, so no chart has to be prepared.
+    /// Annotates a Service so that Helm keeps it. An upgrade reads the annotation from the live object, so the chart needs no change.
     KeepService(String),
     KeepSecret(String),
-    /// Without its records a release cannot be upgraded or rolled back, and its objects stay.
+    /// Deletes Helm's records of a release. The release can then not be upgraded or rolled back, and its objects stay.
     ForgetRelease(String),
     DeleteStatefulSet(String),
     Finish,
@@ -37,7 +37,7 @@ pub(super) enum Step {
     Manual(String),
 }
 
-/// The steps after which a StatefulSet without Pods cannot return.
+/// The steps that remove a StatefulSet without Pods, so that Helm cannot bring it back.
 pub(super) async fn removal_steps(
     host: &Host,
     options: &Options,
@@ -119,16 +119,21 @@ impl Step {
                 json!({"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}})
             }
             Self::KeepService(_) | Self::KeepSecret(_) => {
-                json!({"metadata": {"annotations": {KEEP.0: KEEP.1}}})
+                json!({"metadata": {"annotations": {KEEP_ANNOTATION.0: KEEP_ANNOTATION.1}}})
             }
             Self::ForgetRelease(_) | Self::DeleteStatefulSet(_) | Self::Manual(_) => Value::Null,
         }
     }
 
-    /// `kubectl` has its flags.
+    /// The step as a shell command. `kubectl` is that program with its flags.
     pub(super) fn command(&self, kubectl: &str, cluster: &str) -> String {
         let keep = |kind, name| {
-            format!("{kubectl} annotate {kind} {} --overwrite {}={}", shell_quote(name), KEEP.0, KEEP.1)
+            format!(
+                "{kubectl} annotate {kind} {} --overwrite {}={}",
+                shell_quote(name),
+                KEEP_ANNOTATION.0,
+                KEEP_ANNOTATION.1
+            )
         };
         match self {
             Self::Take | Self::Finish => {
@@ -146,7 +151,8 @@ impl Step {
         }
     }
 
-    /// The EtcdCluster is edited only in the version that the step was chosen for. Returns whether the step was run.
+    /// Returns whether the step was run, which a manual step is not. An edit of the EtcdCluster fails if that has changed since `cluster`
+    /// was read.
     pub(super) async fn run(&self, host: &Host, cluster: &EtcdCluster) -> Result<bool, Problem> {
         match self {
             Self::Take | Self::Finish => {

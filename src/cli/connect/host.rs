@@ -29,7 +29,7 @@ pub(crate) struct Objects<'a, K> {
     pub(crate) api: Api<K>,
     /// Plural name and group.
     pub(crate) resource: String,
-    /// `None` means all.
+    /// `None` for all namespaces, and for a kind without namespaces.
     namespace: Option<&'a str>,
 }
 
@@ -54,7 +54,7 @@ impl Host {
             Request { verb: "create", resource: "pods", name: None, namespace: Some(&self.namespace) };
         match created.map_err(|_| self.timeout_error())? {
             Ok(pod) => Ok(pod.name_any()),
-            // Quotas and policies answer with the same code as a missing right, so their words are needed.
+            // Quotas and policies answer with the same code as a missing RBAC permission, so the apiserver's message is shown.
             Err(kube::Error::Api(refusal)) if refusal.is_forbidden() => {
                 Err(Problem::Forbidden(refusal.message))
             }
@@ -67,7 +67,7 @@ impl Host {
         Problem::Timeout { address: self.address.clone(), seconds: self.timeout.as_secs_f64() }
     }
 
-    /// Those of the chosen namespace.
+    /// The objects of a kind in the chosen namespace.
     pub(crate) fn objects<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(
         &self,
     ) -> Objects<'_, K> {
@@ -83,7 +83,7 @@ impl Host {
         Objects { host: self, api, resource: resource_name::<K>(), namespace }
     }
 
-    /// Those of a kind without namespaces.
+    /// The objects of a kind without namespaces.
     pub(crate) fn global<K: Resource<Scope = ClusterResourceScope, DynamicType = ()>>(
         &self,
     ) -> Objects<'_, K> {
@@ -95,8 +95,8 @@ impl Host {
         }
     }
 
-    /// Objects that may have fields of another version. Their resource has no group, so that a definition which an older
-    /// release lacks is not reported as [`Problem::NotInstalled`].
+    /// The objects of a kind as JSON, which may have fields of another version. The resource's name lacks its group, so that a
+    /// CRD which an older release lacks is not reported as [`Problem::NotInstalled`].
     pub(crate) fn untyped<'a>(
         &'a self,
         kind: &ApiResource,
@@ -115,7 +115,7 @@ fn resource_name<K: Resource<DynamicType = ()>>() -> String {
 }
 
 impl<K: Clone + Debug + DeserializeOwned> Objects<'_, K> {
-    /// The same with a subresource in the messages.
+    /// Adds a subresource, such as `log`, to the resource's name in error messages.
     pub(crate) fn subresource(self, name: &str) -> Self {
         Self { resource: format!("{}/{name}", self.resource), ..self }
     }
@@ -144,7 +144,7 @@ impl<K: Clone + Debug + DeserializeOwned> Objects<'_, K> {
         Ok(self.send("list", None, self.api.list(parameters)).await?.items)
     }
 
-    /// An empty selector means all.
+    /// Lists the objects that match a label selector. An empty selector matches all.
     pub(crate) async fn labelled(&self, selector: &str) -> Result<Vec<K>, Problem> {
         self.list(&ListParams::default().labels(selector)).await
     }

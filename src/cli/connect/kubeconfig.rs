@@ -12,7 +12,7 @@ use secrecy::ExposeSecret as _;
 use super::proxy;
 use crate::problem::Problem;
 
-/// What the flags say.
+/// The values of `--kubeconfig` and `--context`.
 #[derive(Clone, Debug)]
 pub(super) struct Selection {
     pub(super) file: Option<PathBuf>,
@@ -20,7 +20,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// The service account of a Pod is used only if nothing names another cluster.
+    /// Loads the configuration. The service account of a Pod is used only if there is no kubeconfig and no `--context`.
     pub(super) fn load(&self) -> Result<Config, Problem> {
         if let Some(file) = &self.file {
             let missing = || Problem::Usage(format!("the kubeconfig {} does not exist", file.display()));
@@ -89,7 +89,7 @@ impl Selection {
     }
 }
 
-/// The files that exist, of which the first wins; `None` if there is none.
+/// Merges the files that exist; the first one wins a conflict. `None` if none exists.
 fn merge_files(files: impl IntoIterator<Item = PathBuf>) -> Result<Option<Kubeconfig>, Problem> {
     let mut merged: Option<Kubeconfig> = None;
     for file in files {
@@ -117,7 +117,7 @@ fn read_file(file: &Path) -> Result<Option<Kubeconfig>, Problem> {
     }
 }
 
-/// To kubectl they mean that a field is not set.
+/// Removes empty strings, which to kubectl mean that a field is not set.
 fn without_empty_values(mut kubeconfig: Kubeconfig) -> Kubeconfig {
     let mut texts = vec![&mut kubeconfig.current_context];
     let mut paths = Vec::new();
@@ -142,7 +142,7 @@ fn without_empty_values(mut kubeconfig: Kubeconfig) -> Kubeconfig {
     for text in texts {
         text.take_if(|text| text.is_empty());
     }
-    // kube has put the kubeconfig's directory before each.
+    // kube has prepended the kubeconfig's directory to each path, so an empty one now ends with a separator.
     for path in paths {
         path.take_if(|path| path.is_empty() || path.ends_with(std::path::MAIN_SEPARATOR));
     }

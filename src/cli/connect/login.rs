@@ -26,14 +26,14 @@ use super::kubeconfig::Selection;
 use super::proxy;
 use crate::problem::Problem;
 
-/// A person may have to log in with a browser.
-const DEADLINE: Duration = Duration::from_mins(10);
-const MAX_OUTPUT: u64 = 1 << 20;
+/// Time limit of a login. A person may have to log in with a browser.
+const LOGIN_DEADLINE: Duration = Duration::from_mins(10);
+const MAX_PLUGIN_OUTPUT_BYTES: u64 = 1 << 20;
 
 enum Source {
     Plugin(Box<ExecConfig>),
     Oidc(Selection),
-    /// kube would send the line break at its end.
+    /// The path of a token file. kube would send the line break at the file's end as part of the token.
     TokenFile(String),
 }
 
@@ -45,6 +45,12 @@ struct Credentials {
     client_certificate_data: Option<String>,
     client_key_data: Option<String>,
     expiration_timestamp: Option<Timestamp>,
+}
+
+/// A client with the credentials of one login.
+struct Session {
+    client: Client,
+    expires: Option<Timestamp>,
 }
 
 /// A client that logs in now, and again when its credentials have expired.
@@ -61,10 +67,10 @@ pub(super) async fn client_with_login(mut config: Config, selection: Selection) 
             let (source, config, current) = &*shared;
             let client = {
                 let mut current = current.lock().await;
-                if has_expired(current.1) {
+                if has_expired(current.expires) {
                     *current = source.log_in(config).await?;
                 }
-                current.0.clone()
+                current.client.clone()
             };
             Ok::<_, BoxError>(client.send(request).await?)
         }
@@ -86,7 +92,7 @@ fn has_expired(at: Option<Timestamp>) -> bool {
 }
 
 impl Source {
-    /// Removes it from the user, so that kube does not use it. As in kubectl, fixed credentials win over a plugin.
+    /// Removes the source of credentials from `user`, so that kube does not use it. As in kubectl, fixed credentials win over a plugin.
     fn take(user: &mut AuthInfo, selection: Selection) -> Option<Self> {
         let plugin = user.exec.take();
         if user.auth_provider.take_if(|provider| provider.name == "oidc").is_some() {
@@ -102,17 +108,19 @@ impl Source {
         if has_fixed { None } else { plugin.map(|plugin| Self::Plugin(Box::new(plugin))) }
     }
 
-    /// A client with new credentials, and when these expire.
-    async fn log_in(&self, config: &Config) -> Result<(Client, Option<Timestamp>), Problem> {
+    async fn log_in(&self, config: &Config) -> Result<Session, Problem> {
         let credentials = async {
             match self {
-                Self::Plugin(plugin) => run(plugin).await,
+                Self::Plugin(plugin) => run_plugin(plugin).await,
                 Self::Oidc(selection) => id_token(selection).await,
-                Self::TokenFile(file) => token_in(file),
+                Self::TokenFile(file) => read_token_file(file),
             }
         };
-        let credentials = tokio::time::timeout(DEADLINE, credentials).await.map_err(|_| {
-            Problem::Late(format!("the login to Kubernetes did not end within {} s", DEADLINE.as_secs()))
+        let credentials = tokio::time::timeout(LOGIN_DEADLINE, credentials).await.map_err(|_| {
+            Problem::Late(format!(
+                "the login to Kubernetes did not end within {} s",
+                LOGIN_DEADLINE.as_secs()
+            ))
         })??;
         let mut config = config.clone();
         let user = &mut config.auth_info;
@@ -123,12 +131,12 @@ impl Source {
             user.client_certificate_data = Some(encode(certificate));
             user.client_key_data = Some(encode(key).into());
         }
-        Ok((client_without_login(config)?, credentials.expiration_timestamp))
+        Ok(Session { client: client_without_login(config)?, expires: credentials.expiration_timestamp })
     }
 }
 
-/// The plugin's own messages go to the terminal. An error names only its program.
-async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
+/// Runs an exec plugin. The plugin's own messages go to the terminal. An error names only the program, not its arguments or output.
+async fn run_plugin(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     #[derive(Deserialize)]
     struct ExecCredential {
         status: Credentials,
@@ -163,7 +171,7 @@ async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     let mut output = Vec::new();
     let ended = async {
         if let Some(stdout) = child.stdout.take() {
-            stdout.take(MAX_OUTPUT).read_to_end(&mut output).await?;
+            stdout.take(MAX_PLUGIN_OUTPUT_BYTES).read_to_end(&mut output).await?;
         }
         child.wait().await
     };
@@ -182,15 +190,15 @@ async fn run(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     Ok(found)
 }
 
-/// The kubelet replaces the token of a service account, so the file is read again after a minute.
-fn token_in(file: &str) -> Result<Credentials, Problem> {
+/// Reads a token file. The kubelet replaces the token of a service account, so the credentials expire after a minute.
+fn read_token_file(file: &str) -> Result<Credentials, Problem> {
     let token = std::fs::read_to_string(file)
         .map_err(|error| Problem::Other(format!("the token file {file} cannot be read: {error}")))?;
     let expiration_timestamp = Timestamp::now().checked_add(Duration::from_mins(1)).ok();
     Ok(Credentials { token: Some(token.trim().to_owned()), expiration_timestamp, ..Credentials::default() })
 }
 
-/// kubectl refreshes an expired token before any request, and stores the new ones in the kubeconfig.
+/// Reads the OIDC token. If it has expired, runs kubectl, which refreshes it before any request and stores it in the kubeconfig.
 async fn id_token(selection: &Selection) -> Result<Credentials, Problem> {
     if let Some(valid) = stored_id_token(selection)? {
         return Ok(valid);

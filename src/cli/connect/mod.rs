@@ -15,7 +15,7 @@ pub(crate) use self::host::{Host, Objects};
 use self::kubeconfig::Selection;
 use crate::terminal::shell_quote;
 
-/// The name of `--as` that every command has: in `ctl`, `--as` names an EtcdUser.
+/// An alias of `--as` that works in every command. In `ctl`, `--as` names an EtcdUser.
 pub(crate) const AS_USER: &str = "as-user";
 
 /// Flags for the Kubernetes cluster and the namespace, which users of kubectl also write before the subcommand.
@@ -76,7 +76,7 @@ impl Options {
         self.flags(host, ["context", AS_USER, "as-group"])
     }
 
-    /// The same for kubectl itself.
+    /// Like [`Self::arguments`], with the names that kubectl has for the flags.
     pub(crate) fn for_kubectl(&self, host: &Host) -> String {
         self.flags(host, ["context", "as", "as-group"])
     }

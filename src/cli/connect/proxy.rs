@@ -14,7 +14,7 @@ use tower::{BoxError, ServiceBuilder};
 
 use crate::problem::Problem;
 
-/// The proxy for a server. `configured` is the kubeconfig's, to which NO_PROXY does not apply.
+/// The proxy for a server. `configured` is the kubeconfig's `proxy-url`, to which NO_PROXY does not apply.
 pub(super) fn choose_proxy(
     server: &Uri,
     configured: Option<&str>,
@@ -51,7 +51,7 @@ fn is_excluded(server: &Uri, no_proxy: &str) -> bool {
     matcher.intercept(server).is_none()
 }
 
-/// Writes the URL as kube needs it: with a scheme and a port, and with all special characters of the login escaped.
+/// Parses a proxy's URL into the form that kube needs: with a scheme and a port, and with special characters of the login escaped.
 fn parse(url: &str, origin: &str) -> Result<Uri, Problem> {
     // The URL may have a password, so it is not shown.
     let invalid = || {

@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
 
 /// Flags for the address and the certificates, which `ctl` sets itself by environment variables; etcdctl refuses to
 /// have both. (`--cluster` would connect to the members' own addresses, which only Pods can reach.)
-const OWNED: [&str; 7] =
+const RESERVED_FLAGS: [&str; 7] =
     ["--cluster", "--endpoints", "--cacert", "--cert", "--key", "--insecure-transport", "--discovery-srv"];
 
 /// Value of `--member` for all members.
@@ -71,7 +71,7 @@ const INTERRUPT_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Runs etcdctl and returns its exit code.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
-    refuse_owned(&arguments.rest)?;
+    refuse_reserved_flags(&arguments.rest)?;
     let host = arguments.connection.open().await?;
     let cluster = clusters::read_cluster(&host, &arguments.name).await?;
     let credentials = if let Some(user) = &arguments.user {
@@ -174,13 +174,13 @@ async fn run_etcdctl(
         }
     }
     let child = command.spawn().map_err(|error| not_started(&arguments.etcdctl, error))?;
-    Ok(shell_exit_code(signals.attend(child).await?))
+    Ok(shell_exit_code(signals.wait_and_forward(child).await?))
 }
 
-fn refuse_owned(arguments: &[OsString]) -> Result<(), Problem> {
+fn refuse_reserved_flags(arguments: &[OsString]) -> Result<(), Problem> {
     let given = arguments.iter().filter_map(|argument| argument.to_str());
     let names = given.map(|argument| argument.split_once('=').map_or(argument, |(name, _)| name));
-    match names.into_iter().find(|name| OWNED.contains(name)) {
+    match names.into_iter().find(|name| RESERVED_FLAGS.contains(name)) {
         Some(name) => Err(Problem::Usage(format!(
             "leave out {name}: `kubectl quorate ctl` sets the address and the certificate itself; choose a member with \
              --member, and the operator's certificate with --root"
@@ -214,8 +214,8 @@ async fn any_member(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<String
     let name = cluster.name_any();
     let pods =
         host.objects::<Pod>().labelled(&format!("{}={name},{}", names::CLUSTER, names::MEMBER)).await?;
-    let best = pods.iter().filter_map(|pod| Some((use_of(pod, cluster)?, pod.name_any()))).min();
-    let (use_, member) = best.ok_or_else(|| {
+    let best = pods.iter().filter_map(|pod| Some((suitability_of(pod, cluster)?, pod.name_any()))).min();
+    let (suitability, member) = best.ok_or_else(|| {
         let seen: Vec<String> = pods.iter().map(ResourceExt::name_any).collect();
         let seen =
             if seen.is_empty() { "it has no Pod".to_owned() } else { format!("Pods: {}", seen.join(", ")) };
@@ -224,47 +224,47 @@ async fn any_member(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<String
             host.namespace
         ))
     })?;
-    match use_ {
-        Use::Ready => {}
-        Use::Runs => terminal::print_error(&format!("No member of {name} is ready; using {member}.")),
-        Use::OutOfService => {
+    match suitability {
+        Suitability::Ready => {}
+        Suitability::Runs => terminal::print_error(&format!("No member of {name} is ready; using {member}.")),
+        Suitability::OutOfService => {
             terminal::print_error(&format!("No member of {name} is in the client Service; using {member}."));
         }
     }
     Ok(member)
 }
 
-/// How well a Pod is suited, the best first.
+/// How well a Pod is suited as etcdctl's endpoint, the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum Suitability {
     Ready,
     Runs,
-    /// It votes, but gets no clients: for example until auth is on.
+    /// The member votes, but is not in the client Service: for example until auth is on.
     OutOfService,
 }
 
-fn use_of(pod: &Pod, cluster: &EtcdCluster) -> Option<Use> {
-    let running = use_by_state(pod)?;
+fn suitability_of(pod: &Pod, cluster: &EtcdCluster) -> Option<Suitability> {
+    let running = suitability_by_state(pod)?;
     if pod.labels().get(names::ROLE).is_some_and(|role| role == names::VOTER) {
         return Some(running);
     }
     let member = cluster.status.as_ref()?.members.iter().find(|member| member.name == pod.name_any())?;
-    matches!(member.role.as_str(), "leader" | "follower").then_some(Use::OutOfService)
+    matches!(member.role.as_str(), "leader" | "follower").then_some(Suitability::OutOfService)
 }
 
-fn use_by_state(pod: &Pod) -> Option<Use> {
+fn suitability_by_state(pod: &Pod) -> Option<Suitability> {
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
     }
     let status = pod.status.as_ref()?;
     let mut conditions = status.conditions.iter().flatten();
     if conditions.any(|one| one.type_ == "Ready" && one.status == "True") {
-        return Some(Use::Ready);
+        return Some(Suitability::Ready);
     }
     let mut containers = status.container_statuses.iter().flatten();
     containers
         .any(|one| one.name == "etcd" && one.state.as_ref().is_some_and(|state| state.running.is_some()))
-        .then_some(Use::Runs)
+        .then_some(Suitability::Runs)
 }
 
 /// The signals that would otherwise end this process at once.
@@ -286,10 +286,10 @@ impl Signals {
 
     /// Waits for etcdctl, and passes signals on to it. In a terminal etcdctl gets Ctrl-C twice, which makes no
     /// difference.
-    async fn attend(mut self, mut child: Child) -> anyhow::Result<ExitStatus> {
-        let lost = "could not wait for etcdctl";
-        let told = tokio::select! {
-            ended = child.wait() => return ended.context(lost),
+    async fn wait_and_forward(mut self, mut child: Child) -> anyhow::Result<ExitStatus> {
+        let wait_failed = "could not wait for etcdctl";
+        let received = tokio::select! {
+            ended = child.wait() => return ended.context(wait_failed),
             _ = self.interrupt.recv() => rustix::process::Signal::INT,
             _ = self.terminate.recv() => rustix::process::Signal::TERM,
             _ = self.hangup.recv() => rustix::process::Signal::HUP,
@@ -297,13 +297,13 @@ impl Signals {
         if let Some(id) = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw) {
             // The process was not waited for yet, so its ID cannot belong to another process, even if it has just
             // ended.
-            kill_process(id, told).context("could not pass the signal on to etcdctl")?;
+            kill_process(id, received).context("could not pass the signal on to etcdctl")?;
         }
         if let Ok(ended) = tokio::time::timeout(INTERRUPT_GRACE_PERIOD, child.wait()).await {
-            return ended.context(lost);
+            return ended.context(wait_failed);
         }
         child.start_kill().context("could not stop etcdctl")?;
-        child.wait().await.context(lost)
+        child.wait().await.context(wait_failed)
     }
 }
 
@@ -344,10 +344,10 @@ mod tests {
     #[test]
     fn flags_that_ctl_sets_itself_are_refused() {
         for line in ["get / --endpoints=http://x", "get / --endpoints http://x", "--key /tmp/k get /"] {
-            assert!(matches!(refuse_owned(&words(line)), Err(Problem::Usage(_))), "{line}");
+            assert!(matches!(refuse_reserved_flags(&words(line)), Err(Problem::Usage(_))), "{line}");
         }
         for line in ["get --keys-only --prefix /", "get --endpoints-are-not-a-flag", "put --key-like x"] {
-            assert!(refuse_owned(&words(line)).is_ok(), "{line}");
+            assert!(refuse_reserved_flags(&words(line)).is_ok(), "{line}");
         }
     }
 
@@ -369,10 +369,14 @@ mod tests {
         assert_eq!(of(&own, false).as_deref(), Some("main-client"));
         assert_eq!(of(&own, true).as_deref(), Some("main-operator"));
         assert_eq!((of(&plain, false), of(&plain, true)), (None, None));
-        let brought = json!({"mode": "Secrets", "secrets": {"server": "s", "peer": "p", "operator": "o"}});
-        assert_eq!(of(&brought, true).as_deref(), Some("o"));
+        let from_secrets =
+            json!({"mode": "Secrets", "secrets": {"server": "s", "peer": "p", "operator": "o"}});
+        assert_eq!(of(&from_secrets, true).as_deref(), Some("o"));
         assert!(
-            client_secret_name(&cluster(&brought), "main", false).unwrap_err().to_string().contains("--root")
+            client_secret_name(&cluster(&from_secrets), "main", false)
+                .unwrap_err()
+                .to_string()
+                .contains("--root")
         );
     }
 
@@ -410,24 +414,24 @@ mod tests {
             }))
             .unwrap()
         };
-        assert_eq!(use_by_state(&pod("True", "running", false)), Some(Use::Ready));
-        assert_eq!(use_by_state(&pod("False", "running", false)), Some(Use::Runs));
-        assert_eq!(use_by_state(&pod("False", "waiting", false)), None);
-        assert_eq!(use_by_state(&pod("True", "running", true)), None);
-        assert_eq!(use_by_state(&Pod::default()), None);
-        assert!(Use::Ready < Use::Runs);
+        assert_eq!(suitability_by_state(&pod("True", "running", false)), Some(Suitability::Ready));
+        assert_eq!(suitability_by_state(&pod("False", "running", false)), Some(Suitability::Runs));
+        assert_eq!(suitability_by_state(&pod("False", "waiting", false)), None);
+        assert_eq!(suitability_by_state(&pod("True", "running", true)), None);
+        assert_eq!(suitability_by_state(&Pod::default()), None);
+        assert!(Suitability::Ready < Suitability::Runs);
     }
 
     #[test]
     fn a_voter_outside_the_client_service_is_chosen_last() {
-        let use_with = |name: &str, labels: Value| {
+        let suitability_with = |name: &str, labels: Value| {
             let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
             let pod = json!({"metadata": {"name": name, "labels": labels}, "status": status});
-            use_of(&serde_json::from_value(pod).unwrap(), &cluster(&json!({})))
+            suitability_of(&serde_json::from_value(pod).unwrap(), &cluster(&json!({})))
         };
-        assert_eq!(use_with("main-1", json!({names::ROLE: names::VOTER})), Some(Use::Ready));
-        assert_eq!(use_with("main-1", json!({})), Some(Use::OutOfService));
-        assert_eq!(use_with("main-4", json!({})), None, "it may be a learner");
-        assert!(Use::Runs < Use::OutOfService);
+        assert_eq!(suitability_with("main-1", json!({names::ROLE: names::VOTER})), Some(Suitability::Ready));
+        assert_eq!(suitability_with("main-1", json!({})), Some(Suitability::OutOfService));
+        assert_eq!(suitability_with("main-4", json!({})), None, "it may be a learner");
+        assert!(Suitability::Runs < Suitability::OutOfService);
     }
 }

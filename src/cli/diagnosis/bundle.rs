@@ -25,17 +25,17 @@ use zip::write::SimpleFileOptions;
 use crate::connect::Host;
 use crate::problem::Problem;
 
-/// Most lines and bytes of a log, and most objects of a kind.
+/// Limits of each log, and of each list of objects.
 const MAX_LOG_LINES: i64 = 5000;
 const MAX_LOG_BYTES: i64 = 16 << 20;
 const MAX_OBJECTS: u32 = 5000;
 const MAX_PODS: u32 = 20;
-const OPERATOR: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
+const OPERATOR_SELECTOR: &str = "app.kubernetes.io/name=quorate,app.kubernetes.io/component=operator";
 
 pub(super) struct Bundle {
     path: PathBuf,
     zip: ZipWriter<NamedTempFile>,
-    /// What could not be read.
+    /// The errors of the requests that have failed, for missing.txt.
     missing: Vec<String>,
 }
 
@@ -61,8 +61,8 @@ impl Bundle {
             .with_context(|| format!("could not write {}", self.path.display()))
     }
 
-    /// The answer, or a note that it is missing.
-    fn found<T>(&mut self, answer: Result<T, Problem>) -> Option<T> {
+    /// Returns a successful answer. An error is noted for missing.txt.
+    fn note_if_missing<T>(&mut self, answer: Result<T, Problem>) -> Option<T> {
         answer.inspect_err(|problem| self.missing.push(problem.to_string())).ok()
     }
 
@@ -87,7 +87,8 @@ impl Bundle {
             ApiResource::erase::<Event>(&()),
         ];
         // The events come last, and are those of the objects before them.
-        let (mut uids, mut schedules): (Vec<Value>, _) = (Vec::new(), Vec::new());
+        let mut uids: Vec<Value> = Vec::new();
+        let mut schedules = Vec::new();
         for kind in kinds {
             let is_own = kind.group == quorate_api::GROUP;
             let mut all = ListParams::default().limit(MAX_OBJECTS);
@@ -95,11 +96,14 @@ impl Bundle {
                 (!is_own && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
             // Users and mirrors may be in any namespace.
             let is_anywhere = ["EtcdUser", "EtcdMirror"].contains(&kind.kind.as_str());
-            let everywhere =
-                if is_anywhere { self.found(host.untyped(&kind, None).list(&all).await) } else { None };
+            let everywhere = if is_anywhere {
+                self.note_if_missing(host.untyped(&kind, None).list(&all).await)
+            } else {
+                None
+            };
             let list = match everywhere {
                 Some(list) => Some(list),
-                None => self.found(host.untyped(&kind, Some(&host.namespace)).list(&all).await),
+                None => self.note_if_missing(host.untyped(&kind, Some(&host.namespace)).list(&all).await),
             };
             let Some(list) = list else { continue };
             let belongs = |object: &DynamicObject| match kind.kind.as_str() {
@@ -129,19 +133,22 @@ impl Bundle {
         // The other Pods of a schedule may run `du` or `history`, whose output has keys.
         for uid in schedules {
             let labels = format!("{}={uid},app.kubernetes.io/component=backup-changes", names::BACKUP_UID);
-            for pod in self.found(list_pods(host, Some(&host.namespace), &labels).await).unwrap_or_default() {
+            for pod in self
+                .note_if_missing(list_pods(host, Some(&host.namespace), &labels).await)
+                .unwrap_or_default()
+            {
                 self.add_log(host, &pod, LogParams::default(), |line| Some(line.to_owned())).await?;
             }
         }
-        // Its other lines are about the clusters of other teams.
+        // Only the operator's lines that name this cluster are kept. The others are about the clusters of other teams.
         let namespace = &host.namespace;
-        let words = |line: &str, word: &str| {
+        let has_word = |line: &str, word: &str| {
             line.split(|letter: char| !letter.is_alphanumeric() && !"-.".contains(letter))
                 .any(|found| found == word)
         };
-        for pod in self.found(list_pods(host, None, OPERATOR).await).unwrap_or_default() {
+        for pod in self.note_if_missing(list_pods(host, None, OPERATOR_SELECTOR).await).unwrap_or_default() {
             self.add_log(host, &pod, LogParams::default(), |line| {
-                (words(line, namespace) && words(line, name)).then(|| line.to_owned())
+                (has_word(line, namespace) && has_word(line, name)).then(|| line.to_owned())
             })
             .await?;
         }
@@ -161,12 +168,12 @@ impl Bundle {
             LogParams { tail_lines: Some(MAX_LOG_LINES), limit_bytes: Some(MAX_LOG_BYTES), ..parameters };
         let pods = host.objects_in::<Pod>(Some(&namespace)).subresource("log");
         let log = pods.send("get", Some(&name), pods.api.logs(&name, &parameters)).await;
-        let Some(log) = self.found(log) else { return Ok(()) };
+        let Some(log) = self.note_if_missing(log) else { return Ok(()) };
         let lines: String = log.lines().filter_map(keep).map(|line| line + "\n").collect();
         self.add(&format!("logs/{name}{}.log", if parameters.previous { "-previous" } else { "" }), &lines)
     }
 
-    /// Returns what to tell the user.
+    /// Writes the file, and returns the message for the user.
     pub(super) fn finish(mut self) -> anyhow::Result<String> {
         let lacks = if self.missing.is_empty() {
             ""

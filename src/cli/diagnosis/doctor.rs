@@ -83,7 +83,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         facts.cluster = Some(cluster);
         kubernetes = Some((host, name));
     }
-    let mut unreached = None;
+    let mut exit_if_unreached = None;
     let mut fences = Vec::new();
     let mut advice = None;
     let mut abandoned = Vec::new();
@@ -96,7 +96,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
                 facts.certificates = super::certificates::read_certificates(&members, &survey).await;
                 facts.shares_port = shares_port(&members).await;
             }
-            // Only now, so that its requests are not in the metrics.
+            // The comparison comes after the measurement, so that its requests are not in the metrics.
             (facts.data, advice) = compare_data(&members, &facts, &mut unchecked).await;
             if let Some((host, name)) = &kubernetes {
                 match read_orphans(host, name, &members).await {
@@ -113,7 +113,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         // The status and the bundle matter most when no member runs.
         Err(error) if name.is_some() => {
             unchecked.push(format!("the members: {error:#}"));
-            unreached = Some(problem::exit_code(&error));
+            exit_if_unreached = Some(problem::exit_code(&error));
         }
         Err(error) => return Err(error),
     }
@@ -155,14 +155,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         terminal::print_error(&bundle.finish()?);
     }
     let is_critical = report.findings.iter().any(|finding| finding.check.is_critical());
-    Ok(match () {
-        () if is_critical
-            || !facts.members.is_empty() && facts.members.iter().all(|member| member.answer.is_err()) =>
-        {
-            Exit::Unavailable
-        }
-        () if report.findings.is_empty() => unreached.unwrap_or(Exit::Done),
-        () => Exit::Degraded,
+    let none_answers = !facts.members.is_empty() && facts.members.iter().all(|member| member.answer.is_err());
+    Ok(if is_critical || none_answers {
+        Exit::Unavailable
+    } else if report.findings.is_empty() {
+        exit_if_unreached.unwrap_or(Exit::Done)
+    } else {
+        Exit::Degraded
     })
 }
 
@@ -253,6 +252,7 @@ async fn observe_members(
     Ok(all)
 }
 
+/// Whether a client URL with TLS also answers HTTP, so that gRPC shares its port.
 async fn shares_port(members: &Members) -> bool {
     let (Some(identity), Ok((_, address))) = (&members.dialer.identity, members.best()) else { return false };
     quorate_client::http::read_from(address, Some(identity), "/version").await.is_ok()

@@ -32,8 +32,8 @@ use crate::style::Style;
 use crate::terminal::Appearance;
 use crate::{connect, terminal};
 
-const NEEDS: &str = "A snapshot needs the role root. Log in as root, or read a backup with --from";
-/// Rows of the keys with most history.
+const NEEDS_ROOT: &str = "A snapshot needs the role root. Log in as root, or read a backup with --from";
+/// Number of keys in the table of those with most history.
 const MAX_KEY_ROWS: usize = 5;
 
 #[derive(clap::Args, Debug)]
@@ -69,17 +69,17 @@ pub(crate) struct Arguments {
     target: Target,
 }
 
-/// The result, with where it is from.
+/// The result of `du`.
 struct Report {
     source: String,
-    /// The backup with which it is compared, and its time.
+    /// With `--since`: the file of the earlier backup, and its time in milliseconds since 1970.
     earlier: Option<(String, i64)>,
     usage: Usage,
     rows: Vec<Row<Size>>,
     quota: Option<Quota>,
 }
 
-/// Known only of a running member.
+/// The database's quota, which is known only for a running member.
 #[derive(Clone, Copy)]
 struct Quota {
     bytes: u64,
@@ -102,7 +102,7 @@ async fn read_from_running_cluster(arguments: &Arguments) -> anyhow::Result<(Sou
         .open(&arguments.target, arguments.name.as_deref())
         .await
         .map_err(|error| if is_outage(&error) { error.context(hint) } else { error })?;
-    let source = Source::snapshot(&members, NEEDS).await?;
+    let source = Source::snapshot(&members, NEEDS_ROOT).await?;
     let quota = read_quota(&members, &source.name).await;
     Ok((source, quota))
 }
@@ -134,7 +134,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     };
     let grouping = prefixes.grouping();
     let mut usage = source.read(|file| Usage::of(file, &grouping))?;
-    // Only one database needs room at a time.
+    // The file is closed before the earlier backup is fetched, so that only one database needs disk space at a time.
     let Source { name: source, file } = source;
     drop(file);
     let mut selection = prefixes.selection(Size::bytes, usage.prefixes.sum().bytes());
@@ -170,7 +170,7 @@ async fn in_a_pod(arguments: &Arguments) -> anyhow::Result<Exit> {
     }
 }
 
-/// The last backup that is at least so old, and its time.
+/// The file and the time of the newest backup that has at least this age.
 async fn earlier_backup(place: &Location, request: &Request, age: Duration) -> anyhow::Result<(String, i64)> {
     if place.name.is_some() {
         return Err(
@@ -225,7 +225,7 @@ impl Report {
             &format!("{whole} = {live} live + {history} history + {overhead} overhead + {free} free pages"),
             style,
         );
-        let (leases, lease_bytes) = usage.leases;
+        let Usage { leases, lease_bytes, .. } = *usage;
         if lease_bytes > 0 && lease_bytes >= usage.bytes / 20 {
             text += &format_paragraph(
                 &format!("{} of the overhead are {} leases.", format_size(lease_bytes), grouped(leases)),
@@ -262,7 +262,7 @@ impl Report {
             let first = if earlier.is_some() {
                 plain_cell(format_signed_size(row.sum.growth()))
             } else {
-                share_cell(row.sum.bytes(), usage.prefixes.sum().bytes() + usage.leases.1, style)
+                share_cell(row.sum.bytes(), usage.prefixes.sum().bytes() + lease_bytes, style)
             };
             vec![
                 first,
@@ -324,8 +324,8 @@ impl Report {
             "noSpaceAlarm": quota.map(|quota| quota.has_alarm),
             "freeBytes": usage.free,
             "overheadBytes": self.overhead(),
-                        "leases": usage.leases.0,
-            "leaseBytes": usage.leases.1,
+            "leases": usage.leases,
+            "leaseBytes": usage.lease_bytes,
             "all": sums(usage.all),
             "folded": usage.prefixes.is_folded,
             "prefixes": rows.iter().map(|row| row_json(row, sums(row.sum))).collect::<Value>(),

@@ -9,7 +9,7 @@ use tokio::io::AsyncReadExt as _;
 use crate::connect::Host;
 use crate::problem::Problem;
 
-/// Where the guard looks for it: on the PATH, and in the directory of etcd's own images.
+/// The places where the guard looks for etcdutl: on the PATH, and in the directory of etcd's own images.
 const PROGRAMS: [&str; 2] = ["etcdutl", "/usr/local/bin/etcdutl"];
 const MAX_ERROR_BYTES: u64 = 1024;
 
@@ -29,7 +29,7 @@ pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Resul
                 .api
                 .exec(&member, [program, "version"], &AttachParams::default().container("etcd"))
                 .await?;
-            // CRI-O has the runtime's error only there.
+            // CRI-O reports the runtime's error only on standard error.
             let mut errors = String::new();
             if let Some(stream) = process.stderr() {
                 drop(stream.take(MAX_ERROR_BYTES).read_to_string(&mut errors).await);
@@ -53,7 +53,7 @@ pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Resul
     Ok(Some(image))
 }
 
-/// The words of runc and crun.
+/// Whether the message is runc's or crun's for a missing program.
 fn is_missing(message: &str) -> bool {
     message.contains("executable file") && message.contains("not found") || message.contains("no such file")
 }

@@ -25,7 +25,7 @@ use super::prefix_history;
 use super::screen::{
     MAX_COLUMNS, cut_middle, format_paragraph, format_size, heading_cells, plain_cell, table_lines,
 };
-use super::source::{Source, at_any, is_outage, wait_for_answer};
+use super::source::{Source, is_outage, try_each_member, wait_for_answer};
 use crate::backup::location::StoreOptions;
 use crate::backup::schedule::ScheduleChoice;
 use crate::backup::state::{explain_refusal, named_or_newest};
@@ -83,11 +83,11 @@ pub(crate) struct Arguments {
     target: Target,
 }
 
-/// What etcd says of the key now.
+/// The current state of the key in etcd.
 #[derive(Clone, Copy)]
-struct Present {
+struct CurrentState {
     cluster_id: u64,
-    /// Its last change; `None` if it does not exist.
+    /// The revision of the key's last change; `None` if the key does not exist.
     modified: Option<i64>,
 }
 
@@ -120,7 +120,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let request =
         Request { cluster: arguments.cluster.clone(), for_cluster: name.cloned(), ..Request::default() };
     if arguments.prefix {
-        return of_prefix(&arguments, name, key, place.as_ref(), &request).await;
+        return show_prefix_history(&arguments, name, key, place.as_ref(), &request).await;
     }
     let mut history = History::new(key, arguments.limit.into(), arguments.values);
     let asked = async {
@@ -153,7 +153,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(if history.changes().next().is_some() { Exit::Done } else { Exit::Degraded })
 }
 
-/// `None` if only a backup is to be read.
+/// Connects to the etcd that the arguments name. `None` if only a backup is to be read.
 async fn connect_to_members(arguments: &Arguments, name: Option<&String>) -> anyhow::Result<Option<Members>> {
     if name.is_none() && !arguments.target.is_foreign() {
         return Ok(None);
@@ -161,7 +161,7 @@ async fn connect_to_members(arguments: &Arguments, name: Option<&String>) -> any
     Ok(Some(arguments.target.open(name.map(String::as_str)).await?))
 }
 
-/// An etcd that does not answer is no failure if there is a backup to read.
+/// Turns an outage of etcd into `None` if there is a backup to read.
 fn unless_outage<T>(
     asked: anyhow::Result<Option<T>>,
     arguments: &Arguments,
@@ -172,7 +172,7 @@ fn unless_outage<T>(
             Err(error.context("etcd was not read; --from reads a backup without it"))
         }
         Err(error) if is_outage(&error) => {
-            // The output of a Pod has both streams.
+            // A Pod's log has both output streams, so this message would break JSON.
             if !arguments.output.is_json() {
                 terminal::print_error(&format!("Only the backup is read, because {error}."));
             }
@@ -182,7 +182,7 @@ fn unless_outage<T>(
     }
 }
 
-async fn of_prefix(
+async fn show_prefix_history(
     arguments: &Arguments,
     name: Option<&String>,
     prefix: Vec<u8>,
@@ -207,14 +207,15 @@ async fn of_prefix(
     Ok(if changes.is_empty() { Exit::Degraded } else { Exit::Done })
 }
 
-/// Runs the command where the cluster's continuous backup is, if it has one. Values would be in the Pod's log.
+/// Runs the command in a Pod that can read the cluster's continuous backup, if there is one. Not with `--values`, because the
+/// values would be in the Pod's log.
 async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Result<Option<Exit>> {
     const VERB: &[&str] = &["history", "--from"];
     if arguments.from.is_some() || arguments.no_backup || arguments.values {
         return Ok(None);
     }
     let host = arguments.target.connection.open().await?;
-    // Without the permission to list them, etcd's own history is left.
+    // Without the permission to list schedules, only etcd's own history is read.
     let schedules = status::backups::list_schedules(&host, name).await.unwrap_or_default();
     let is_hibernated = clusters::read_cluster(&host, name).await?.spec.state == ClusterState::Hibernated;
     let Some(schedule) = arguments.choice.continuous(schedules, host, name)? else { return Ok(None) };
@@ -222,7 +223,7 @@ async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Resu
     flags.extend([format!("--cluster={name}"), format!("--limit={}", arguments.limit)]);
     flags.extend(arguments.all.then(|| "--all".to_owned()));
     flags.extend(arguments.prefix.then(|| "--prefix".to_owned()));
-    // Written like this, no key is taken for a flag.
+    // The first hyphen is escaped, so that no key is taken for a flag.
     flags.push(escaped(key).replacen('-', r"\x2d", 1));
     let exit = if is_hibernated {
         schedule.run_alone(VERB, flags).await
@@ -233,11 +234,11 @@ async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Resu
 }
 
 /// Reads the key at the revision before each of its changes, back to its creation or to the last compaction.
-async fn ask_etcd(members: &Members, history: &mut History) -> anyhow::Result<Present> {
-    let asked = at_any(members, NEEDS_KEY, async |client| {
+async fn ask_etcd(members: &Members, history: &mut History) -> anyhow::Result<CurrentState> {
+    let asked = try_each_member(members, NEEDS_KEY, async |client| {
         let mut keys = client.kv_client().max_decoding_message_size(64 << 20);
         let mut options = GetOptions::new();
-        let mut present = Present { cluster_id: 0, modified: None };
+        let mut present = CurrentState { cluster_id: 0, modified: None };
         let mut before = i64::MAX;
         while let Some(found) = wait_for_answer(keys.get(history.key(), Some(options))).await? {
             present.cluster_id = found.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
@@ -262,7 +263,7 @@ async fn ask_etcd(members: &Members, history: &mut History) -> anyhow::Result<Pr
 async fn read_changes(
     place: &Location,
     request: &Request,
-    present: Option<Present>,
+    present: Option<CurrentState>,
     all: bool,
     history: &mut History,
 ) -> anyhow::Result<()> {
@@ -272,12 +273,12 @@ async fn read_changes(
     }
     let timelines = timelines_of_cluster(&catalog, request)
         .map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
-    // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
+    // After a restore the cluster has another ID, and the later changes in the old timeline do not apply to it.
     let timeline = timelines
         .iter()
         .rfind(|timeline| present.is_none_or(|now| timeline.id == format!("{:x}", now.cluster_id)));
-    let (mut pieces, mut before): (Vec<Piece>, _) =
-        (Vec::new(), present.and_then(|now| now.modified).unwrap_or(i64::MAX));
+    let mut pieces: Vec<Piece> = Vec::new();
+    let mut before = present.and_then(|now| now.modified).unwrap_or(i64::MAX);
     for stretch in timeline.iter().flat_map(|timeline| timeline.stretches()).rev() {
         pieces.extend(stretch.between(stretch.window.first, before).into_iter().rev());
         before = before.min(stretch.window.first);
@@ -309,7 +310,7 @@ fn changes_to_show<'a>(history: &'a History, arguments: &Arguments) -> Vec<(&'a 
     history.changes().zip(earlier).take(arguments.limit.into()).collect()
 }
 
-fn as_json(history: &History, arguments: &Arguments, present: Option<Present>) -> Value {
+fn as_json(history: &History, arguments: &Arguments, present: Option<CurrentState>) -> Value {
     let change = |(change, _): (&Change, _)| {
         json!({
             "revision": change.revision,
@@ -326,7 +327,7 @@ fn as_json(history: &History, arguments: &Arguments, present: Option<Present>) -
     json!({"key": escaped(history.key()), "exists": present.map(|now| now.modified.is_some()), "changes": changes, "more": history.is_full()})
 }
 
-fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, style: &Style) -> String {
+fn as_text(history: &History, arguments: &Arguments, present: Option<CurrentState>, style: &Style) -> String {
     let changes = changes_to_show(history, arguments);
     let Some((oldest, _)) = changes.last() else {
         let absent = if present.is_some() { "The key does not exist, and no" } else { "No" };
@@ -387,10 +388,9 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
                     .map(painted),
             );
         }
-        text.extend(
-            (earlier.is_some() && before.is_none())
-                .then(|| style.paint("(changes in between are not kept)", Ink::Faint)),
-        );
+        if earlier.is_some() && before.is_none() {
+            text.push(style.paint("(changes in between are not kept)", Ink::Faint));
+        }
     }
     let mut notes = Vec::new();
     if history.is_full() {
@@ -405,7 +405,9 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<Present>, s
     } else {
         "Only a continuous backup has the times."
     };
-    notes.extend((!has_times).then_some(no_times));
+    if !has_times {
+        notes.push(no_times);
+    }
     if present.is_some_and(|now| now.modified.is_none())
         && history.changes().next().is_some_and(|last| last.version > 0)
     {

@@ -1,4 +1,4 @@
-//! `du`, `top`, `history` and `doctor`. `quorate_diagnosis` has their counting and judging.
+//! `du`, `top`, `history` and `doctor`: their requests and output. `quorate_diagnosis` has their counting and their checks.
 
 mod bundle;
 mod certificates;
@@ -44,13 +44,13 @@ impl Prefixes {
         Grouping { prefix, separator: self.separator, depth: self.depth }
     }
 
-    /// Which rows are shown, if the whole has the rank `all`.
+    /// Which rows are shown. `all` is the rank of all keys together.
     fn selection<T>(&self, rank: fn(T) -> u64, all: u64) -> Selection<T> {
         let (least, most) = self.limit.map_or(((all / 100).max(1), 8), |limit| (0, limit.into()));
         Selection { rank, least, most }
     }
 
-    /// The same flags for a command in a Pod.
+    /// These flags, for a command that runs in a Pod.
     fn arguments(&self) -> Vec<String> {
         let Grouping { prefix, separator, depth } = self.grouping();
         let flags = [

@@ -23,7 +23,7 @@ pub(super) struct Changes {
     history: PrefixHistory,
     /// The time of the first change in each row, as far as the store was read.
     times: Vec<Option<i64>>,
-    /// Earlier changes are not kept.
+    /// Changes up to this revision are not kept.
     known_after: Option<i64>,
     /// Why only etcd's own history is shown.
     store_error: Option<String>,
@@ -77,7 +77,7 @@ impl Changes {
         let catalog = place.catalog_for(request).await?;
         let all = timelines_of_cluster(&catalog, request)
             .map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
-        // After a restore the cluster has another ID, and the later changes of the old one have not happened to it.
+        // After a restore the cluster has another ID, and the later changes in the old timeline do not apply to it.
         let Some(timeline) =
             all.into_iter().rfind(|timeline| id.as_ref().is_none_or(|id| *id == timeline.id))
         else {

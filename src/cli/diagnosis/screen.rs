@@ -8,12 +8,12 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use crate::style::{Cell, Ink, Style};
 
-/// Columns of a line without a terminal. A key may have megabytes.
+/// Limit of a line's columns if there is no terminal. A key may have megabytes.
 pub(super) const MAX_COLUMNS: usize = 400;
 /// A name keeps this many columns, even if the terminal then wraps the line.
-const NARROWEST_NAME: usize = 12;
-/// A narrower terminal has no room for bars.
-const BARS_FROM: usize = 80;
+const MIN_NAME_COLUMNS: usize = 12;
+/// Minimum width of a terminal on which bars are drawn.
+const MIN_WIDTH_FOR_BARS: usize = 80;
 
 pub(super) fn plain_cell(text: String) -> Cell {
     (text, Ink::Plain)
@@ -23,7 +23,7 @@ pub(super) fn heading_cells(names: &[&str]) -> Vec<Cell> {
     names.iter().map(|name| ((*name).to_owned(), Ink::Heading)).collect()
 }
 
-/// A bare number could be taken for a count.
+/// A size that always has a unit, because a bare number could be taken for a count.
 pub(super) fn format_size(bytes: u64) -> String {
     format_bytes(bytes) + if bytes < 1024 { "B" } else { "" }
 }
@@ -32,7 +32,7 @@ pub(super) fn format_size(bytes: u64) -> String {
 pub(super) fn share_cell(part: u64, all: u64, style: &Style) -> Cell {
     let percent = (part.saturating_mul(100) + all / 2).checked_div(all).unwrap_or(0).min(100);
     let cells = usize::try_from((percent + 5) / 10).unwrap_or(0);
-    if style.width.is_some_and(|width| width < BARS_FROM) {
+    if style.width.is_some_and(|width| width < MIN_WIDTH_FOR_BARS) {
         return plain_cell(format!("{percent}%"));
     }
     plain_cell(format!("{}{} {percent:3}%", style.symbol("█", "#").repeat(cells), " ".repeat(10 - cells)))
@@ -85,7 +85,7 @@ pub(super) fn cut_middle(text: &str, columns: usize, style: &Style) -> String {
         .collect()
 }
 
-/// One line for each row: all cells but the last are aligned to the right, and that is cut to the terminal.
+/// One line for each row. The last cell is cut to fit the terminal, and all others are aligned to the right.
 pub(super) fn table_lines(rows: &[Vec<Cell>], style: &Style) -> Vec<String> {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|(text, _)| text.width()).max().unwrap_or(0)
@@ -95,7 +95,7 @@ pub(super) fn table_lines(rows: &[Vec<Cell>], style: &Style) -> Vec<String> {
         .width
         .unwrap_or(MAX_COLUMNS)
         .saturating_sub(widths.iter().map(|width| width + 2).sum())
-        .max(NARROWEST_NAME);
+        .max(MIN_NAME_COLUMNS);
     let line = |row: &Vec<Cell>| {
         let mut line = String::new();
         for ((text, ink), width) in row.iter().zip(&widths) {
@@ -107,12 +107,12 @@ pub(super) fn table_lines(rows: &[Vec<Cell>], style: &Style) -> Vec<String> {
     rows.iter().map(line).collect()
 }
 
-/// The same after an empty line; nothing if there is only the heading.
+/// A table after an empty line; nothing if it has only the heading.
 pub(super) fn format_section(rows: &[Vec<Cell>], style: &Style) -> String {
     if rows.len() < 2 { String::new() } else { format!("\n{}\n", table_lines(rows, style).join("\n")) }
 }
 
-/// Wrapped sentences.
+/// Wraps text to the terminal, and ends it with a line break.
 pub(super) fn format_paragraph(text: &str, style: &Style) -> String {
     style.wrap(text, 0) + "\n"
 }

@@ -1,4 +1,4 @@
-//! What the commands read: a member that has little else to do, its metrics, its snapshot, or a backup.
+//! The inputs of the diagnostic commands: a member's answers, its metrics, its snapshot, or a backup.
 
 use std::fs::File;
 use std::io::Seek as _;
@@ -24,16 +24,16 @@ use crate::style::strip_control_characters;
 use crate::terminal::Progress;
 
 /// How long a member may take for one small request.
-const DEADLINE: Duration = Duration::from_secs(5);
-/// A list of leases that exceeds the client's 4 MiB has more than this many.
-const MAX_LEASES: u64 = 300_000;
+const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
+/// The count that is reported for a list of leases above the client's limit of 4 MiB. Such a list has more.
+const MAX_COUNTED_LEASES: u64 = 300_000;
 
-/// Why a member has not done a request.
+/// Why a request to a member has failed.
 pub(super) enum Failure {
-    /// Another member may.
+    /// This member has failed, and another one may succeed.
     Member(NoAnswer),
     Denied(NoAnswer),
-    /// It is no fault of etcd.
+    /// A failure on this machine, such as a full disk.
     Local(anyhow::Error),
 }
 
@@ -58,15 +58,15 @@ impl From<etcd_client::Error> for Failure {
 pub(super) async fn wait_for_answer<T>(
     request: impl Future<Output = Result<T, etcd_client::Error>>,
 ) -> Result<Option<T>, Failure> {
-    match tokio::time::timeout(DEADLINE, request).await {
-        Err(_) => Err(Failure::Member(format!("no answer within {}s", DEADLINE.as_secs()))),
+    match tokio::time::timeout(REQUEST_DEADLINE, request).await {
+        Err(_) => Err(Failure::Member(format!("no answer within {}s", REQUEST_DEADLINE.as_secs()))),
         Ok(Err(error)) if classify(&error) == Some(EtcdError::Compacted) => Ok(None),
         Ok(answer) => Ok(Some(answer?)),
     }
 }
 
 /// Tries one member after the other, followers first. `needs` says which permission the request needs. Also returns the member's name.
-pub(super) async fn at_any<T>(
+pub(super) async fn try_each_member<T>(
     members: &Members,
     needs: &str,
     mut request: impl AsyncFnMut(Client) -> Result<T, Failure>,
@@ -101,7 +101,7 @@ pub(super) async fn at_any<T>(
     Err(Problem::Other(format!("no member serves the request ({seen}); `doctor` shows what is wrong")).into())
 }
 
-/// Fails if etcd refuses this user its status. In a survey, that looks like a member that is down.
+/// Fails if etcd refuses this user the members' status. In a survey, a refusal looks like a member that is down.
 pub(super) fn require_status(survey: &Survey) -> Result<(), Problem> {
     check_refusals(
         "to tell its status",
@@ -109,7 +109,7 @@ pub(super) fn require_status(survey: &Survey) -> Result<(), Problem> {
     )
 }
 
-/// The same, and if it refuses a read with quorum. That looks like a member that has a leader and no quorum.
+/// Fails if etcd refuses this user the status or a read with quorum. A refused read looks like a member with a leader but no quorum.
 pub(crate) async fn require_permission(members: &Members, survey: &Survey) -> Result<(), Problem> {
     require_status(survey)?;
     let read = async |address| {
@@ -121,7 +121,8 @@ pub(crate) async fn require_permission(members: &Members, survey: &Survey) -> Re
         survey.get(name).is_some_and(|seen| seen.as_ref().is_ok_and(|seen| seen.leader.is_some()))
     };
     let asked = members.addresses.iter().filter(|(name, _)| has_leader(name));
-    let reads = join_all(asked.map(|(_, address)| tokio::time::timeout(DEADLINE, read(address)))).await;
+    let reads =
+        join_all(asked.map(|(_, address)| tokio::time::timeout(REQUEST_DEADLINE, read(address)))).await;
     check_refusals("the check of the quorum", reads.into_iter().filter_map(|read| read.ok()?.err()))
 }
 
@@ -151,7 +152,7 @@ pub(super) async fn read_metrics(members: &Members) -> Vec<Result<String, NoAnsw
     join_all(members.addresses.keys().map(|member| metrics_of(members, member))).await
 }
 
-/// etcd tells its quota in its status from 3.6 on.
+/// The quota in a member's status, where etcd reports it from 3.6 on.
 pub(super) async fn quota_in_status(members: &Members, member: &str) -> Option<u64> {
     let mut client = members.dialer.connect(members.addresses.get(member)?).await.ok()?;
     u64::try_from(wait_for_answer(client.status()).await.ok()??.db_size_quota())
@@ -163,15 +164,15 @@ pub(super) async fn quota_in_status(members: &Members, member: &str) -> Option<u
 pub(super) async fn count_leases(members: &Members) -> Result<u64, NoAnswer> {
     let (_, address) = members.best().map_err(|_| "no member serves")?;
     let client = members.dialer.connect(address).await.map_err(|_| "no member serves")?;
-    match tokio::time::timeout(DEADLINE, client.lease_client().leases()).await {
+    match tokio::time::timeout(REQUEST_DEADLINE, client.lease_client().leases()).await {
         Ok(Ok(list)) => Ok(list.leases().len() as u64),
-        Ok(Err(error)) if classify(&error) == Some(EtcdError::ResponseTooLarge) => Ok(MAX_LEASES),
+        Ok(Err(error)) if classify(&error) == Some(EtcdError::ResponseTooLarge) => Ok(MAX_COUNTED_LEASES),
         Ok(Err(error)) => Err(strip_control_characters(&error_message(&error))),
-        Err(_) => Err(format!("no answer within {}s", DEADLINE.as_secs())),
+        Err(_) => Err(format!("no answer within {}s", REQUEST_DEADLINE.as_secs())),
     }
 }
 
-/// Whether etcd could not be reached or did not serve, so that a backup may still tell.
+/// Whether etcd could not be reached or did not serve, so that a backup may be read instead.
 pub(super) fn is_outage(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Problem::Other(_)))
 }
@@ -189,11 +190,11 @@ fn no_space(error: &std::io::Error) -> anyhow::Error {
     Problem::Other(what).into()
 }
 
-/// A member streams its snapshot from the disk, while an answer to a range or to a watch of old revisions is built in its memory.
-/// Returns the member's name.
+/// Writes a member's snapshot to `file`, and returns the member's name and the checksum. A member streams a snapshot from its disk,
+/// whereas it builds the answer to a range, or to a watch of old revisions, in memory.
 async fn receive_snapshot(members: &Members, needs: &str, file: &mut File) -> anyhow::Result<(String, Sum)> {
     let local = |error: std::io::Error| Failure::Local(no_space(&error));
-    at_any(members, needs, async |mut client| {
+    try_each_member(members, needs, async |mut client| {
         // Another member may have sent a part.
         file.set_len(0).and_then(|()| file.rewind()).map_err(local)?;
         let progress = Progress::new("of a snapshot read");
@@ -237,7 +238,7 @@ impl Source {
         Ok(Self { name, file })
     }
 
-    /// The file has no name, so it goes with this process.
+    /// Receives a snapshot into a temporary file without a name, which disappears with this process.
     pub(super) async fn snapshot(members: &Members, needs: &str) -> anyhow::Result<Self> {
         let mut file = tempfile::tempfile().map_err(|error| no_space(&error))?;
         let (member, _) = receive_snapshot(members, needs, &mut file).await?;

@@ -1,4 +1,4 @@
-//! `top`: what is written now, and how the members bear it.
+//! `top`: which keys are written now, and the load on the members.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::Prefixes;
 use super::screen::{
     cut_middle, format_size, heading_cells, name_cell, plain_cell, row_json, share_cell, table_lines,
 };
-use super::source::{Failure, at_any, parse_metrics, read_metrics, wait_for_answer};
+use super::source::{Failure, parse_metrics, read_metrics, try_each_member, wait_for_answer};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::to_sentences;
@@ -30,9 +30,10 @@ use crate::style::{Cell, Ink, Style};
 use crate::terminal;
 use crate::terminal::Appearance;
 
-const NEEDS: &str = "A watch needs the permission to read its keys. Give a --prefix that this user may read";
-/// etcd divides its answers at its request limit, but not within one event.
-const LARGEST_ANSWER: usize = 64 << 20;
+const NEEDS_READ: &str =
+    "A watch needs the permission to read its keys. Give a --prefix that this user may read";
+/// Limit of a watch response. etcd fragments responses at its request limit, but never within one event.
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const MAX_HOT_KEYS: usize = 5;
 /// The watch is behind if its last event is so many revisions older than the beginning of the interval.
 const MAX_WATCH_LAG: i64 = 20;
@@ -69,23 +70,23 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, &'static str> {
 struct Watch {
     member: String,
     stream: WatchStream,
-    /// A connection of its own, which a backlog of events does not delay, and a key that the user may read.
+    /// Reads the cluster's revision, at `key`, which the user may read. A separate connection is not delayed by a backlog of events.
     probe: Client,
     key: Vec<u8>,
     position: Position,
 }
 
-/// How far a watch has come.
+/// The progress of a watch, which shows whether it keeps up.
 struct Position {
     /// The cluster's revision at the beginning of the interval.
     head: i64,
     /// The revision of the last event.
     last: Option<i64>,
-    /// A watch of all keys has an event at every revision. For a prefix, an interval without events says nothing.
+    /// A watch of all keys has an event at every revision. For a prefix, an interval without events is no sign of lag.
     has_all_keys: bool,
 }
 
-/// One interval.
+/// The measurements of one interval.
 struct Frame {
     time: Timestamp,
     length: Duration,
@@ -99,18 +100,18 @@ struct Frame {
     members: Vec<(String, Result<Load, NoAnswer>)>,
 }
 
-/// What the metrics of a member say of an interval.
+/// A member's load during an interval, from its metrics.
 struct Load {
     is_leader: bool,
-    /// Seconds that 99 % did not exceed.
+    /// The 99th percentiles of WAL syncs and of database commits, in seconds.
     fsync: Option<f64>,
     commit: Option<f64>,
     watchers: f64,
     slow_watchers: f64,
     leases: f64,
-    /// Bytes of its answers and events.
+    /// Bytes of the answers and events that the member has sent to clients.
     sent: u64,
-    /// Bytes of its Go runtime.
+    /// Bytes that the member's Go runtime holds.
     memory: u64,
 }
 
@@ -135,8 +136,8 @@ impl Watch {
         } else {
             (prefix, options.with_prefix())
         };
-        let (member, (stream, head)) = at_any(members, NEEDS, async |client| {
-            let mut watches = client.watch_client().max_decoding_message_size(LARGEST_ANSWER);
+        let (member, (stream, head)) = try_each_member(members, NEEDS_READ, async |client| {
+            let mut watches = client.watch_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
             let opened = wait_for_answer(async {
                 let mut stream = watches.watch(key, Some(options.clone())).await?;
                 Ok((stream.message().await?, stream))
@@ -184,8 +185,9 @@ impl Watch {
                 },
             }
         };
-        let (Ok(now), false) = (now, has_ended) else {
-            return Err(format!("The watch of {member} has ended, so writes are missing."));
+        let now = match now {
+            Ok(now) if !has_ended => now,
+            Ok(_) | Err(_) => return Err(format!("The watch of {member} has ended, so writes are missing.")),
         };
         // For a watcher that is behind, etcd reads its whole backlog again and again, while its writes wait.
         if position.end_interval(now) {
@@ -195,7 +197,7 @@ impl Watch {
     }
 }
 
-/// The cluster's revision. A member that hangs or has no quorum does not tell it, and its watch would show a quiet cluster.
+/// Reads the cluster's revision. This fails at a member that hangs or has no quorum, whose watch would show a quiet cluster.
 async fn read_revision(client: &Client, key: &[u8]) -> Result<i64, Failure> {
     let found =
         wait_for_answer(client.kv_client().get(key, Some(GetOptions::new().with_count_only()))).await?;
@@ -221,7 +223,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
 }
 
-/// The members may be others each time.
+/// Connects, reads the metrics and opens the watch. It is repeated after a gap, because the members may have changed.
 async fn take_first_sample(
     arguments: &Arguments,
     prefix: &[u8],
@@ -317,14 +319,14 @@ fn latency_cell(seconds: Option<f64>) -> Cell {
 }
 
 impl Frame {
-    /// Every member applies every grant.
+    /// Leases granted per second. Every member applies every grant, so the highest count is taken.
     fn leases(&self) -> f64 {
         let most =
             self.members.iter().filter_map(|(_, load)| Some(load.as_ref().ok()?.leases)).fold(0.0, f64::max);
         most / self.length.as_secs_f64()
     }
 
-    /// A number for each second. It is rounded up, so that a rare write is not shown as none.
+    /// A count of the interval, per second. It is rounded up, so that a rare write is not shown as none.
     fn rate(&self, number: u64) -> u64 {
         number
             .saturating_mul(1000)
@@ -335,7 +337,7 @@ impl Frame {
         [puts, deletes, bytes].map(|number| self.rate(number))
     }
 
-    /// Draws over the last screen. Its last row stays free for the cursor.
+    /// The frame for a terminal, drawn over the previous one. The terminal's last row stays free for the cursor.
     fn screen(&self, style: &Style, height: usize, is_first: bool) -> String {
         let line =
             |text: &str, ink| style.paint(&cut_middle(text, style.width.unwrap_or(usize::MAX), style), ink);
@@ -391,7 +393,7 @@ impl Frame {
             &[head].into_iter().chain(self.members.iter().map(member)).collect::<Vec<_>>(),
             style,
         ));
-        // Whole keys need the room of the bars.
+        // The table of keys has no bars, because whole keys need the width.
         let without_bars = Style { width: Some(0), ..*style };
         let row = |row: &Row<Writes>, bars: &Style| {
             let [puts, deletes, bytes] = self.rates(row.sum);
@@ -403,7 +405,7 @@ impl Frame {
                 name_cell(row),
             ]
         };
-        // The prefixes have the room that is left, but at least half of it.
+        // The keys get at most half of the remaining rows, and the prefixes the rest.
         let room = height.saturating_sub(above.len() + 5);
         let keys = self.keys.len().min(room / 2);
         let table = |last: &str, rows: &[Row<Writes>], most: usize, bars: &Style| {
@@ -426,7 +428,7 @@ impl Frame {
         format!("{}\x1b[H{drawn}\x1b[J", if is_first { "\x1b[2J" } else { "" })
     }
 
-    /// Each line has the time, its kind, and the name last, for `grep` and `awk`.
+    /// The frame for a pipe. Each line has the time and its kind first, and the name last, for `grep` and `awk`.
     fn lines(&self) -> String {
         let writes = |kind: &str, sum: Writes, rest: &str| {
             let [puts, deletes, bytes] = self.rates(sum);
@@ -447,7 +449,7 @@ impl Frame {
                 latency_cell(load.fsync).0,
                 latency_cell(load.commit).0,
                 load.watchers,
-                                load.slow_watchers,
+                load.slow_watchers,
                 self.rate(load.sent),
                 load.memory
             ),

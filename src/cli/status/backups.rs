@@ -37,7 +37,7 @@ async fn list_objects<K: Resource<DynamicType = ()> + DeserializeOwned>(
     Ok(found.iter().filter_map(|found| json::parse(found).ok()).collect())
 }
 
-/// What the schedules and EtcdBackups of a cluster say.
+/// The state of a cluster's backups, from its schedules and EtcdBackups.
 pub(super) struct Backups {
     pub(super) line: String,
     /// The message of a schedule that is stalled or paused, does not keep the changes, or will fill its volume.
@@ -46,10 +46,10 @@ pub(super) struct Backups {
     pub(super) last: Vec<BackupMade>,
 }
 
-/// `None` if this user may not read them.
+/// Reads the state of a cluster's backups. `None` if this user may not list the objects.
 pub(super) async fn read_backups(host: &Host, cluster: &str, style: &Style) -> Option<Backups> {
     let all = list_schedules(host, cluster).await.ok()?;
-    let told: Vec<String> =
+    let descriptions: Vec<String> =
         all.iter().map(|one| describe_schedule(&one.name_any(), one.status.as_ref(), style)).collect();
     let problem = all.iter().find_map(|one| {
         let conditions = &one.status.as_ref()?.conditions;
@@ -63,8 +63,8 @@ pub(super) async fn read_backups(host: &Host, cluster: &str, style: &Style) -> O
             .or_else(|| if one.spec.paused { find(PAUSED, "True") } else { None })?;
         Some(strip_control_characters(&format!("EtcdBackupSchedule {}: {}", one.name_any(), problem.message)))
     });
-    let line = if !told.is_empty() {
-        told.join("; ")
+    let line = if !descriptions.is_empty() {
+        descriptions.join("; ")
     } else if let Some(single) = single_backups(host, cluster).await.ok()?.pop() {
         let none = style.paint("no schedule", Ink::Warning);
         format!("{}; {none}", describe_schedule(&single.name_any(), single.status.as_ref(), style))

@@ -7,35 +7,36 @@ use quorate_api::EtcdCluster;
 
 use super::summary::{State, summarize};
 
-/// So many clusters are listed whatever their state, and on a terminal no more.
+/// Up to this many clusters are all listed. Of more, a terminal gets at most this many, and none that is healthy.
 const MAX_LISTED_CLUSTERS: usize = 20;
 
 pub(crate) struct Fleet<'a> {
     pub(crate) listed: Vec<&'a EtcdCluster>,
-    /// The numbers by state, if there are more than a screenful.
+    /// A sentence with the number of clusters in each state, if there are more than [`MAX_LISTED_CLUSTERS`].
     pub(crate) count: Option<String>,
 }
 
 impl<'a> Fleet<'a> {
     /// A pipe gets every cluster, because scripts read it.
     pub(crate) fn of(clusters: &'a [EtcdCluster], is_terminal: bool) -> Self {
-        let mut judged: Vec<_> = clusters.iter().map(|cluster| (summarize(cluster).state, cluster)).collect();
-        judged.sort_by_cached_key(|(state, cluster)| (*state, cluster.namespace(), cluster.name_any()));
+        let mut by_state: Vec<_> =
+            clusters.iter().map(|cluster| (summarize(cluster).state, cluster)).collect();
+        by_state.sort_by_cached_key(|(state, cluster)| (*state, cluster.namespace(), cluster.name_any()));
         let mut states = BTreeMap::<State, usize>::new();
-        for (state, _) in &judged {
+        for (state, _) in &by_state {
             *states.entry(*state).or_default() += 1;
         }
-        let count = (judged.len() > MAX_LISTED_CLUSTERS).then(|| {
+        let count = (by_state.len() > MAX_LISTED_CLUSTERS).then(|| {
             let states: Vec<String> =
                 states.iter().map(|(state, count)| format!("{count} {}", state.word())).collect();
             let rest = if is_terminal { " To list all, add `| less`." } else { "" };
-            format!("{} clusters: {}.{rest}", judged.len(), states.join(", "))
+            format!("{} clusters: {}.{rest}", by_state.len(), states.join(", "))
         });
         if is_terminal && count.is_some() {
-            judged.retain(|(state, _)| *state != State::Healthy);
-            judged.truncate(MAX_LISTED_CLUSTERS);
+            by_state.retain(|(state, _)| *state != State::Healthy);
+            by_state.truncate(MAX_LISTED_CLUSTERS);
         }
-        Self { listed: judged.into_iter().map(|(_, cluster)| cluster).collect(), count }
+        Self { listed: by_state.into_iter().map(|(_, cluster)| cluster).collect(), count }
     }
 }
 

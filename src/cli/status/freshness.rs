@@ -1,7 +1,7 @@
-//! Holds the stored status of clusters against their Pods and against the operator's Lease, as far as the user may read them.
+//! Checks the stored status of clusters against their Pods and the operator's Lease, as far as the user may read those.
 //!
 //! The operator needs a moment to report a change, and the clock of this machine may be wrong. So a status counts as outdated
-//! only if it is doubtful at two looks, between which the Lease was not renewed.
+//! only if it is doubtful in two successive observations. A Lease has expired only if it was not renewed between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,57 +23,57 @@ use crate::problem::Problem;
 use crate::style::strip_control_characters;
 use crate::version::USUAL_NAMESPACE;
 
-/// Time between two looks. The operator asks every member, and renews its Lease, every 2 s.
+/// Time between two observations. The operator asks every member, and renews its Lease, every 2 s.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// The operator may see that a new etcd serves before its kubelet does.
-const FIRST_PROBES: SignedDuration = SignedDuration::from_secs(30);
-/// No operator writes so long after its last renewal.
-const MAX_LEASE: SignedDuration = SignedDuration::from_mins(5);
+/// How long a new etcd may fail its readiness probe. The operator may see that it serves before the kubelet does.
+const READINESS_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
+/// No operator writes a status this long after the last renewal of its Lease.
+const MAX_WRITE_AFTER_RENEWAL: SignedDuration = SignedDuration::from_mins(5);
 
-/// Reads the cluster of this name, or all in the scope. Returns them as they are stored, and with the marks of outdated ones.
+/// Reads the cluster of this name, or all in the scope. Returns the stored objects, and copies in which an outdated status is marked.
 pub(crate) async fn read_with_freshness(
     host: &Host,
     scope: Option<&str>,
     name: Option<&str>,
 ) -> anyhow::Result<(Vec<DynamicObject>, Vec<EtcdCluster>)> {
     let mut freshness = Freshness::default();
-    let mut look = async || {
+    let mut observe = async || {
         let objects = match name {
             Some(name) => vec![read_untyped(host, name).await?],
             None => list_clusters(host, scope).await?,
         };
         let mut clusters = objects.iter().map(parse_cluster).collect::<anyhow::Result<Vec<_>>>()?;
-        freshness.look(host, scope, &clusters).await;
+        freshness.observe(host, scope, &clusters).await;
         for cluster in &mut clusters {
             freshness.mark(cluster);
         }
         anyhow::Ok(((objects, clusters), !freshness.doubted.is_empty()))
     };
-    let (first, is_doubtful) = look().await?;
+    let (first, is_doubtful) = observe().await?;
     if !is_doubtful {
         return Ok(first);
     }
     tokio::time::sleep(POLL_INTERVAL).await;
-    Ok(look().await?.0)
+    Ok(observe().await?.0)
 }
 
-/// The same for one cluster.
+/// Reads one cluster, and marks its status if that is outdated.
 pub(crate) async fn read_one(host: &Host, name: &str) -> anyhow::Result<EtcdCluster> {
     let (_, mut clusters) = read_with_freshness(host, Some(&host.namespace), Some(name)).await?;
     clusters.pop().ok_or_else(|| anyhow::anyhow!("the EtcdCluster {name} could not be read"))
 }
 
-/// What the looks so far have shown.
+/// The results of the observations so far.
 #[derive(Default)]
 pub(super) struct Freshness {
-    /// The Leases at the last look.
+    /// The Leases in the last observation.
     leases: Option<Vec<Lease>>,
-    /// The clusters whose status was doubtful at the last look, with the members that seemed down.
+    /// The clusters whose status was doubtful in the last observation, with the members that seemed down.
     doubted: BTreeMap<Key, BTreeSet<String>>,
     outdated: BTreeMap<Key, Doubt>,
 }
 
-/// What speaks against a status.
+/// The evidence against a status.
 #[derive(Debug, PartialEq, Eq)]
 struct Doubt {
     lacks_operator: bool,
@@ -83,7 +83,7 @@ struct Doubt {
 
 /// What Kubernetes knows without the operator.
 struct Evidence {
-    /// `None` if they cannot be read.
+    /// The members' Pods; `None` if they cannot be listed.
     pods: Option<BTreeMap<Key, Pod>>,
     /// One for each installation of the operator; none if they cannot be read.
     leases: Vec<Lease>,
@@ -91,16 +91,21 @@ struct Evidence {
 }
 
 impl Freshness {
-    /// Returns whether the result differs from that of the last look.
-    pub(super) async fn look(&mut self, host: &Host, scope: Option<&str>, clusters: &[EtcdCluster]) -> bool {
+    /// Reads the Pods and the Leases. Returns whether the result differs from that of the last observation.
+    pub(super) async fn observe(
+        &mut self,
+        host: &Host,
+        scope: Option<&str>,
+        clusters: &[EtcdCluster],
+    ) -> bool {
         if clusters.iter().all(|cluster| reported_status(cluster).is_none()) {
             return false;
         }
         let (pods, leases) = tokio::join!(list_pods(host, scope, clusters), list_leases(host));
-        self.judge(clusters, &Evidence { pods, leases, now: Timestamp::now() })
+        self.evaluate(clusters, &Evidence { pods, leases, now: Timestamp::now() })
     }
 
-    fn judge(&mut self, clusters: &[EtcdCluster], evidence: &Evidence) -> bool {
+    fn evaluate(&mut self, clusters: &[EtcdCluster], evidence: &Evidence) -> bool {
         let doubted_before = std::mem::take(&mut self.doubted);
         let mut doubts = BTreeMap::new();
         for cluster in clusters {
@@ -112,7 +117,7 @@ impl Freshness {
                 self.leases.as_ref().is_some_and(|before| versions(before) != versions(&evidence.leases));
             let has_operator = evidence.has_operator(cluster).map(|has| has || is_renewed);
             let lacks_operator = has_operator == Some(false);
-            let mut down = evidence.contradicted(cluster, status, has_operator == Some(true));
+            let mut down = evidence.members_seen_down(cluster, status, has_operator == Some(true));
             if !lacks_operator && down.is_empty() {
                 continue;
             }
@@ -129,7 +134,7 @@ impl Freshness {
         has_changed
     }
 
-    /// The cluster has changed, so the Pods must be held against its new status.
+    /// Discards what the Pods have shown against a cluster that has changed, so that they are checked against its new status.
     pub(super) fn forget(&mut self, cluster: &Key) {
         if let Some(down) = self.doubted.get_mut(cluster) {
             down.clear();
@@ -141,9 +146,8 @@ impl Freshness {
 
     /// Corrects an outdated status by what the Pods show, and adds the condition [`OUTDATED`].
     pub(super) fn mark(&self, cluster: &mut EtcdCluster) {
-        let (Some(doubt), Some(status)) = (self.outdated.get(&key_of(cluster)), &mut cluster.status) else {
-            return;
-        };
+        let Some(doubt) = self.outdated.get(&key_of(cluster)) else { return };
+        let Some(status) = &mut cluster.status else { return };
         for member in &mut status.members {
             let Some(state) = doubt.down.get(&member.name) else { continue };
             member.health = Reason::MemberDown.to_string();
@@ -192,7 +196,8 @@ impl Doubt {
 }
 
 impl Evidence {
-    /// `None` if no Lease tells. One that ended before the cluster's status was written belongs to a former installation.
+    /// Whether an operator holds a Lease for the cluster; `None` if there is no Lease. One that ended before the cluster's status was
+    /// written belongs to a former installation, and does not count.
     fn has_operator(&self, cluster: &EtcdCluster) -> Option<bool> {
         let of_status =
             cluster.managed_fields().iter().filter(|entry| entry.subresource.as_deref() == Some("status"));
@@ -201,7 +206,7 @@ impl Evidence {
             let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
             renewed
                 .zip(written)
-                .is_some_and(|(renewed, written)| written.duration_since(renewed.0) > MAX_LEASE)
+                .is_some_and(|(renewed, written)| written.duration_since(renewed.0) > MAX_WRITE_AFTER_RENEWAL)
         };
         leases_of(cluster, &self.leases)
             .filter(|lease| !is_former(lease))
@@ -209,7 +214,8 @@ impl Evidence {
             .max()
     }
 
-    fn contradicted(
+    /// The members that are down by their Pods, contrary to the status; each with a sentence about its Pod.
+    fn members_seen_down(
         &self,
         cluster: &EtcdCluster,
         status: &EtcdClusterStatus,
@@ -257,13 +263,15 @@ fn describe_failure(pod: Option<&Pod>, heeds_probe: bool, now: Timestamp) -> Opt
             reason.map(|reason| format!(" ({})", strip_control_characters(reason))).unwrap_or_default();
         return Some(format!("etcd does not run in its Pod{reason}."));
     };
-    let is_new =
-        running.started_at.as_ref().is_some_and(|started| now.duration_since(started.0) < FIRST_PROBES);
+    let is_new = running
+        .started_at
+        .as_ref()
+        .is_some_and(|started| now.duration_since(started.0) < READINESS_GRACE_PERIOD);
     let is_ready = etcd.is_some_and(|etcd| etcd.ready);
     (heeds_probe && !is_new && !is_ready).then(|| "etcd fails its readiness probe.".to_owned())
 }
 
-/// Kubernetes then changes the condition Ready, and nothing else of the Pod's status.
+/// Whether the Pod's node does not answer. Kubernetes then changes the condition Ready, and nothing else of the Pod's status.
 fn is_on_silent_node(pod: &Pod) -> bool {
     let conditions = || pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let has_gates = pod.spec.as_ref().is_some_and(|spec| spec.readiness_gates.is_some());
@@ -296,7 +304,7 @@ async fn list_pods(host: &Host, scope: Option<&str>, clusters: &[EtcdCluster]) -
     Some(pods.into_iter().map(|pod| (key_of(&pod), pod)).collect())
 }
 
-/// Those of all namespaces. A user who may not list these gets that of the usual one.
+/// The operators' Leases in all namespaces, or only in the usual one if the user may not list all.
 async fn list_leases(host: &Host) -> Vec<Lease> {
     let named = ListParams::default().fields(&format!("metadata.name={}", names::LEASE));
     match host.objects_in(None).list(&named).await {
@@ -345,18 +353,18 @@ mod tests {
         }
     }
 
-    fn after(looks: &[&Evidence]) -> EtcdCluster {
+    fn after(observations: &[&Evidence]) -> EtcdCluster {
         let mut freshness = Freshness::default();
         let mut cluster = samples::healthy();
-        for evidence in looks {
-            freshness.judge(std::slice::from_ref(&cluster), evidence);
+        for evidence in observations {
+            freshness.evaluate(std::slice::from_ref(&cluster), evidence);
         }
         freshness.mark(&mut cluster);
         cluster
     }
 
-    fn verdict(looks: &[&Evidence]) -> (&'static str, Exit) {
-        let summary = summarize(&after(looks));
+    fn verdict(observations: &[&Evidence]) -> (&'static str, Exit) {
+        let summary = summarize(&after(observations));
         (summary.state.word(), summary.exit())
     }
 

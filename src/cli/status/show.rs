@@ -64,7 +64,7 @@ impl Arguments {
         }
     }
 
-    /// A name asks for one object, and otherwise the objects are a list.
+    /// The output in the chosen format. JSON and YAML are one object if a name was given, and otherwise a list.
     pub(super) fn text(
         &self,
         objects: &[DynamicObject],

@@ -75,7 +75,7 @@ impl State {
 pub(super) struct Summary {
     /// The state in one word.
     pub(super) state: State,
-    /// Whether it serves reads and writes.
+    /// Whether the cluster serves reads and writes.
     pub(super) serving: bool,
     /// The state in a few words.
     pub(super) phrase: String,
@@ -119,7 +119,7 @@ impl Voters {
     }
 }
 
-/// The members, and in their form the guests and foreign members.
+/// The members, followed by the guests and the foreign members, which are converted to the same type.
 pub(super) fn all_members(status: &EtcdClusterStatus) -> Vec<MemberStatus> {
     let guests = || status.handover.iter().flat_map(|handover| &handover.guests);
     let guest = |guest: &GuestStatus| MemberStatus {
@@ -166,7 +166,7 @@ const KEPT_VOLUMES: &str = "volumes of an earlier cluster of this name exist: ad
 
 const AT_RISK: &str = "one failure from outage";
 
-const PAUSED_EARLY: &str = "not started yet, the operator changes nothing";
+const PAUSED_BEFORE_BOOTSTRAP: &str = "not started yet, the operator changes nothing";
 
 pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     let unknown = EtcdClusterStatus::default();
@@ -206,13 +206,13 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
     if let Some(stalled) =
         find_condition(status, condition::STALLED).filter(|condition| condition.status == "True")
     {
-        // The reason of Ready comes first: what is lost tells more than the obstacle to the recovery.
+        // The reason of Ready comes first: what is lost matters more than the obstacle to the recovery.
         let mut reasons = ready.iter().chain([&stalled]).map(|condition| condition.reason.as_str());
         let what =
             reasons.find_map(phrase_for).map_or_else(|| unknown_reason(&stalled.reason), str::to_owned);
         return verdict(State::Stalled, &format!("{what}; you have to act"));
     }
-    // A cluster that sleeps has no condition Ready, and may also be paused.
+    // A hibernated cluster has no condition Ready, and may also be paused.
     let members = find_condition(status, condition::ALL_MEMBERS_HEALTHY);
     if members.is_some_and(|members| members.reason == Reason::Hibernated.to_string()) {
         if condition_is(status, condition::RECONCILING, "True") {
@@ -221,7 +221,9 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
         return verdict(State::Asleep, "all members are stopped, their data are kept");
     }
     match ready {
-        None if condition_is(status, condition::PAUSED, "True") => verdict(State::Paused, PAUSED_EARLY),
+        None if condition_is(status, condition::PAUSED, "True") => {
+            verdict(State::Paused, PAUSED_BEFORE_BOOTSTRAP)
+        }
         // The operator records what it will create before it reports any condition.
         None if status.observed_generation.is_some_and(|generation| generation >= 0) => {
             verdict(State::Starting, "bootstrap")
@@ -229,7 +231,7 @@ pub(super) fn summarize(cluster: &EtcdCluster) -> Summary {
         None => verdict(State::Pending, "the operator has not seen it yet"),
         // A cluster that has never formed has no data to lose, whatever the obstacle is.
         Some(_) if status.cluster_id.is_none() && condition_is(status, condition::PAUSED, "True") => {
-            verdict(State::Paused, PAUSED_EARLY)
+            verdict(State::Paused, PAUSED_BEFORE_BOOTSTRAP)
         }
         Some(_)
             if status.cluster_id.is_none() || status.reason == Some(Reason::Bootstrapping.to_string()) =>
@@ -367,7 +369,7 @@ fn describe_progress(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Strin
 
 /// Why a cluster does not serve, for the most frequent reasons.
 fn phrase_for(reason: &str) -> Option<&'static str> {
-    const WORDS: [(Reason, &str); 13] = [
+    const PHRASES: [(Reason, &str); 13] = [
         (Reason::VolumeFull, "a volume is full"),
         (Reason::Defragmenting, "the only member is being defragmented"),
         (Reason::QuorumLost, "quorum lost"),
@@ -382,7 +384,7 @@ fn phrase_for(reason: &str) -> Option<&'static str> {
         (Reason::CertificateExpired, "certificates have expired"),
         (Reason::ProgressDeadlineExceeded, "no progress"),
     ];
-    WORDS.iter().find(|(known, _)| known.to_string() == reason).map(|(_, words)| *words)
+    PHRASES.iter().find(|(known, _)| known.to_string() == reason).map(|(_, words)| *words)
 }
 
 /// Other reasons, such as those of a newer operator, are shown as they are.
@@ -400,7 +402,7 @@ pub(crate) fn is_serving(cluster: &EtcdCluster) -> bool {
     summarize(cluster).serving
 }
 
-/// What speaks against the status, if it is marked as outdated.
+/// The evidence against the status, if it is marked as outdated.
 pub(crate) fn why_outdated(cluster: &EtcdCluster) -> Option<String> {
     let summary = summarize(cluster);
     (summary.state == State::Outdated).then_some(summary.phrase)

@@ -24,13 +24,13 @@ use crate::terminal;
 /// Clears the screen and goes to its upper left corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// The Pods of more clusters than these are listed only after [`LONG_PAUSE`].
-const FEW_CLUSTERS: usize = 20;
-const LONG_PAUSE: Duration = Duration::from_secs(30);
+/// With more clusters than this, their Pods are listed only every [`LARGE_FLEET_POLL_INTERVAL`].
+const MAX_SMALL_FLEET: usize = 20;
+const LARGE_FLEET_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The clusters that are shown.
 #[derive(Default)]
-struct Scene {
+struct WatchedClusters {
     objects: BTreeMap<Key, DynamicObject>,
     /// Whether the first list is complete, so that there is something to show.
     complete: bool,
@@ -46,52 +46,54 @@ pub(super) async fn execute(host: &Host, arguments: &Arguments) -> anyhow::Resul
         config = config.fields(&format!("metadata.name={name}"));
     }
     let events = watcher(untyped_clusters(host, arguments.scope(host)).api, config).default_backoff();
-    let scene = follow_changes(host, arguments, pin!(events)).await?;
-    Ok(worst_exit_code(&scene.clusters()?))
+    let watched = follow_changes(host, arguments, pin!(events)).await?;
+    Ok(worst_exit_code(&watched.clusters()?))
 }
 
 async fn follow_changes(
     host: &Host,
     arguments: &Arguments,
     mut events: impl Stream<Item = watcher::Result<Event<DynamicObject>>> + Unpin,
-) -> anyhow::Result<Scene> {
+) -> anyhow::Result<WatchedClusters> {
     let request = Request {
         verb: "watch",
         resource: RESOURCE,
         name: arguments.name.as_deref(),
         namespace: arguments.scope(host),
     };
-    let mut scene = Scene::default();
+    let mut watched = WatchedClusters::default();
     let mut interrupted = pin!(tokio::signal::ctrl_c());
     let mut first_answer = pin!(tokio::time::sleep(host.timeout));
-    let mut next_look = pin!(tokio::time::sleep(Duration::ZERO));
+    let mut next_observation = pin!(tokio::time::sleep(Duration::ZERO));
     loop {
         let event = tokio::select! {
             event = events.next() => event,
-            _ = &mut interrupted => return Ok(scene),
-            () = &mut first_answer, if !scene.complete => return Err(host.timeout_error().into()),
-            () = &mut next_look, if scene.complete => {
-                scene.check_freshness(host, arguments).await?;
-                next_look.set(tokio::time::sleep(if scene.objects.len() > FEW_CLUSTERS { LONG_PAUSE } else { POLL_INTERVAL }));
+            _ = &mut interrupted => return Ok(watched),
+            () = &mut first_answer, if !watched.complete => return Err(host.timeout_error().into()),
+            () = &mut next_observation, if watched.complete => {
+                watched.check_freshness(host, arguments).await?;
+                next_observation.set(tokio::time::sleep(if watched.objects.len() > MAX_SMALL_FLEET { LARGE_FLEET_POLL_INTERVAL } else { POLL_INTERVAL }));
                 continue;
             }
         };
         match event {
-            None => return Ok(scene),
-            Some(Err(error)) => tolerate_failure(error, &request, host, scene.complete)?,
+            None => return Ok(watched),
+            Some(Err(error)) => tolerate_failure(error, &request, host, watched.complete)?,
             Some(Ok(event)) => {
-                let Some(changed) = scene.take(event) else { continue };
-                if let (Some(name), true) = (&arguments.name, scene.objects.is_empty()) {
+                let Some(changed) = watched.apply(event) else { continue };
+                if let Some(name) = &arguments.name
+                    && watched.objects.is_empty()
+                {
                     return Err(missing_cluster_problem(host, name).await.into());
                 }
-                scene.show(host, &changed, arguments).await?;
+                watched.show(host, &changed, arguments).await?;
             }
         }
     }
 }
 
-/// After the first output, failures such as a restart of the API server do not end the watch. A refusal always does,
-/// and before the first output every failure.
+/// Returns an error if a failure ends the watch. Before the first output every failure does. Afterwards a refused permission still
+/// does, but not a failure such as a restart of the API server.
 fn tolerate_failure(
     error: watcher::Error,
     request: &Request<'_>,
@@ -135,9 +137,9 @@ fn tolerate_failure(
     }
 }
 
-impl Scene {
+impl WatchedClusters {
     /// Applies an event. Returns the clusters that have changed, once the first list is complete.
-    fn take(&mut self, event: Event<DynamicObject>) -> Option<Vec<Key>> {
+    fn apply(&mut self, event: Event<DynamicObject>) -> Option<Vec<Key>> {
         match event {
             Event::Init => {
                 self.objects.clear();
@@ -175,10 +177,10 @@ impl Scene {
         Ok(cluster)
     }
 
-    /// An operator that has stopped causes no event.
+    /// Checks whether a status is outdated. That needs polling, because an operator that has stopped causes no event.
     async fn check_freshness(&mut self, host: &Host, arguments: &Arguments) -> anyhow::Result<()> {
         let stored = self.objects.values().map(parse_cluster).collect::<anyhow::Result<Vec<_>>>()?;
-        let has_changed = self.freshness.look(host, arguments.scope(host), &stored).await;
+        let has_changed = self.freshness.observe(host, arguments.scope(host), &stored).await;
         if has_changed && arguments.output == Output::Table {
             let all: Vec<Key> = self.objects.keys().cloned().collect();
             self.show(host, &all, arguments).await?;

@@ -1,4 +1,4 @@
-//! What shows only between the members' answers. `health` reports it, too.
+//! The checks that compare the members' answers with each other. `health` uses them, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub fn name_of(survey: &Survey, id: MemberId) -> String {
     found.map_or_else(|| id.to_string(), |(name, _)| name.clone())
 }
 
-/// Says so if the members are not one cluster.
+/// A message if the members are not one cluster: their cluster IDs or their member lists differ.
 pub fn describe_split(survey: &Survey) -> Option<String> {
     let list = |answer: &Answer| {
         let members = answer.quorum.as_ref()?.members.iter();
@@ -38,7 +38,7 @@ pub fn describe_split(survey: &Survey) -> Option<String> {
     describe_sides(survey, list).map(|sides| format!("the member lists differ: {sides}"))
 }
 
-/// Who has answered what, unless all agree.
+/// Each value of a property with the members that have reported it; `None` if all agree.
 fn describe_sides(survey: &Survey, property: impl Fn(&Answer) -> Option<String>) -> Option<String> {
     let mut sides: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, answer) in survey {
@@ -66,7 +66,7 @@ pub fn voters(survey: &Survey) -> BTreeSet<MemberId> {
 }
 
 impl Data {
-    /// Says so if the data differ, or the comparison has failed. Only the status of an EtcdCluster tells which members are copies.
+    /// The finding if the data differ, or the comparison has failed. Only `status` shows which members are unverified copies.
     pub fn problem(&self, survey: &Survey, status: Option<&EtcdClusterStatus>) -> Option<(Check, String)> {
         match self {
             Self::Failed(cause) => Some((

@@ -13,13 +13,13 @@ use super::agreement::{Data, describe_split, voters};
 use super::facts::{Facts, Member};
 use super::report::{Check, Report, capitalized};
 
-/// So many leases without a key take about a megabyte of the database, and more of the memory.
-const UNUSED_LEASES: u64 = 10_000;
+/// Minimum excess of leases over keys for a finding. So many take about a megabyte of the database, and more of the memory.
+const MIN_UNUSED_LEASES: u64 = 10_000;
 /// A backup may take this long, as in the alert EtcdBackupOverdue.
 const BACKUP_OVERDUE_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) fn check_cluster(facts: &Facts, report: &mut Report) {
-    check_placement(facts, report);
+    check_agreement(facts, report);
     report_missing_metrics(facts, report);
     check_leases(facts, report);
     let Some(cluster) = &facts.cluster else {
@@ -39,15 +39,15 @@ pub(super) fn check_cluster(facts: &Facts, report: &mut Report) {
     }
 }
 
-/// Most checks need the metrics, so without them no result is no good news.
+/// Most checks need the metrics, so a report without findings would mislead if most members' metrics are missing.
 fn report_missing_metrics(facts: &Facts, report: &mut Report) {
     let answering = || facts.members.iter().filter(|member| member.answer.is_ok());
-    let blind = answering().filter(|member| member.metrics.is_err()).count();
+    let unread = answering().filter(|member| member.metrics.is_err()).count();
     let all = answering().count();
-    if 2 * blind > all {
+    if 2 * unread > all {
         report.add(
             Check::NoMetrics,
-            format!("The metrics of {blind} of {all} members cannot be read, so most checks did not run."),
+            format!("The metrics of {unread} of {all} members cannot be read, so most checks did not run."),
         );
     }
 }
@@ -55,7 +55,7 @@ fn report_missing_metrics(facts: &Facts, report: &mut Report) {
 fn check_leases(facts: &Facts, report: &mut Report) {
     let count = |member: &Member| member.metrics.as_ref().ok()?.1.whole("etcd_debugging_mvcc_keys_total");
     match (&facts.leases, facts.members.iter().find_map(count)) {
-        (Ok(leases), Some(keys)) if *leases >= keys.saturating_add(UNUSED_LEASES) => {
+        (Ok(leases), Some(keys)) if *leases >= keys.saturating_add(MIN_UNUSED_LEASES) => {
             report.add(
                 Check::UnusedLeases,
                 format!("etcd has at least {leases} leases for {}.", quorate_report::counted(keys, "key")),
@@ -66,7 +66,7 @@ fn check_leases(facts: &Facts, report: &mut Report) {
     }
 }
 
-fn check_placement(facts: &Facts, report: &mut Report) {
+fn check_agreement(facts: &Facts, report: &mut Report) {
     let survey = facts.survey();
     let status = facts.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
     let split = describe_split(&survey).map(|split| (Check::SplitCluster, split));

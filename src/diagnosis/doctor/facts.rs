@@ -9,7 +9,7 @@ use quorate_etcd::survey::{Answer, NoAnswer, Survey};
 
 use super::agreement::Data;
 
-/// All that was observed.
+/// Everything that `doctor` has observed.
 pub struct Facts {
     pub now: Timestamp,
     /// Time between the two samples of metrics.
@@ -18,13 +18,13 @@ pub struct Facts {
     pub data: Data,
     /// There are at least this many leases.
     pub leases: Result<u64, NoAnswer>,
-    /// Those that no operator watches.
+    /// The certificates of an etcd that Quorate does not run. The operator watches those of an EtcdCluster.
     pub certificates: Vec<Certificate>,
     /// Whether an etcd that Quorate does not run has answered HTTP at a client URL with TLS.
     pub shares_port: bool,
     /// `None` for an etcd that Quorate does not run.
     pub cluster: Option<EtcdCluster>,
-    /// `None` if they cannot be listed.
+    /// The cluster's schedules; `None` if they cannot be listed.
     pub schedules: Option<Vec<EtcdBackupSchedule>>,
 }
 
@@ -36,23 +36,23 @@ impl Facts {
 
 pub struct Member {
     pub name: String,
-    /// At the end of the interval.
+    /// The member's answer at the end of the interval.
     pub answer: Result<Answer, NoAnswer>,
-    /// At the beginning and at the end of the interval.
+    /// The member's metrics at the beginning and at the end of the interval.
     pub metrics: Result<(Metrics, Metrics), NoAnswer>,
-    /// Limit of its container.
+    /// The memory limit of the member's container, in bytes.
     pub memory: Option<u64>,
-    /// When its container was last killed for lack of memory.
+    /// When the member's container was last killed for lack of memory.
     pub killed: Option<Timestamp>,
-    /// The quota in its status, from etcd 3.6 on.
+    /// The quota in the member's status, from etcd 3.6 on.
     pub quota: Option<u64>,
 }
 
 pub struct Certificate {
-    /// Whose it is, as the subject of a sentence.
+    /// A phrase that names the certificate within a sentence, such as "the certificate in --cert".
     pub what: String,
-    /// `None` if that is not soon.
+    /// When the certificate expires; may be `None` if that is not soon.
     pub expires: Result<Option<Timestamp>, NoAnswer>,
-    /// The members that cannot be asked without it.
+    /// The members that cannot be reached without this certificate.
     pub needed_for: Vec<String>,
 }

@@ -1,4 +1,5 @@
-//! With TLS, and gRPC and HTTP on one port, etcd runs gRPC inside Go's HTTP server (server/embed/serve.go).
+//! Advice on the port of the HTTP gateway. With TLS, and gRPC and HTTP on one port, etcd runs gRPC inside Go's HTTP server
+//! (server/embed/serve.go), which is slower.
 
 use quorate_api::access::Gateway;
 use quorate_api::cluster::{Plain, TlsMode};

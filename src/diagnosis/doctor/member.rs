@@ -17,20 +17,20 @@ use super::facts::{Facts, Member};
 use super::report::{Check, Report};
 
 const SECONDS_PER_HOUR: f64 = 3600.0;
-/// Fewer slow operations may be chance.
-const MIN_SLOW: f64 = 5.0;
-/// Seconds that half of the operations must not exceed, and that one in a hundred must not. These are bounds of etcd's histograms. A sync
-/// above its heartbeat interval of 100 ms delays heartbeats.
-const DISK: [(&str, &str, f64, f64); 2] =
+/// Minimum number of slow operations for a finding. Fewer may be chance.
+const MIN_SLOW_OPERATIONS: f64 = 5.0;
+/// For each histogram: its metric, its name in messages, the seconds that half of the operations must not exceed, and the seconds that
+/// one in a hundred must not. These are bounds of etcd's buckets. A sync above etcd's heartbeat interval of 100 ms delays heartbeats.
+const DISK_LATENCY_LIMITS: [(&str, &str, f64, f64); 2] =
     [(FSYNC, "WAL syncs", 0.016, 0.128), (COMMIT, "database commits", 0.064, 0.256)];
-/// Half of the heartbeat interval.
+/// Seconds above which a round trip to a peer is slow: half of the heartbeat interval.
 const SLOW_ROUND_TRIP: f64 = 0.0512;
 /// A member that sends this many bytes a second to its clients spends much of its CPU and memory on that.
-const HEAVY_READS: u64 = 50 << 20;
+const HEAVY_READ_BYTES_PER_SECOND: u64 = 50 << 20;
 /// An older kill for lack of memory is not reported.
-const RECENT_KILL: SignedDuration = SignedDuration::from_hours(24);
+const MAX_REPORTED_KILL_AGE: SignedDuration = SignedDuration::from_hours(24);
 
-/// A member that has answered.
+/// The checks of a member that has answered.
 struct Checks<'a> {
     facts: &'a Facts,
     name: &'a str,
@@ -40,14 +40,16 @@ struct Checks<'a> {
 
 pub(super) fn check_member(facts: &Facts, member: &Member, report: &mut Report) {
     let name = &member.name;
-    if let Some(killed) = member.killed.filter(|killed| facts.now.duration_since(*killed) < RECENT_KILL) {
+    if let Some(killed) =
+        member.killed.filter(|killed| facts.now.duration_since(*killed) < MAX_REPORTED_KILL_AGE)
+    {
         report.add(Check::LowMemory, format!("{name} was killed for lack of memory at {killed}."));
     }
     let answer = match &member.answer {
         Ok(answer) => answer,
         // Without a leader, a login and the survey's read wait for one.
         Err(_) if member.metrics.as_ref().is_ok_and(|(_, now)| now.whole(HAS_LEADER) == Some(0)) => {
-            return without_leader(facts, name, report);
+            return report_missing_leader(facts, name, report);
         }
         Err(_) if certificates::explains_silence(facts, name) => return,
         Err(silence) => {
@@ -55,17 +57,17 @@ pub(super) fn check_member(facts: &Facts, member: &Member, report: &mut Report) 
         }
     };
     let mut checks = Checks { facts, name, answer, report };
-    checks.status();
-    checks.memory(member.memory);
-    checks.space(member);
+    checks.check_status();
+    checks.check_memory(member.memory);
+    checks.check_space(member);
     match &member.metrics {
         Ok((before, now)) => {
             let interval = now.since(before);
-            checks.disk(now, &interval);
-            checks.peers(now, &interval);
-            checks.load(before, now, &interval);
-            checks.heap(now, member.memory);
-            checks.compaction(now);
+            checks.check_disk(now, &interval);
+            checks.check_peers(now, &interval);
+            checks.check_load(before, now, &interval);
+            checks.check_heap(now, member.memory);
+            checks.check_compaction(now);
         }
         Err(why) => report
             .unchecked
@@ -91,8 +93,8 @@ fn has_serving_member(facts: &Facts) -> bool {
     facts.members.iter().any(|member| member.answer.as_ref().is_ok_and(serves))
 }
 
-/// That is critical only if no other member serves.
-fn without_leader(facts: &Facts, name: &str, report: &mut Report) {
+/// Reports a member without a leader. The finding is critical only if no other member serves.
+fn report_missing_leader(facts: &Facts, name: &str, report: &mut Report) {
     if has_serving_member(facts) {
         report.add(
             Check::SilentMember,
@@ -108,10 +110,10 @@ impl Checks<'_> {
         self.report.add(check, format!("{}: {evidence}.", self.name));
     }
 
-    fn status(&mut self) {
+    fn check_status(&mut self) {
         let Answer { leader, learner, quorum, version, .. } = self.answer;
         if leader.is_none() {
-            without_leader(self.facts, self.name, self.report);
+            report_missing_leader(self.facts, self.name, self.report);
         } else if quorum.is_none() && !learner && has_serving_member(self.facts) {
             self.add(
                 Check::SilentMember,
@@ -126,7 +128,7 @@ impl Checks<'_> {
         }
         let minor = version.strip_prefix("3.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
         if let Ok(version) = version.parse() {
-            self.defects(version);
+            self.check_defects(version);
         } else if minor.is_some_and(|minor| minor < 5) {
             self.add(
                 Check::OldRelease,
@@ -135,7 +137,7 @@ impl Checks<'_> {
         }
     }
 
-    fn defects(&mut self, version: Version) {
+    fn check_defects(&mut self, version: Version) {
         let cluster = self.facts.cluster.as_ref();
         let may_have_auth = cluster.is_none_or(|cluster| cluster.spec.has_auth(cluster.status.as_ref()));
         let defects: Vec<Defect> =
@@ -152,7 +154,7 @@ impl Checks<'_> {
         }
     }
 
-    fn memory(&mut self, limit: Option<u64>) {
+    fn check_memory(&mut self, limit: Option<u64>) {
         let used = u64::try_from(self.answer.db_used_bytes).unwrap_or_default();
         if let Some(limit) = limit.filter(|limit| *limit < used) {
             self.add(
@@ -162,7 +164,7 @@ impl Checks<'_> {
         }
     }
 
-    fn heap(&mut self, now: &Metrics, limit: Option<u64>) {
+    fn check_heap(&mut self, now: &Metrics, limit: Option<u64>) {
         if let Some((heap, limit)) =
             now.heap_bytes().zip(limit).filter(|(heap, limit)| is_near_limit(*heap, *limit))
         {
@@ -174,7 +176,7 @@ impl Checks<'_> {
         }
     }
 
-    /// The observations of the interval if they are enough, else all of the process; and words for that period.
+    /// The histogram of the interval if that has `enough` observations, else the one since etcd's start; and a phrase for the period.
     fn recent(&self, all: Histogram, interval: Histogram, enough: f64) -> (Histogram, String) {
         if interval.count() >= enough {
             (interval, format!("in {} s", self.facts.interval.as_secs()))
@@ -183,12 +185,16 @@ impl Checks<'_> {
         }
     }
 
-    fn disk(&mut self, now: &Metrics, interval: &Metrics) {
-        for (metric, what, usual, rare) in DISK {
-            let (times, period) =
-                self.recent(now.histogram(metric, ""), interval.histogram(metric, ""), 2.0 * MIN_SLOW);
-            let is_exceeded =
-                |(bound, share): &(f64, f64)| times.above(*bound) >= MIN_SLOW.max(share * times.count());
+    fn check_disk(&mut self, now: &Metrics, interval: &Metrics) {
+        for (metric, what, usual, rare) in DISK_LATENCY_LIMITS {
+            let (times, period) = self.recent(
+                now.histogram(metric, ""),
+                interval.histogram(metric, ""),
+                2.0 * MIN_SLOW_OPERATIONS,
+            );
+            let is_exceeded = |(bound, share): &(f64, f64)| {
+                times.above(*bound) >= MIN_SLOW_OPERATIONS.max(share * times.count())
+            };
             if let Some((bound, _)) = [(rare, 0.01), (usual, 0.5)].into_iter().find(is_exceeded) {
                 let slow = times.above(bound);
                 let all = times.count();
@@ -200,8 +206,8 @@ impl Checks<'_> {
         }
     }
 
-    /// etcd measures each peer twice every 30 s, and records a moving average.
-    fn peers(&mut self, now: &Metrics, interval: &Metrics) {
+    /// Checks the round trips to peers. etcd measures each peer twice every 30 s, and records a moving average.
+    fn check_peers(&mut self, now: &Metrics, interval: &Metrics) {
         for peer in self.answer.quorum.iter().flat_map(|quorum| &quorum.members) {
             let label = format!("To=\"{}\",", peer.id);
             let (times, period) =
@@ -222,10 +228,10 @@ impl Checks<'_> {
         now.get(STARTED).map_or(0.0, |started| self.facts.now.as_duration().as_secs_f64() - started)
     }
 
-    fn load(&mut self, before: &Metrics, now: &Metrics, interval: &Metrics) {
+    fn check_load(&mut self, before: &Metrics, now: &Metrics, interval: &Metrics) {
         const LEADERS: &str = "etcd_server_leader_changes_seen_total";
-        let (seconds, of) =
-            (self.facts.interval.as_secs(), |metrics: &Metrics, name| metrics.get(name).unwrap_or_default());
+        let seconds = self.facts.interval.as_secs();
+        let of = |metrics: &Metrics, name| metrics.get(name).unwrap_or_default();
         // The first leader of a process counts as a change, and a roll-out causes up to three more.
         let changes = of(now, LEADERS) - 1.0;
         let uptime = self.uptime(now);
@@ -239,13 +245,13 @@ impl Checks<'_> {
             );
         }
         let slow = of(interval, "etcd_server_slow_apply_total");
-        if slow >= 2.0 * MIN_SLOW {
+        if slow >= 2.0 * MIN_SLOW_OPERATIONS {
             self.add(Check::SlowRequests, &format!("{slow} requests in {seconds} s were slow to apply"));
         }
         let sent = interval.whole(SENT).unwrap_or_default();
         // etcd counts the snapshot of a backup, too.
         let has_sent_snapshot = interval.sum("grpc_server_msg_sent_total", "grpc_method=\"Snapshot\"") > 0.0;
-        if sent >= HEAVY_READS * seconds.max(1) && !has_sent_snapshot {
+        if sent >= HEAVY_READ_BYTES_PER_SECOND * seconds.max(1) && !has_sent_snapshot {
             self.add(
                 Check::HeavyReads,
                 &format!("it has sent {} to its clients in {seconds} s", format_bytes(sent)),
@@ -256,10 +262,10 @@ impl Checks<'_> {
         }
     }
 
-    fn space(&mut self, member: &Member) {
+    fn check_space(&mut self, member: &Member) {
         const SIZE: &str = "etcd_mvcc_db_total_size_in_bytes";
-        let (before, now) =
-            member.metrics.as_ref().map_or((None, None), |(before, now)| (Some(before), Some(now)));
+        let before = member.metrics.as_ref().ok().map(|(before, _)| before);
+        let now = member.metrics.as_ref().ok().map(|(_, now)| now);
         let of = |name, status: i64| {
             now.and_then(|now| now.whole(name)).unwrap_or(u64::try_from(status).unwrap_or_default())
         };
@@ -300,18 +306,19 @@ impl Checks<'_> {
         }
     }
 
-    fn compaction(&mut self, now: &Metrics) {
+    fn check_compaction(&mut self, now: &Metrics) {
         let of = |name: &str| now.get(&format!("etcd_debugging_mvcc_{name}"));
         let is_automatic = self
             .facts
             .cluster
             .as_ref()
             .is_some_and(|cluster| cluster.spec.compaction.mode != CompactionMode::Disabled);
-        let (Some(last), Some(compacted), Some(revision), false) =
-            (of("db_compaction_last"), of("compact_revision"), of("current_revision"), is_automatic)
-        else {
+        if is_automatic {
             return;
-        };
+        }
+        let Some(last) = of("db_compaction_last") else { return };
+        let Some(compacted) = of("compact_revision") else { return };
+        let Some(revision) = of("current_revision") else { return };
         let hours =
             self.uptime(now).min(self.facts.now.as_duration().as_secs_f64() - last) / SECONDS_PER_HOUR;
         let revisions = revision - compacted.max(0.0);

@@ -10,10 +10,10 @@ use quorate_etcd::survey::{Answer, ListedMember};
 use super::facts::Facts;
 use super::report::{Check, Report};
 
-/// etcd's documentation recommends no more, since every write goes to each of them.
+/// etcd's documentation recommends no more voters, since every write goes to each of them.
 const MAX_VOTERS: usize = 7;
-/// Fewer messages are lost when a peer restarts.
-const LOST_MESSAGES: f64 = 5.0;
+/// Minimum number of unsent messages for a finding. A peer's restart loses fewer.
+const MIN_LOST_MESSAGES: f64 = 5.0;
 
 fn answers(facts: &Facts) -> impl Iterator<Item = &Answer> {
     facts.members.iter().filter_map(|member| member.answer.as_ref().ok())
@@ -25,16 +25,19 @@ pub(super) fn check_member_list(facts: &Facts, report: &mut Report) {
     else {
         let unchecked =
             "the member list and the network, which need quorum and the permission to read all keys";
-        return report.unchecked.extend(is_foreign.then(|| unchecked.to_owned()));
+        if is_foreign {
+            report.unchecked.push(unchecked.to_owned());
+        }
+        return;
     };
     check_unstarted(listed, is_foreign, report);
     check_connections(facts, listed, report);
-    // The operator chooses all this, and its conditions tell when it is changing it.
+    // For an EtcdCluster the operator chooses size, addresses and versions, and its conditions report when it changes them.
     if is_foreign {
         check_size(listed, report);
         check_addresses(listed, report);
         check_versions(facts, report);
-        not_asked(facts, listed, report);
+        report_unasked_members(facts, listed, report);
     }
 }
 
@@ -47,7 +50,7 @@ fn check_unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Repor
     let voters = || listed.iter().filter(|member| !member.learner);
     let all = voters().count();
     let started = voters().filter(|member| has_started(member)).count();
-    // The operator's own members are such learners for a moment.
+    // In an EtcdCluster every joining member is such a learner for a moment.
     for member in listed.iter().filter(|member| !has_started(member) && (is_foreign || !member.learner)) {
         let (role, effect) = if member.learner {
             ("learner", "It may keep another learner from being added".to_owned())
@@ -68,7 +71,7 @@ fn check_unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Repor
     }
 }
 
-/// While a member is silent, that is the finding.
+/// Skipped while a member does not answer: that is reported already, and explains the lost messages.
 fn check_connections(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
     if facts.members.iter().any(|member| member.answer.is_err()) {
         return;
@@ -79,7 +82,8 @@ fn check_connections(facts: &Facts, listed: &[ListedMember], report: &mut Report
         let active = now.by_member("etcd_network_active_peers", "Remote");
         for peer in listed.iter().filter(|peer| has_started(peer)) {
             let is_connected = active.get(&peer.id).is_some_and(|active| *active > 0.0);
-            if let Some(lost) = lost.get(&peer.id).filter(|lost| **lost >= LOST_MESSAGES && !is_connected) {
+            if let Some(lost) = lost.get(&peer.id).filter(|lost| **lost >= MIN_LOST_MESSAGES && !is_connected)
+            {
                 let name = &peer.name;
                 let urls = peer.peer_urls.join(", ");
                 report.add(
@@ -161,7 +165,7 @@ fn check_versions(facts: &Facts, report: &mut Report) {
     }
 }
 
-fn not_asked(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
+fn report_unasked_members(facts: &Facts, listed: &[ListedMember], report: &mut Report) {
     let started = || listed.iter().filter(|member| has_started(member));
     if facts.members.len() >= started().count() {
         return;

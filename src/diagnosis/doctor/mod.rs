@@ -1,4 +1,4 @@
-//! Judges an etcd by its members' answers and metrics, and by its EtcdCluster. Pure. `docs/operations.md` has each threshold.
+//! Checks an etcd by its members' answers and metrics, and by its EtcdCluster. Pure. `docs/operations.md` has each threshold.
 
 pub mod agreement;
 pub mod certificates;

@@ -2,7 +2,7 @@
 
 use quorate_api::reason::Reason;
 
-/// What can be wrong.
+/// The kinds of findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     NoLeader,
@@ -51,17 +51,17 @@ pub struct Finding {
 
 #[derive(Debug, Default)]
 pub struct Report {
-    /// The critical ones first.
+    /// Sorted with the critical findings first.
     pub findings: Vec<Finding>,
     /// What could not be checked, and why.
     pub unchecked: Vec<String>,
-    /// What is no problem, and could be better.
+    /// Possible improvements, which are not problems.
     pub advice: Vec<String>,
 }
 
 impl Report {
     pub fn add(&mut self, check: Check, evidence: String) {
-        // The operator has the same word for some checks.
+        // Findings are merged by name, because some of the operator's reasons have the name of a check.
         match self.findings.iter_mut().find(|finding| finding.check.name() == check.name()) {
             Some(finding) if finding.evidence.contains(&evidence) => {}
             Some(finding) => finding.evidence.push(evidence),
@@ -96,7 +96,7 @@ impl Check {
         )
     }
 
-    /// `cluster` has the arguments that name the EtcdCluster; `None` for another etcd.
+    /// What to do about the finding. `cluster` has the arguments that name the EtcdCluster; `None` for another etcd.
     pub fn remedy(self, cluster: Option<&str>) -> String {
         let command = |verb: &str| match cluster {
             Some(cluster) => format!("`kubectl quorate {verb} {cluster}`"),

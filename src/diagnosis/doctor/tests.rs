@@ -134,7 +134,8 @@ fn answers_are_judged_without_metrics_and_the_gap_is_reported() {
     facts.members[0].answer.as_mut().unwrap().version = "3.5.2".to_owned();
     facts.members[0].memory = Some(300_000_000);
     assert_eq!(found(&facts), "NoSpaceAlarm OldRelease LowMemory NoMetrics");
-    (facts.members[0].answer, facts.members[0].killed) = (Err("refused".to_owned()), Some(facts.now));
+    facts.members[0].answer = Err("refused".to_owned());
+    facts.members[0].killed = Some(facts.now);
     assert_eq!(found(&facts), "LowMemory SilentMember");
 }
 

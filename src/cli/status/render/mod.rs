@@ -29,11 +29,11 @@ use crate::style::{Cell, Ink, Style, format_table, strip_control_characters};
 /// Width of the labels.
 const LABEL_WIDTH: usize = 10;
 
-/// What other objects say about a cluster, as far as this user may read them.
+/// Facts about a cluster from other objects, as far as this user may read them.
 #[derive(Default)]
 pub(super) struct Related {
     pub(super) backups: Option<Backups>,
-    /// IDs of the mirrors that have fenced it, and of which no EtcdMirror is found.
+    /// IDs of the mirrors that have fenced the cluster, and of which no EtcdMirror is found.
     pub(super) orphaned_fences: Vec<String>,
 }
 
@@ -70,10 +70,11 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
         text.push_str(&members_table(status, style));
     }
     text.push('\n');
-    let of_fence = related.orphaned_fences.first().map(|id| unfence_command(cluster, id));
-    let of_backups = backups.and_then(|backups| backups.problem.clone());
+    let fence_problem = related.orphaned_fences.first().map(|id| unfence_command(cluster, id));
+    let backup_problem = backups.and_then(|backups| backups.problem.clone());
     let is_normal = abnormal_conditions(status).is_empty();
-    let problems = if is_normal { of_backups.into_iter().chain(of_fence).collect() } else { Vec::new() };
+    let problems =
+        if is_normal { backup_problem.into_iter().chain(fence_problem).collect() } else { Vec::new() };
     let mut problems = problems.into_iter();
     text.push_str(&match problems.next() {
         Some(problem) => labelled_line("What now", &style.wrap(&problem, LABEL_WIDTH)),
@@ -96,7 +97,7 @@ fn describe_defect(known: &KnownDefects, cluster: &EtcdCluster, style: &Style) -
         style.paint(&style.wrap(&known.problem(), LABEL_WIDTH), defect_ink(known)),
         style.wrap(&remedy, LABEL_WIDTH),
     ];
-    // It is not wrapped, so that it can be copied.
+    // The command is not wrapped, so that it can be copied.
     lines.extend(command);
     lines.join(&format!("\n{:LABEL_WIDTH$}", ""))
 }
@@ -209,7 +210,7 @@ fn quorum_line(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
     };
     let Voters { total, healthy } = voters;
     let boxes = boxes.join(" ");
-    // Without quorum no member is healthy, which does not tell how many must return.
+    // Without quorum no member is healthy, so only the number that answers shows how many must return.
     let answering = all_members(status)
         .iter()
         .filter(|member| ["leader", "follower"].contains(&member.role.as_str()))
@@ -239,7 +240,7 @@ fn quorum_line(status: &EtcdClusterStatus, style: &Style) -> Option<String> {
 
 fn member_box(member: &MemberStatus, style: &Style) -> String {
     let healthy = member.health == HEALTHY;
-    let ink = if is_on_its_way(member) { Ink::Warning } else { Ink::Bad };
+    let ink = if is_starting_or_joining(member) { Ink::Warning } else { Ink::Bad };
     match (!is_voter(member), healthy) {
         (true, _) => style.paint(style.symbol("◇", "+"), Ink::Warning),
         (false, true) => style.paint(style.symbol("■", "#"), Ink::Good),
@@ -359,10 +360,10 @@ fn newer_patch(status: &EtcdClusterStatus) -> Option<Version> {
 
 fn members_table(status: &EtcdClusterStatus, style: &Style) -> String {
     let mut rows = vec![heading_cells(&["MEMBER", "ROLE", "HEALTH", "NODE", "VERSION", "DB"], style)];
-    let told = status.members.iter().any(|member| member.message.is_some());
+    let has_messages = status.members.iter().any(|member| member.message.is_some());
     for member in &all_members(status) {
         let mut row = member_row(member, status);
-        if told {
+        if has_messages {
             row.push((
                 member.message.as_deref().map(strip_control_characters).unwrap_or_default(),
                 Ink::Plain,
@@ -402,9 +403,10 @@ fn member_row(member: &MemberStatus, status: &EtcdClusterStatus) -> Vec<Cell> {
         reason if reason == Reason::Hibernated.to_string() && operation_headline(status).is_some() => {
             ("stopped".to_owned(), Ink::Warning)
         }
-        reason => {
-            (strip_control_characters(reason), if is_on_its_way(member) { Ink::Warning } else { Ink::Bad })
-        }
+        reason => (
+            strip_control_characters(reason),
+            if is_starting_or_joining(member) { Ink::Warning } else { Ink::Bad },
+        ),
     };
     let db = member.db_size.and_then(|bytes| u64::try_from(bytes).ok()).map(format_bytes);
     vec![
@@ -418,7 +420,7 @@ fn member_row(member: &MemberStatus, status: &EtcdClusterStatus) -> Vec<Cell> {
 }
 
 /// Whether a member is starting or joining, which is no failure.
-fn is_on_its_way(member: &MemberStatus) -> bool {
+fn is_starting_or_joining(member: &MemberStatus) -> bool {
     let starting = [Reason::Bootstrapping, Reason::Recovering, Reason::Defragmenting]
         .iter()
         .any(|reason| reason.to_string() == member.health);
@@ -428,9 +430,9 @@ fn is_on_its_way(member: &MemberStatus) -> bool {
 /// Conditions that report a problem or current work, the worst first.
 fn abnormal_conditions(status: &EtcdClusterStatus) -> Vec<&Condition> {
     /// Types in the order of their importance, each with its normal status.
-    const WEIGHT: [(&str, &str); 11] = [
+    const BY_IMPORTANCE: [(&str, &str); 11] = [
         (condition::STALLED, "False"),
-        // It comes early, because a paused operator does not do what the other conditions announce.
+        // Paused comes early, because a paused operator does not do what the other conditions announce.
         (condition::PAUSED, "False"),
         (condition::HANDOVER, "False"),
         (condition::READY, "True"),
@@ -446,21 +448,21 @@ fn abnormal_conditions(status: &EtcdClusterStatus) -> Vec<&Condition> {
     if let Some(outdated) = find_condition(status, OUTDATED) {
         return vec![outdated];
     }
-    let known = WEIGHT.iter().filter_map(|(type_, normal)| {
+    let known = BY_IMPORTANCE.iter().filter_map(|(type_, normal)| {
         find_condition(status, type_).filter(|condition| condition.status != *normal)
     });
     // A newer operator may have more conditions. Only "False" can be taken for a problem there.
     let unknown = status.conditions.iter().filter(|condition| {
-        condition.status == "False" && WEIGHT.iter().all(|(type_, _)| *type_ != condition.type_)
+        condition.status == "False" && BY_IMPORTANCE.iter().all(|(type_, _)| *type_ != condition.type_)
     });
     let mut found: Vec<&Condition> = Vec::new();
     for condition in known.chain(unknown) {
         // Several conditions often have the same message, which is shown once.
-        let told = found.iter().any(|earlier| {
+        let is_repeated = found.iter().any(|earlier| {
             earlier.message == condition.message
                 || (earlier.reason == condition.reason && condition.message.is_empty())
         });
-        if !told && !goes_without_saying(status, condition) {
+        if !is_repeated && !is_redundant(status, condition) {
             found.push(condition);
         }
     }
@@ -481,9 +483,9 @@ fn abnormal_conditions(status: &EtcdClusterStatus) -> Vec<&Condition> {
     found
 }
 
-/// The reasons by which the conditions describe the steps of an operation.
-fn is_mechanism(condition: &Condition) -> bool {
-    let mechanisms = [
+/// Whether the condition's reason is one that also occurs as a step of an operation, such as Scaling during a replacement.
+fn is_step_of_operation(condition: &Condition) -> bool {
+    let steps = [
         Reason::Scaling,
         Reason::Recovering,
         Reason::MemberDown,
@@ -491,7 +493,7 @@ fn is_mechanism(condition: &Condition) -> bool {
         Reason::Bootstrapping,
         Reason::Replacing,
     ];
-    Reason::parse(&condition.reason).is_some_and(|reason| mechanisms.contains(&reason))
+    Reason::parse(&condition.reason).is_some_and(|reason| steps.contains(&reason))
 }
 
 /// The operator's summary, if it names an operation of which the worst condition describes only a step.
@@ -506,17 +508,17 @@ fn operation_headline(status: &EtcdClusterStatus) -> Option<(Reason, &str)> {
         Reason::RollingOut,
     ];
     let says_more = worst.reason != reason.to_string() || reason == Reason::Replacing;
-    (operations.contains(&reason) && is_mechanism(worst) && says_more)
+    (operations.contains(&reason) && is_step_of_operation(worst) && says_more)
         .then_some((reason, status.summary.as_deref()?))
 }
 
 /// Whether a condition only repeats what another one, or the spec, already says.
-fn goes_without_saying(status: &EtcdClusterStatus, condition: &Condition) -> bool {
+fn is_redundant(status: &EtcdClusterStatus, condition: &Condition) -> bool {
     let down = find_condition(status, condition::READY).is_some_and(|ready| ready.status != "True");
     let single = Voters::of(status).is_some_and(|voters| voters.total == 1);
     match condition.type_.as_str() {
         condition::QUORUM_SAFE => down || single,
-        // What waits for a comparison says so itself.
+        // An operation that waits for a comparison reports that itself.
         condition::DATA_CONSISTENT => {
             let is_at_rest = status.reason == Some(Reason::Healthy.to_string())
                 && status.members.iter().all(|member| !member.unverified);
@@ -553,7 +555,7 @@ fn render_advice(
 ) -> String {
     let found = abnormal_conditions(status);
     let Some((worst, others)) = found.split_first() else {
-        return labelled_line("What now", &style.wrap(nothing_wrong(cluster, summary), LABEL_WIDTH));
+        return labelled_line("What now", &style.wrap(advice_without_problem(cluster, summary), LABEL_WIDTH));
     };
     // Handover stays true through all stages, so its time is not that of the message.
     let age = |condition: &Condition| {
@@ -566,11 +568,11 @@ fn render_advice(
     let mut text = String::new();
     let headline = operation_headline(status);
     let is_explained = headline.is_some() || summary.state == State::Updating;
-    let others = others.iter().filter(|condition| !(is_explained && is_mechanism(condition)));
+    let others = others.iter().filter(|condition| !(is_explained && is_step_of_operation(condition)));
     for (place, condition) in others.enumerate() {
         let label = if place == 0 { "Also" } else { "" };
-        let told = condition_sentence(condition) + &age(condition);
-        text.push_str(&labelled_line(label, &style.wrap(&told, LABEL_WIDTH)));
+        let sentence = condition_sentence(condition) + &age(condition);
+        text.push_str(&labelled_line(label, &style.wrap(&sentence, LABEL_WIDTH)));
     }
     if let Some((reason, summary)) = headline {
         text.push_str(&labelled_line(
@@ -590,14 +592,14 @@ fn render_advice(
             );
     }
     let whole = condition_sentence(worst);
-    let ends = |at: &usize| {
+    let ends_sentence = |at: &usize| {
         let (before, after) = whole.split_at(*at);
         !before.ends_with("e.g") && after.trim_start_matches(['.', ' ']).starts_with(char::is_alphabetic)
     };
-    let end = whole.match_indices(". ").map(|(at, _)| at).find(ends);
+    let end = whole.match_indices(". ").map(|(at, _)| at).find(ends_sentence);
     let (first, rest) = whole.split_at(end.map_or(whole.len(), |end| end + 1));
-    let told = format!("{first}{}", age(worst));
-    text.push_str(&labelled_line("What now", &style.wrap(&told, LABEL_WIDTH)));
+    let sentence = format!("{first}{}", age(worst));
+    text.push_str(&labelled_line("What now", &style.wrap(&sentence, LABEL_WIDTH)));
     let is_in_table = |member: &MemberStatus| member.message.as_deref() == Some(rest.trim_start());
     if !rest.is_empty() && !status.members.iter().any(is_in_table) {
         text.push_str(&labelled_line("Details", &style.wrap(rest.trim_start(), LABEL_WIDTH)));
@@ -626,7 +628,7 @@ fn operator_names_recovery(status: &EtcdClusterStatus) -> bool {
         || Voters::of(status).is_some_and(|voters| voters.total == 2)
 }
 
-fn nothing_wrong(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
+fn advice_without_problem(cluster: &EtcdCluster, summary: &Summary) -> &'static str {
     match summary.state {
         State::Pending if cluster.status.as_ref().is_none_or(|status| status.conditions.is_empty()) => {
             "Wait a few seconds. If it stays like this, the operator is not running: \
