@@ -19,8 +19,8 @@ use crate::problem::Problem;
 
 /// The operator's container in the chart.
 const CONTAINER: &str = "operator";
-/// Below the 30 s after which the liveness probe would end the operator without a message.
-const DEADLINE: Duration = Duration::from_secs(15);
+/// Deadline for reading the operator's own Pod: below the 30 s after which the liveness probe would end it without a message.
+const OWN_POD_DEADLINE: Duration = Duration::from_secs(15);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Arguments {
@@ -179,12 +179,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// So one override of the operator's image, as by kustomize or an admission policy, reaches all Pods that it creates.
+/// Reads the operator's image from its own Pod. So one override of that image, as by kustomize or an admission policy, reaches all
+/// Pods that the operator creates.
 async fn own_image(namespace: &str, name: &str) -> anyhow::Result<String> {
     let read = async {
         let pods: Api<Pod> = Api::namespaced(kube::Client::try_default().await?, namespace);
-        let containers =
-            tokio::time::timeout(DEADLINE, pods.get(name)).await??.spec.unwrap_or_default().containers;
+        let pod = tokio::time::timeout(OWN_POD_DEADLINE, pods.get(name)).await??;
+        let containers = pod.spec.unwrap_or_default().containers;
         let own = containers.into_iter().find(|container| container.name == CONTAINER);
         own.and_then(|container| container.image).with_context(|| format!("it has no container {CONTAINER}"))
     };

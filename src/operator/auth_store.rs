@@ -13,7 +13,7 @@ use quorate_etcd::survey::NoAnswer;
 use quorate_etcd::users::{AuthChange, AuthStore, Credential};
 use quorate_mirror::switchover::fenced_keys::fenced_by;
 
-/// A member, and root's certificate for it.
+/// The address of a member, and root's certificate for the connection.
 #[derive(Clone, Copy)]
 pub struct RootAccess<'a> {
     pub address: &'a Address,
@@ -45,7 +45,7 @@ pub trait AuthStoreConnector: Send + Sync {
 
 pub type KeyValues = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Gets a key, the size of its value, and its lease.
+/// A callback that gets each key, the size of its value, and its lease.
 pub type KeyVisitor<'a> = &'a mut (dyn FnMut(&[u8], usize, i64) + Send);
 
 /// A connection to one member. [`Admin`] describes the requests.

@@ -1,7 +1,7 @@
-//! The apiserver's last answers for one custom resource. A watch event removes those of its kind.
+//! The apiserver's last answers for one custom resource. A watch event removes the answers of its kind.
 //!
-//! **Invariant:** nothing is decided on them. A reconcile that uses them may report, but its first other write fails with
-//! [`ApplyError::Cached`](crate::failure::ApplyError::Cached), and it is repeated with everything read anew.
+//! **Invariant:** nothing is decided on cached answers. A reconcile that uses them may write a status and events. Its first other
+//! write fails with [`ApplyError::Cached`](crate::failure::ApplyError::Cached), and it is repeated with everything read anew.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -14,21 +14,21 @@ use serde::de::DeserializeOwned;
 use crate::inheritance::Inheritance;
 use crate::lock::lock;
 
-/// By the kind of the objects.
+/// The cached answers, by the kind of their objects.
 #[derive(Default)]
 pub struct Cache(Mutex<BTreeMap<String, Answers>>);
 
 #[derive(Default)]
 struct Answers {
-    /// JSON, which takes a fraction of the memory of the parsed objects; by the name or the selector that was asked for.
-    /// `None` while the answer is outdated or under way. It is text, as in kube, so that the parsers are compiled only once.
+    /// The answers, by the name or the selector that was asked for; `None` while an answer is outdated or under way. JSON takes a
+    /// fraction of the memory of the parsed objects. It is stored as text, as in kube, so that the parsers are compiled only once.
     json: BTreeMap<String, Option<Arc<str>>>,
-    /// Number of events so far. An answer that was under way during one may be older than it, and is not kept.
+    /// Number of watch events so far. An answer that was under way during an event may be older than the event, and is not kept.
     events: u64,
 }
 
 impl Cache {
-    /// An object of this kind has changed, or may have.
+    /// Drops the answers of a kind, because one of its objects has changed, or may have.
     pub fn forget(&self, kind: &str) {
         if let Some(answers) = lock(&self.0).get_mut(kind) {
             answers.json.values_mut().for_each(|json| *json = None);
@@ -43,7 +43,7 @@ impl Cache {
             .for_each(|json| *json = None);
     }
 
-    /// Also forgets what was asked for.
+    /// Drops all answers, and also the names and selectors that were asked for.
     pub(crate) fn clear(&self) {
         lock(&self.0).values_mut().for_each(|answers| answers.json.clear());
     }
@@ -57,10 +57,12 @@ impl Cache {
         lock(&self.0).get(kind).is_some_and(|answers| answers.json.values().any(Option::is_some))
     }
 
+    /// Returns the cached answer if `reads` allows that and there is one. Otherwise sends `request`, and caches its answer.
     pub(crate) async fn answer<T: Found, E>(
         &self,
         reads: Reads,
-        (kind, what): (&str, &str),
+        kind: &str,
+        what: &str,
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         let (known, events) = {
@@ -158,7 +160,7 @@ mod tests {
             pod.metadata.resource_version = Some(version.to_string());
             Ok::<_, Infallible>(Some(pod))
         };
-        let Ok(pod) = cache.answer(reads, ("Pod", "main-0"), request).await;
+        let Ok(pod) = cache.answer(reads, "Pod", "main-0", request).await;
         pod.unwrap().resource_version().unwrap().parse().unwrap()
     }
 

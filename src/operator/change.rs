@@ -1,6 +1,6 @@
 //! What the watches report.
 
-use std::fmt::{self};
+use std::fmt;
 use std::marker::PhantomData;
 
 use futures::stream::BoxStream;
@@ -18,6 +18,7 @@ impl fmt::Display for Key {
     }
 }
 
+/// The metadata of a custom resource by which an edit is told from a write of its status.
 #[derive(Clone, Debug)]
 pub(crate) struct Revision {
     pub(crate) uid: String,
@@ -35,17 +36,17 @@ impl Revision {
 
 /// What a watch reports.
 pub(crate) enum Change {
-    /// A custom resource existed when its watch began. It is quiet if its status shows nothing to do.
+    /// A custom resource existed when its watch began. `is_quiet` means that its status shows nothing to do.
     Listed { key: Key, version: Revision, is_quiet: bool },
     /// A custom resource has changed, or is gone.
     Own { key: Key, version: Option<Revision> },
-    /// An object that belongs to one has changed.
+    /// An object that belongs to a custom resource has changed.
     Child { kind: String, owner: Key },
-    /// An object that any of them may read has changed.
+    /// An object that any custom resource may read has changed.
     Shared { kind: String, namespace: Option<String>, name: String },
     /// The watch of a kind has failed.
     Unwatched { kind: String },
-    /// It has begun, and says nothing of the changes before.
+    /// The watch of a kind has begun. Changes before its beginning may have been missed.
     Watched { kind: String },
 }
 

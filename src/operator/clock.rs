@@ -13,7 +13,7 @@ use http::header::DATE;
 use jiff::SignedDuration;
 use jiff::fmt::rfc2822::DateTimeParser;
 
-/// Tells the time: the machine's clock, or a simulated one.
+/// A source of the current time: the machine's clock, or a simulated one.
 pub type Clock = Arc<dyn Fn() -> jiff::Timestamp + Send + Sync>;
 
 /// Synchronized clocks differ by less than this, including the transfer of an answer and the whole seconds of its date.
@@ -28,18 +28,18 @@ pub struct ApiserverClock {
 }
 
 impl ApiserverClock {
-    /// Until the first answer the machine's clock counts.
+    /// Until the first answer, the time is that of `own`, the machine's clock.
     pub fn new(own: Clock) -> Self {
         Self { own, ahead: Arc::default() }
     }
 
-    /// Reads the date of an answer, and returns the answer.
+    /// Sets the clock by the date of an answer, and returns the answer.
     pub fn hear<B>(&self, answer: Response<B>) -> Response<B> {
         let date = answer.headers().get(DATE).and_then(|date| date.to_str().ok());
         if let Some(date) = date.and_then(|date| DateTimeParser::new().parse_timestamp(date).ok()) {
             let ahead = date.duration_since((self.own)());
-            let counts = ahead.abs() > CLOCK_SKEW_TOLERANCE;
-            let ahead = if counts { i64::try_from(ahead.as_millis()).unwrap_or_default() } else { 0 };
+            let is_skewed = ahead.abs() > CLOCK_SKEW_TOLERANCE;
+            let ahead = if is_skewed { i64::try_from(ahead.as_millis()).unwrap_or_default() } else { 0 };
             self.ahead.store(ahead, Ordering::Relaxed);
         }
         answer
@@ -69,11 +69,11 @@ mod tests {
         let at = |text: &str| text.parse::<jiff::Timestamp>().unwrap();
         let own = at("2026-01-02T03:04:05.5Z");
         let clock = ApiserverClock::new(Arc::new(move || own));
-        let heard = clock.clone();
+        let updated = clock.clone();
         let now = clock.clock();
         assert_eq!(now(), own);
         let hear = |date: &str| {
-            drop(heard.hear(Response::builder().header(DATE, date).body(()).unwrap()));
+            drop(updated.hear(Response::builder().header(DATE, date).body(()).unwrap()));
         };
         hear("Fri, 02 Jan 2026 02:04:05 GMT");
         assert_eq!(now(), at("2026-01-02T02:04:05Z"));

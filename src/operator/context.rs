@@ -24,7 +24,7 @@ use crate::requests::Requests;
 use crate::scope::Scope;
 use crate::tracked::Tracked;
 
-/// What differs between reconciles. By default one reads anew, and keeps nothing.
+/// The part of the context that differs between reconciles. By default a reconcile reads anew, and caches nothing.
 #[derive(Clone, Default)]
 pub struct View {
     pub reads: Reads,
@@ -38,7 +38,7 @@ pub struct View {
     pub objects: u32,
 }
 
-/// All but the view is shared by the reconciles of this process.
+/// What a reconcile works with. Everything except `view` and `inheritance` is shared by all reconciles of this process.
 #[derive(Clone)]
 pub struct Context {
     pub client: Client,
@@ -50,7 +50,7 @@ pub struct Context {
     /// The function that plans: [`checked_plan`], or in tests one with a planted bug.
     pub planner: Planner,
     /// Checked before every write.
-    pub authority: Arc<WritePermit>,
+    pub permit: Arc<WritePermit>,
     pub memory: Arc<Memory>,
     pub(crate) auth_store: Arc<dyn AuthStoreConnector>,
     /// The watched namespaces.
@@ -69,7 +69,7 @@ impl Context {
         clock: Clock,
         installation: Installation,
         metrics: Arc<Metrics>,
-        authority: Arc<WritePermit>,
+        permit: Arc<WritePermit>,
     ) -> Self {
         let reporter = Reporter { controller: "quorate".to_owned(), instance: None };
         let recorder = Recorder::new(client.clone(), reporter);
@@ -80,7 +80,7 @@ impl Context {
             installation,
             metrics,
             planner: checked_plan,
-            authority,
+            permit,
             memory: Arc::new(Memory::new(clock.clone())),
             auth_store: Arc::new(GrpcConnector),
             scopes: Arc::new([Scope::All]),
@@ -102,19 +102,19 @@ impl Context {
         self.inheritance_rules = Arc::new(rules);
     }
 
-    /// Replaces the way to etcd's auth, users and roles.
+    /// Replaces the client for etcd's auth, users and roles.
     pub fn set_auth_store(&mut self, connector: Arc<dyn AuthStoreConnector>) {
         self.auth_store = connector;
     }
 
-    /// The context of one pass over this custom resource.
+    /// The context for one reconcile of this custom resource, with the metadata that its objects inherit.
     pub(crate) fn for_resource(&self, resource: &ObjectMeta) -> Self {
         Self { inheritance: Arc::new(Inheritance::of(&self.inheritance_rules, resource)), ..self.clone() }
     }
 
-    /// Checks that this reconcile may change something. Every write but a report does so first.
+    /// Checks that this reconcile may change something. Every write but a status or an event does so first.
     pub(crate) fn may_write(&self) -> Result<(), ApplyError> {
-        self.authority.check()?;
+        self.permit.check()?;
         if self.view.reads == Reads::Cached {
             return Err(ApplyError::Cached);
         }
@@ -123,7 +123,7 @@ impl Context {
         Ok(())
     }
 
-    /// The client of etcd's members, with the login of guests.
+    /// The client of etcd, which logs in as `login` if there is one. Guests of a handover may need that.
     pub(crate) fn etcd_as(&self, login: Option<Login>) -> Arc<dyn Members> {
         login.map_or_else(|| Arc::clone(&self.etcd), |login| self.etcd.with_login(login))
     }

@@ -31,13 +31,13 @@ use crate::write::publish_mistake;
 
 /// Concurrent reconciles of all kinds. Each spends most of its time waiting for members.
 const MAX_CONCURRENT_RECONCILES: usize = 64;
-/// Further places for clusters that have lost a member. With a slow apiserver, none of the others may be free for half a minute.
+/// Further places for clusters that have lost a member. With a slow apiserver, all ordinary places may be taken for half a minute.
 const PLACES_FOR_REPAIRS: usize = 8;
 
 /// What the controllers of all kinds share.
 pub(crate) struct Shared {
     pub(crate) context: Arc<Context>,
-    /// The same with the client for watches.
+    /// A copy of `context` whose client is configured for watches.
     pub(crate) watching: Arc<Context>,
     pub(crate) queue: Arc<Queue>,
     repair_queue: Arc<Queue>,
@@ -60,9 +60,9 @@ impl Shared {
 
 /// Work that is done for each of many objects.
 pub(crate) trait Controller: Send + Sync + 'static {
-    /// Their kind.
+    /// The kind of the objects.
     type Object: Resource<DynamicType = ()> + Send + Sync;
-    /// Whether checks use the cache.
+    /// Whether routine checks use the cache.
     const IS_CACHED: bool;
 
     /// The kind in logs and metrics.
@@ -109,7 +109,7 @@ pub(crate) async fn run_controller<K: Kind>(scope: &Scope, shared: &Arc<Shared>)
     .await;
 }
 
-/// Reconciles the objects of which the watches tell.
+/// Reconciles the objects that the watches report.
 pub(crate) async fn reconcile_changes<C: Controller>(
     controller: C,
     mut changes: impl Stream<Item = Change> + Unpin,
@@ -131,15 +131,15 @@ pub(crate) async fn reconcile_changes<C: Controller>(
     }
 }
 
-/// Waits for the CRD of a kind and the right to list it, which an upgrade of the image alone does not bring.
+/// Waits for the CRD of a kind and the RBAC permission to list it, which an upgrade of the image alone does not bring.
 pub(crate) async fn wait_for_crd<K>(scope: &Scope, context: &Context)
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + std::fmt::Debug,
 {
     let objects = scope.metadata::<K>(&context.client);
-    let one = ListParams::default().limit(1);
+    let first_item = ListParams::default().limit(1);
     let plural = K::plural(&());
-    while let Err(error) = read(&plural, objects.list(&one)).await
+    while let Err(error) = read(&plural, objects.list(&first_item)).await
         && (error.is_missing() || error.is_forbidden())
     {
         tracing::warn!(error = %chain(&error), "apply the CRDs and roles of this release, on Kubernetes 1.30 or newer; other kinds work without");
@@ -147,7 +147,7 @@ where
     }
 }
 
-/// The work on one object.
+/// The task that reconciles one object.
 struct Task<C> {
     shared: Arc<Shared>,
     objects: Arc<Objects>,
@@ -167,23 +167,24 @@ impl<C: Controller> Task<C> {
 
     async fn run_reconciles(&self) {
         let mut failures = 0;
-        let mut read_anew = None::<Instant>;
-        let mut secrets_read = Instant::now();
-        // Objects that were read at the same time are not read at the same time again.
-        let spread = rand::random_range(0.75..1.25);
+        let mut last_full_read = None::<Instant>;
+        let mut last_secrets_read = Instant::now();
+        // A random factor for all ages, so that objects that were read at the same time are not read at the same time again.
+        let jitter = rand::random_range(0.75..1.25);
         loop {
-            self.object.is_due().await;
+            self.object.wait_until_due().await;
             let place = wait_for_place(&self.object, &self.shared.queue, &self.shared.repair_queue).await;
             let is_edited = self.object.is_recently_edited();
-            let ((cause, uid), pace) = (self.object.begin(), self.objects.pace(&self.object));
-            let age = if C::IS_CACHED { read_anew.map(|at| at.elapsed().div_f64(spread)) } else { None };
+            let (cause, uid) = self.object.begin();
+            let pace = self.objects.pace(&self.object);
+            let age = if C::IS_CACHED { last_full_read.map(|at| at.elapsed().div_f64(jitter)) } else { None };
             let reads = age.map_or(Reads::Anew, |age| choose_read_mode(cause, place.has_waited, age, pace));
             if reads == Reads::Anew {
-                read_anew = Some(Instant::now());
-                secrets_read = Instant::now();
-            } else if secrets_read.elapsed().div_f64(spread) >= pace.oldest_secret() {
+                last_full_read = Some(Instant::now());
+                last_secrets_read = Instant::now();
+            } else if last_secrets_read.elapsed().div_f64(jitter) >= pace.max_secret_age() {
                 self.object.cache.forget("Secret");
-                secrets_read = Instant::now();
+                last_secrets_read = Instant::now();
             }
             let view = View {
                 reads,
@@ -206,8 +207,8 @@ impl<C: Controller> Task<C> {
                     self.schedule(action);
                 }
                 Err(error) => {
-                    // A check would only find the same work again.
-                    read_anew = None;
+                    // The next reconcile reads anew, because one from the cache would only find the same work again.
+                    last_full_read = None;
                     self.back_off(&error, failures).await;
                     failures = failures.saturating_add(1);
                 }
@@ -224,7 +225,7 @@ impl<C: Controller> Task<C> {
                 } else {
                     least
                 };
-                self.object.check_in(pause.mul_f64(rand::random_range(0.9..1.0)));
+                self.object.schedule_check(pause.mul_f64(rand::random_range(0.9..1.0)));
             }
             Action::ReadAnew => self.object.wake(Cause::Work),
             Action::AwaitChange | Action::Gone => {
@@ -237,9 +238,9 @@ impl<C: Controller> Task<C> {
     async fn back_off(&self, error: &ReconcileError, failures: u32) {
         let pause = pause_after(error, failures, rand::random::<f64>()).max(Duration::from_millis(10));
         self.object.set_waiting(true);
-        self.object.check_in(pause);
-        if error.wakes_itself() {
-            // An edit ends the pause, because the user may have solved the problem. A member that fails must not wait for it either.
+        self.object.schedule_check(pause);
+        if error.triggers_reconcile() {
+            // An edit ends the pause, because the user may have solved the problem. So does a heartbeat that shows a failed member.
             drop(tokio::time::timeout(pause, self.object.wait_for_edit_or_heartbeat()).await);
         }
     }
@@ -265,22 +266,22 @@ impl<C: Controller> Task<C> {
         if let Err(ReconcileError::Panic(what)) = &result {
             publish_mistake(&context, &*object, what).await;
         }
-        let word = result.as_ref().map_or_else(ReconcileError::word, |_| "success");
+        let metric_label = result.as_ref().map_or_else(ReconcileError::metric_label, |_| "success");
         let took = begun.elapsed();
-        tracing::debug!(result = word, ?took, "reconciled");
+        tracing::debug!(result = metric_label, ?took, "reconciled");
         context.metrics.duration.observe(took.as_secs_f64());
-        let labels = ReconcileLabels { kind: C::kind(), result: word };
+        let labels = ReconcileLabels { kind: C::kind(), result: metric_label };
         context.metrics.reconciles.get_or_create(&labels).inc();
         result
     }
 }
 
-/// Waits in the queue of all objects, and while the cluster has lost a member also in that of repairs.
+/// Waits in the queue of all objects, and while the cluster has lost a member also in the queue of repairs.
 async fn wait_for_place(object: &Arc<Tracked>, queue: &Arc<Queue>, repair_queue: &Arc<Queue>) -> Place {
     let place_for_repair = async {
         object.repair_priority.wait_until_active().await;
         let mut place = repair_queue.enter(|| Urgency::Repair).await;
-        // All other places are taken.
+        // The ordinary queue had no place, so the operator counts as crowded.
         place.has_waited = true;
         place
     };
@@ -307,9 +308,9 @@ async fn catch_panic(
     reconcile: impl Future<Output = Result<Action, ReconcileError>>,
 ) -> Result<Action, ReconcileError> {
     AssertUnwindSafe(reconcile).catch_unwind().await.unwrap_or_else(|panic| {
-        let words = panic.downcast_ref::<&str>().map(|words| (*words).to_owned());
-        let words = words.or_else(|| panic.downcast_ref::<String>().cloned());
-        Err(ReconcileError::Panic(words.unwrap_or_else(|| "no message".to_owned())))
+        let message = panic.downcast_ref::<&str>().map(|message| (*message).to_owned());
+        let message = message.or_else(|| panic.downcast_ref::<String>().cloned());
+        Err(ReconcileError::Panic(message.unwrap_or_else(|| "no message".to_owned())))
     })
 }
 
@@ -343,7 +344,7 @@ mod tests {
         let empty: Vec<u8> = Vec::new();
         let panics = async { Ok(Action::Wait(Duration::from_secs(u64::from(empty[1])))) };
         let error = catch_panic(panics).await.unwrap_err();
-        assert_eq!(error.word(), "panic");
+        assert_eq!(error.metric_label(), "panic");
         assert!(error.to_string().contains("index out of bounds"), "{error}");
         assert!(catch_panic(async { Ok(Action::AwaitChange) }).await.is_ok());
     }

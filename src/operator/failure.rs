@@ -1,4 +1,4 @@
-//! Why a reconcile has failed, and when it is repeated; the same for all kinds.
+//! Why a reconcile of any kind has failed, and when it is repeated.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::remedy::{cure, lacks_permission};
 use crate::requests::REQUEST_DEADLINE;
 
 /// First and longest pause after a failure.
-const BACK_OFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+const BACK_OFF_RANGE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 
 /// Why a reconcile has failed.
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +31,8 @@ pub enum ReconcileError {
 }
 
 impl ReconcileError {
-    /// The label in the metric.
-    pub fn word(&self) -> &'static str {
+    /// The value of the label `result` in the metric of reconciles.
+    pub fn metric_label(&self) -> &'static str {
         match self {
             Self::Get(_) => "get",
             Self::Deadline => "deadline",
@@ -43,9 +43,9 @@ impl ReconcileError {
         }
     }
 
-    /// Whether the reconcile has written something that triggers it again, such as a status with the refusal, or the
-    /// other parts of the plan. Without a fixed pause it would be repeated at once, without end.
-    pub fn wakes_itself(&self) -> bool {
+    /// Whether the reconcile has written something whose watch event triggers the next one, such as a status with the refusal, or
+    /// the other parts of the plan. Without a fixed pause it would be repeated at once, without end.
+    pub fn triggers_reconcile(&self) -> bool {
         match self {
             Self::Get(_) | Self::Deadline | Self::Observe(_) => false,
             Self::Apply(_) | Self::Panic(_) => true,
@@ -53,9 +53,9 @@ impl ReconcileError {
     }
 }
 
-/// The pause after a failure: none after a conflict, else longer each time, with jitter.
+/// The pause after a failure: none after a conflict, else longer each time. `jitter` is a number from 0 to 1.
 pub fn pause_after(error: &ReconcileError, failures: u32, jitter: f64) -> Duration {
-    let (first, longest) = BACK_OFF;
+    let (first, longest) = BACK_OFF_RANGE;
     let failures = match error {
         ReconcileError::Apply(error) if error.is_conflict() => return Duration::ZERO,
         // A panic has no cause outside, so it would happen again at once.
@@ -139,7 +139,7 @@ impl fmt::Display for Verb {
 pub enum ApplyError {
     /// The lease is lost.
     #[error("not written")]
-    NoAuthority(#[from] NotLeader),
+    NotLeader(#[from] NotLeader),
     /// The observation came from the cache. The reconcile is repeated without it.
     #[error("not written, because the observation came from the cache")]
     Cached,
@@ -181,7 +181,7 @@ impl ApplyError {
         matches!(self, Self::Refused { source: kube::Error::Api(status), .. } if status.code == 429)
     }
 
-    /// Whether the apiserver can never do this request: it does not know it, the operator has no right to it, or its
+    /// Whether the apiserver can never do this request: it does not know the request, the operator lacks the RBAC permission, or
     /// validation forbids the change.
     pub fn is_impossible(&self) -> bool {
         matches!(self, Self::Refused { source: kube::Error::Api(status), .. }
@@ -192,7 +192,7 @@ impl ApplyError {
     pub fn is_refusal(&self) -> bool {
         match self {
             Self::Refused { source: kube::Error::Api(_), .. } | Self::Issue(_) => !self.namespace_ends(),
-            Self::NoAuthority(_) | Self::Cached | Self::Refused { .. } | Self::Deadline { .. } => false,
+            Self::NotLeader(_) | Self::Cached | Self::Refused { .. } | Self::Deadline { .. } => false,
         }
     }
 
@@ -200,7 +200,7 @@ impl ApplyError {
     pub fn cure(&self) -> String {
         match self {
             Self::Refused { source: kube::Error::Api(status), .. } => cure(status),
-            Self::NoAuthority(_)
+            Self::NotLeader(_)
             | Self::Cached
             | Self::Refused { .. }
             | Self::Deadline { .. }
@@ -237,6 +237,6 @@ mod tests {
     #[test]
     fn a_mistake_of_ours_is_not_made_again_soon() {
         let error = ReconcileError::Panic("index out of bounds".to_owned());
-        assert_eq!(pause_after(&error, 0, 1.0), BACK_OFF.1);
+        assert_eq!(pause_after(&error, 0, 1.0), BACK_OFF_RANGE.1);
     }
 }

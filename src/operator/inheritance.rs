@@ -1,7 +1,7 @@
 //! Gives the objects of a custom resource the metadata that they inherit from it ([`quorate_plan::inheritance`]).
 //!
-//! New objects get it when they are written. Existing ones are compared as the reconcile reads them, so this costs no request
-//! unless something has changed.
+//! New objects get the metadata when they are written. Existing ones are compared as the reconcile reads them, so this costs no
+//! request unless something has changed.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::lock::lock;
 
 /// The kinds that Quorate makes for a custom resource, and may change afterwards.
-const CHILDREN: [ObjectKind; 10] = [
+const CHILD_KINDS: [ObjectKind; 10] = [
     ObjectKind::ConfigMap,
     ObjectKind::CronJob,
     ObjectKind::Deployment,
@@ -32,15 +32,15 @@ const CHILDREN: [ObjectKind; 10] = [
     ObjectKind::Service,
 ];
 
-/// The state of one pass over one custom resource.
+/// What the objects of one custom resource inherit, and which of them need a patch. It lasts for one reconcile.
 #[derive(Default)]
 pub(crate) struct Inheritance {
     metadata: Inherited,
-    /// UID of the custom resource; `None` outside of a pass.
+    /// UID of the custom resource; `None` outside of a reconcile.
     pub(crate) owner: Option<String>,
     /// Merge patches for the objects that were read with other metadata, by kind and name.
     patches: Mutex<BTreeMap<(ObjectKind, String), Value>>,
-    /// What an object inherits, if others have set some of the keys on it.
+    /// For objects on which others have set some of the keys: the part of `metadata` that they inherit.
     exceptions: Mutex<BTreeMap<(ObjectKind, String), Inherited>>,
 }
 
@@ -49,10 +49,10 @@ impl Inheritance {
         Self { metadata: rules.select(resource), owner: resource.uid.clone(), ..Self::default() }
     }
 
-    /// Compares an object that was read.
+    /// Remembers a patch for an object that was read, unless its metadata is what it should inherit.
     pub(crate) fn check_inherited_metadata<K: Resource + Serialize>(&self, kind: &str, object: &K) {
         let metadata = object.meta();
-        let Some(kind) = CHILDREN.into_iter().find(|child| child.name() == kind) else { return };
+        let Some(kind) = CHILD_KINDS.into_iter().find(|child| child.name() == kind) else { return };
         if metadata.deletion_timestamp.is_some() || !self.owns(metadata) {
             return;
         }
@@ -72,7 +72,8 @@ impl Inheritance {
         exceptions.get(&(kind, name_of(manifest))).unwrap_or(&self.metadata).added_to(kind, manifest)
     }
 
-    /// I-11. An object has one custom resource at most, so that two never revert each other's metadata.
+    /// Whether the object belongs to the custom resource (I-11). It belongs to one at most, so that two never revert each other's
+    /// metadata.
     fn owns(&self, object: &ObjectMeta) -> bool {
         let mut owners = object.owner_references.iter().flatten();
         let controller =
@@ -83,7 +84,7 @@ impl Inheritance {
         self.owner.is_some() && self.owner.as_ref() == controller.map(|owner| &owner.uid).or(by_label)
     }
 
-    /// Whether objects inherit something, or one was read that still has what they inherited before.
+    /// Whether there is metadata to inherit, or an object was read that still has formerly inherited metadata.
     pub(crate) fn is_in_use(&self) -> bool {
         self.metadata != Inherited::default() || !lock(&self.patches).is_empty()
     }

@@ -24,10 +24,10 @@ use tokio::time::timeout;
 
 use crate::permit::WritePermit;
 
-/// No cluster is repaired for so long after the holder's node has failed.
+/// The limit for each of the [`LeaseTimes`]. After the holder's node has failed, no cluster is repaired for the Lease's duration.
 const MAX_DURATION: Duration = Duration::from_mins(5);
 
-/// The times of the leader election. With these the [`WritePermit`] ends at least a second before the Lease.
+/// The times of the leader election. With valid times the [`WritePermit`] ends at least a second before the Lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimes {
     /// Other replicas take over this long after the last renewal that they saw.
@@ -41,7 +41,7 @@ pub struct LeaseTimes {
 /// Why times cannot be used for the leader election.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidLeaseTimes {
-    /// A Lease has its duration in seconds, and a shorter one there could end before the permit.
+    /// A Lease stores its duration in whole seconds, and with a rounded duration it could end before the permit.
     #[error("the lease's times must be whole seconds, from 1s to {}s", MAX_DURATION.as_secs())]
     OutOfRange,
     #[error(
@@ -55,7 +55,7 @@ pub enum InvalidLeaseTimes {
 }
 
 impl LeaseTimes {
-    /// Checks the times.
+    /// Returns an error unless the times are safe.
     pub fn new(
         duration: Duration,
         renew_deadline: Duration,
@@ -86,7 +86,7 @@ impl LeaseTimes {
 }
 
 impl Default for LeaseTimes {
-    /// Those of Kubernetes' own controllers.
+    /// The times of Kubernetes' own controllers.
     fn default() -> Self {
         let [duration, renew_deadline, retry_period] = [15, 10, 2].map(Duration::from_secs);
         Self { duration, renew_deadline, retry_period }
@@ -109,7 +109,7 @@ pub struct LeaseConfig {
 pub struct Candidate {
     leases: Api<Lease>,
     identity: String,
-    authority: Arc<WritePermit>,
+    permit: Arc<WritePermit>,
     times: LeaseTimes,
     labels: BTreeMap<String, String>,
     /// The watched namespaces; all if empty. The Lease names them, so that the command line knows which of several operators
@@ -135,11 +135,11 @@ impl Candidate {
         client: Client,
         config: LeaseConfig,
         namespaces: Vec<String>,
-        authority: Arc<WritePermit>,
+        permit: Arc<WritePermit>,
     ) -> Self {
         let LeaseConfig { namespace, identity, times, labels } = config;
         let leases = Api::namespaced(client, &namespace);
-        Self { leases, identity, authority, times, labels, namespaces, seen: None }
+        Self { leases, identity, permit, times, labels, namespaces, seen: None }
     }
 
     /// Returns when this replica holds the Lease.
@@ -174,11 +174,11 @@ impl Candidate {
                 Ok(false) => matches!(self.attempt().await, Ok(true)),
                 Err(error) => {
                     tracing::warn!(error = %quorate_client::error::chain(&error), "cannot renew the lease");
-                    self.authority.check().is_ok()
+                    self.permit.check().is_ok()
                 }
             };
             if !held {
-                self.authority.revoke();
+                self.permit.revoke();
                 return;
             }
         }
@@ -191,7 +191,7 @@ impl Candidate {
 
     /// Returns whether the Lease had this replica's identity, and is free now.
     async fn release_if_held(&self) -> bool {
-        self.authority.revoke();
+        self.permit.revoke();
         let release = async {
             let Some(mut lease) = self.leases.get_opt(names::LEASE).await? else { return Ok(false) };
             let spec = lease.spec.get_or_insert_default();
@@ -203,35 +203,34 @@ impl Candidate {
             self.leases.replace(names::LEASE, &post_parameters(), &lease).await?;
             Ok(true)
         };
-        self.in_time(Box::pin(release)).await.unwrap_or_else(|error| {
+        self.with_deadline(Box::pin(release)).await.unwrap_or_else(|error| {
             tracing::warn!(error = %quorate_client::error::chain(&error), "cannot read or release the lease");
             false
         })
     }
 
-    /// Takes or renews the Lease if it is free or held by this replica. The right to write counts from before the
-    /// request.
+    /// Takes or renews the Lease if it is free or held by this replica. The permit's time counts from before the request.
     async fn attempt(&mut self) -> Result<bool, LeadError> {
         let begun = Instant::now();
         let held = Box::pin(self.take()).await?;
         if held {
-            self.authority.extend(begun + self.times.renew_deadline);
+            self.permit.extend(begun + self.times.renew_deadline);
         }
         Ok(held)
     }
 
     async fn take(&mut self) -> Result<bool, LeadError> {
-        let Some(lease) = self.in_time(self.leases.get_opt(names::LEASE)).await? else {
-            return is_written(
-                self.in_time(self.leases.create(&post_parameters(), &self.renewed(None))).await,
+        let Some(lease) = self.with_deadline(self.leases.get_opt(names::LEASE)).await? else {
+            return false_on_conflict(
+                self.with_deadline(self.leases.create(&post_parameters(), &self.renewed(None))).await,
             );
         };
         if !self.is_free(&lease) {
             return Ok(false);
         }
-        is_written(
-            self.in_time(self.leases.replace(names::LEASE, &post_parameters(), &self.renewed(Some(lease))))
-                .await,
+        let renewed = self.renewed(Some(lease));
+        false_on_conflict(
+            self.with_deadline(self.leases.replace(names::LEASE, &post_parameters(), &renewed)).await,
         )
     }
 
@@ -242,12 +241,12 @@ impl Candidate {
             return true;
         }
         let version = lease.metadata.resource_version.clone().unwrap_or_default();
-        let life = spec
+        let duration = spec
             .lease_duration_seconds
             .and_then(|seconds| u64::try_from(seconds).ok())
             .map_or(self.times.duration, Duration::from_secs);
         match &self.seen {
-            Some((seen, since)) if *seen == version => since.elapsed() > life,
+            Some((seen, since)) if *seen == version => since.elapsed() > duration,
             Some(_) | None => {
                 self.seen = Some((version, Instant::now()));
                 false
@@ -267,9 +266,10 @@ impl Candidate {
         }
         let before = lease.spec.take().unwrap_or_default();
         let now = MicroTime(jiff::Timestamp::now());
-        let ours = before.holder_identity.as_deref() == Some(&self.identity);
-        let acquired = if ours && let Some(acquired) = before.acquire_time { acquired } else { now.clone() };
-        let transitions = before.lease_transitions.unwrap_or_default() + i32::from(!ours);
+        let is_ours = before.holder_identity.as_deref() == Some(&self.identity);
+        let acquired =
+            if is_ours && let Some(acquired) = before.acquire_time { acquired } else { now.clone() };
+        let transitions = before.lease_transitions.unwrap_or_default() + i32::from(!is_ours);
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(self.identity.clone()),
             lease_duration_seconds: i32::try_from(self.times.duration.as_secs()).ok(),
@@ -281,7 +281,7 @@ impl Candidate {
         lease
     }
 
-    async fn in_time<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, LeadError> {
+    async fn with_deadline<T>(&self, request: impl Future<Output = kube::Result<T>>) -> Result<T, LeadError> {
         let deadline = self.times.request_deadline();
         Ok(timeout(deadline, request).await.map_err(|_| LeadError::Deadline(deadline))??)
     }
@@ -292,7 +292,7 @@ fn post_parameters() -> PostParams {
 }
 
 /// Turns a conflict into `false`, because it only means that another client was faster.
-fn is_written(result: Result<Lease, LeadError>) -> Result<bool, LeadError> {
+fn false_on_conflict(result: Result<Lease, LeadError>) -> Result<bool, LeadError> {
     match result {
         Ok(_) => Ok(true),
         Err(LeadError::Refused(kube::Error::Api(status))) if status.code == 409 => Ok(false),

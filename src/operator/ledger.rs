@@ -18,7 +18,7 @@ use crate::write::apiserver_message;
 /// How often a change is tried while others write.
 const MAX_ATTEMPTS: usize = 4;
 
-/// Returns the ledger after the change. `None` if the cluster has none yet, or none that can be read, which its status reports.
+/// Returns the ledger after the change. `None` if the cluster has no ledger yet, or an unreadable one, which its status reports.
 pub(crate) async fn update_ledger(
     context: &Context,
     cluster: &Desired,

@@ -22,15 +22,16 @@ use crate::cluster::examiner::Measurements;
 use crate::lock::lock;
 use crate::state::{ObjectState, Question, RevertedManifest};
 
-/// There is one temporary slot for so many EtcdClusters. So an edit that reaches all of them at once, such as one in Git, does not
-/// make all of them elect leaders together.
+/// There is one temporary slot per this number of EtcdClusters. So an edit that reaches all of them at once, such as one in Git,
+/// does not make all of them elect leaders together.
 const CLUSTERS_PER_SLOT: usize = 10;
 const MIN_SLOTS: usize = 3;
 /// An EtcdCluster whose next member does not restart or move within this time leaves its temporary slot to others.
-const TEMPORARY_SLOT_LIFE: SignedDuration = SignedDuration::from_mins(2);
+const TEMPORARY_SLOT_LIFETIME: SignedDuration = SignedDuration::from_mins(2);
 /// Pause before an apply that changed nothing is repeated: the admission policy that reverted it may be gone by then.
 const REVERTED_MANIFEST_PAUSE: SignedDuration = SignedDuration::from_mins(10);
 
+/// The state of all custom resources, and what is known about the nodes.
 pub struct Memory {
     clock: Clock,
     objects: Mutex<Objects>,
@@ -39,7 +40,7 @@ pub struct Memory {
     pub(crate) has_users: AtomicBool,
     /// Held while all nodes are read.
     pub(crate) reading_nodes: tokio::sync::Mutex<()>,
-    /// Clusters that had a slot for a roll-out at a time, or may have got one since. Held while a slot is granted.
+    /// The clusters that had a slot for a roll-out at the given time, or may have got one since. Held while a slot is granted.
     pub(crate) slots: tokio::sync::Mutex<Option<(Timestamp, BTreeSet<String>)>>,
 }
 
@@ -59,7 +60,7 @@ struct Nodes {
     /// Since when the members' nodes have had their taints, by node.
     taints: BTreeMap<String, Vec<(Taint, Timestamp)>>,
     /// Namespaces in which a Pod with the guard mounted from its image was refused, or could not start.
-    copying: BTreeSet<String>,
+    namespaces_copying_guard: BTreeSet<String>,
 }
 
 impl Memory {
@@ -79,7 +80,7 @@ impl Memory {
         lock(&self.objects).states.get(uid).and_then(read)
     }
 
-    /// Changes an object's state, which is created if need be.
+    /// Changes an object's state, which is created if it does not exist.
     pub(crate) fn change<T>(&self, uid: &str, change: impl FnOnce(&mut ObjectState) -> T) -> T {
         change(lock(&self.objects).states.entry(uid.to_owned()).or_default())
     }
@@ -113,8 +114,8 @@ impl Memory {
         }
     }
 
-    /// Raises the highest known position of a member, and returns it.
-    pub(crate) fn raise_mark(&self, uid: &str, member: MemberId, mark: (u64, u64)) -> (u64, u64) {
+    /// Raises the high-water mark of a member, its highest known (term, index), and returns the mark.
+    pub(crate) fn raise_high_water_mark(&self, uid: &str, member: MemberId, mark: (u64, u64)) -> (u64, u64) {
         self.change(uid, |state| {
             let known = state.high_water_marks.entry(member).or_default();
             *known = (*known).max(mark);
@@ -122,7 +123,7 @@ impl Memory {
         })
     }
 
-    /// Remembers where the log of a member ended with its Pod. That Pod may be gone before any reconcile reads it.
+    /// Remembers where a member's raft log ended when its Pod stopped. The Pod may be gone before any reconcile reads it.
     pub fn note_end(&self, pod: &Pod) {
         let pod = MemberPod::of(pod, (self.clock)());
         let (Some(uid), Some((member, end))) = (&pod.owner_uid, high_water::reported(&pod)) else { return };
@@ -164,7 +165,7 @@ impl Memory {
         self.read(uid, |state| state.users_failure.clone())
     }
 
-    /// Whether the controller of EtcdUsers has yet to bring the users of this etcd to their specs.
+    /// Whether the controller of EtcdUsers has yet to sync the users of the etcd cluster with this ID.
     pub(crate) fn awaits_users(&self, uid: &str, cluster: Option<ClusterId>) -> bool {
         self.has_users.load(Ordering::Relaxed) && self.read(uid, |state| state.users_synced) != cluster
     }
@@ -177,18 +178,19 @@ impl Memory {
         self.read(uid, |state| Some(state.taken_claims.clone())).unwrap_or_default()
     }
 
-    /// The answers to these questions were lost with their observation.
+    /// Makes every [`Question`] due again, because the answers were discarded with their observation.
     pub(crate) fn reset_question_timers(&self, uid: &str) {
         self.change_existing(uid, |state| state.asked.clear());
     }
 
-    /// Takes or renews a temporary slot for a roll-out (`quorate_plan::facts::slot`). If none is free, returns the clusters that have one.
+    /// Takes or renews a temporary slot for a roll-out (`quorate_plan::facts::slot`). If none is free, returns the clusters that
+    /// have one.
     pub fn take_temporary_slot(&self, uid: &str) -> Result<(), Vec<String>> {
         let now = (self.clock)();
         let mut objects = lock(&self.objects);
         let Objects { uids, states } = &mut *objects;
         for state in states.values_mut() {
-            state.temporary_slot.take_if(|since| now.duration_since(*since) >= TEMPORARY_SLOT_LIFE);
+            state.temporary_slot.take_if(|since| now.duration_since(*since) >= TEMPORARY_SLOT_LIFETIME);
         }
         let clusters = uids.iter().filter(|((kind, ..), _)| kind == ObjectKind::EtcdCluster.name());
         let slots = (clusters.clone().count() / CLUSTERS_PER_SLOT).max(MIN_SLOTS);
@@ -247,7 +249,7 @@ impl Memory {
     }
 
     /// Records that an apply has not changed the object's resourceVersion, because an admission policy reverts it.
-    pub(crate) fn was_futile(
+    pub(crate) fn note_reverted_manifest(
         &self,
         uid: &str,
         object: (ObjectKind, String),
@@ -309,12 +311,12 @@ impl Memory {
     pub(crate) fn mounts_guard(&self, namespace: &str) -> bool {
         let nodes = lock(&self.nodes);
         nodes.fleet.as_ref().is_some_and(|(_, fleet)| fleet.mounts_images)
-            && !nodes.copying.contains(namespace)
+            && !nodes.namespaces_copying_guard.contains(namespace)
     }
 
     /// From now on, an init container copies the guard into new members in this namespace.
     pub(crate) fn copy_guard(&self, namespace: &str) {
-        lock(&self.nodes).copying.insert(namespace.to_owned());
+        lock(&self.nodes).namespaces_copying_guard.insert(namespace.to_owned());
     }
 }
 
@@ -328,7 +330,7 @@ mod tests {
         let uids = || lock(&memory.objects).states.keys().cloned().collect::<Vec<_>>();
         for uid in ["first", "second"] {
             memory.register("EtcdCluster", "test", "main", uid);
-            assert_eq!(memory.raise_mark(uid, MemberId(1), (2, 3)), (2, 3));
+            assert_eq!(memory.raise_high_water_mark(uid, MemberId(1), (2, 3)), (2, 3));
             assert_eq!(uids(), [uid], "an object of the same name replaces the earlier one");
         }
         memory.forget("EtcdCluster", "test", "main");

@@ -89,21 +89,21 @@ pub type ObjectGauge<S> = (&'static str, &'static str, fn(&S) -> TimeSeries);
 pub trait Sample: Sized + 'static {
     /// The kind of the object.
     const KIND: &'static str;
-    /// Its metrics.
+    /// The metrics of such an object.
     const GAUGES: &'static [ObjectGauge<Self>];
 }
 
 /// Name and help text of a metric.
-type Heading = (&'static str, &'static str);
+type MetricHeader = (&'static str, &'static str);
 
 /// The metrics of all objects, by their kind.
 #[derive(Debug, Default)]
 struct Objects(Mutex<BTreeMap<&'static str, OfKind>>);
 
-/// The metrics of a kind, and the series of each object, by namespace and name. A kind without objects has its metrics, too.
+/// The metrics of a kind, and the series of each object, by namespace and name. The metrics are listed even without objects.
 #[derive(Debug)]
 struct OfKind {
-    headings: Vec<Heading>,
+    headers: Vec<MetricHeader>,
     objects: BTreeMap<(String, String), Vec<TimeSeries>>,
 }
 
@@ -130,7 +130,7 @@ pub fn one(amount: Option<Amount>) -> TimeSeries {
     amount.into_iter().map(|amount| (vec![], amount)).collect()
 }
 
-/// 1 or 0.
+/// A series with the value 1 for true, or 0 for false.
 pub fn truth(value: bool) -> TimeSeries {
     one(Some(Amount::Whole(i64::from(value))))
 }
@@ -190,7 +190,7 @@ impl Metrics {
         self.reconciles.get_or_create(&ReconcileLabels { kind: kind.to_owned(), result: "apply" }).inc();
     }
 
-    /// Adds the metrics of a kind.
+    /// Lists the metrics of a kind in every scrape, also before its first object exists.
     pub fn introduce<S: Sample>(&self) {
         lock(&self.objects.0).entry(S::KIND).or_insert_with(OfKind::new::<S>);
     }
@@ -220,15 +220,15 @@ impl Metrics {
 
 impl OfKind {
     fn new<S: Sample>() -> Self {
-        let headings = S::GAUGES.iter().map(|(name, help, _)| (*name, *help)).collect();
-        Self { headings, objects: BTreeMap::new() }
+        let headers = S::GAUGES.iter().map(|(name, help, _)| (*name, *help)).collect();
+        Self { headers, objects: BTreeMap::new() }
     }
 }
 
 impl Collector for Objects {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
-        for OfKind { headings, objects } in lock(&self.0).values() {
-            for (at, (metric, help)) in headings.iter().enumerate() {
+        for OfKind { headers, objects } in lock(&self.0).values() {
+            for (at, (metric, help)) in headers.iter().enumerate() {
                 // The encoder appends the suffix of a counter.
                 let counter = metric.strip_suffix("_total");
                 let type_ = counter.map_or(MetricType::Gauge, |_| MetricType::Counter);

@@ -14,15 +14,16 @@ use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{list, read};
 
-/// The objects of one custom resource are read in this time, so that the load does not grow with their number.
-const ONE_READING: SignedDuration = SignedDuration::from_secs(5);
+/// The interval grows by this time for each custom resource, so that the load does not grow with their number.
+const INTERVAL_PER_OBJECT: SignedDuration = SignedDuration::from_secs(5);
 const MIN_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 const MAX_INTERVAL: SignedDuration = SignedDuration::from_mins(20);
 
-/// The time after which the objects of one custom resource are read again. While one is missing, a user waits for the report to end.
+/// The time after which the objects of one custom resource are read again. It is shorter while an object is missing, because a
+/// user then waits for the status to change.
 pub(crate) fn reading_interval(context: &Context, is_any_missing: bool) -> SignedDuration {
     let objects = i32::try_from(context.view.objects).unwrap_or(i32::MAX);
-    let usual = ONE_READING.saturating_mul(objects).clamp(MIN_INTERVAL, MAX_INTERVAL);
+    let usual = INTERVAL_PER_OBJECT.saturating_mul(objects).clamp(MIN_INTERVAL, MAX_INTERVAL);
     if is_any_missing { usual / 6 } else { usual }
 }
 
@@ -33,7 +34,9 @@ pub(crate) async fn read_object(
     name: &str,
 ) -> Result<Option<Value>, ObserveError> {
     // The name becomes part of a URL, and the spec may have any text there.
-    if name.is_empty() || !name.chars().all(|one| one.is_ascii_alphanumeric() || one == '-' || one == '.') {
+    if name.is_empty()
+        || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-' || letter == '.')
+    {
         return Ok(None);
     }
     let namespaced = |resource| Api::namespaced_with(context.client.clone(), namespace, &resource);
@@ -49,7 +52,7 @@ pub(crate) async fn read_object(
         NeededKind::Node => global(ApiResource::erase::<Node>(&())),
     };
     let what = format!("{kind} {name}");
-    // The operator may only list claims.
+    // The operator may list claims, but not get them.
     let found = if kind == NeededKind::PersistentVolumeClaim {
         list(&what, &api, &ListParams::default().fields(&format!("metadata.name={name}"))).await?.pop()
     } else {

@@ -3,42 +3,44 @@
 
 use std::time::Duration;
 
-/// Interval of the checks of a quiet object, in a small installation and at most.
+/// The shortest and the longest interval of the checks of a quiet object, which is one that waits for nothing.
 const CHECK_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(2));
-/// All objects of a kind together have one routine check in this time.
-const ONE_CHECK: Duration = Duration::from_millis(250);
-/// Secrets are not watched. Those of one of the quiet objects of a kind are read in this time.
-const ONE_QUIET_READ: Duration = Duration::from_secs(15);
-/// In a small installation they are read this often.
-const SECRET_READ_INTERVAL: Duration = Duration::from_mins(3);
-/// All objects of a kind that wait have one full read in this time together. They may wait for something that is not watched: a Secret, or a storage class.
-const ONE_WAITING_READ: Duration = Duration::from_millis(1500);
+/// The interval of the checks grows by this time for each object of the kind.
+const CHECK_INTERVAL_PER_OBJECT: Duration = Duration::from_millis(250);
+/// Secrets are not watched. The interval at which they are read grows by this time for each object of the kind.
+const SECRET_READ_INTERVAL_PER_OBJECT: Duration = Duration::from_secs(15);
+/// The interval at which Secrets are read in a small installation.
+const MIN_SECRET_READ_INTERVAL: Duration = Duration::from_mins(3);
+/// The interval of a waiting object's full reads grows by this time for each waiting object of the kind. They may wait for
+/// something that is not watched: a Secret, or a storage class.
+const READ_INTERVAL_PER_WAITING_OBJECT: Duration = Duration::from_millis(1500);
 /// No cached answer gets older than this, on average.
 pub(crate) const MAX_CACHE_AGE: Duration = Duration::from_mins(20);
-/// An object that waits is checked again after this part of the time in which nothing has changed.
-const BACK_OFF: u32 = 10;
+/// An object that waits is checked again after the time since its last change, divided by this number.
+const BACK_OFF_DIVISOR: u32 = 10;
 /// After a change, an object counts as waiting for this time.
 pub(crate) const SETTLING_PERIOD: Duration = Duration::from_mins(1);
 /// When all objects must be read, as at the operator's start, quiet ones follow each other at this interval.
-pub(crate) const ONE_AFTER_ANOTHER: Duration = Duration::from_millis(100);
+pub(crate) const STAGGER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The state of one object, and the numbers of its kind.
+/// The state of one object, and the counts of its kind, from which the intervals follow.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Whether it waits for nothing.
+    /// Whether the object waits for nothing.
     pub is_quiet: bool,
     /// Time since a watch or a member last reported a change.
     pub unchanged: Duration,
     pub objects: u32,
-    /// How many of them wait.
+    /// Number of objects of the kind that wait for something.
     pub waiting: u32,
 }
 
 impl Pace {
     /// The time until the next check, if the reconcile has asked for `least`.
     pub fn time_until_check(self, least: Duration) -> Duration {
-        let longest = (ONE_CHECK * self.objects).clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1);
-        least.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF) })
+        let longest =
+            (CHECK_INTERVAL_PER_OBJECT * self.objects).clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1);
+        least.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF_DIVISOR) })
     }
 
     /// The age of the cache at which a check reads everything anew.
@@ -46,14 +48,14 @@ impl Pace {
         if self.is_quiet && self.unchanged >= SETTLING_PERIOD {
             return MAX_CACHE_AGE;
         }
-        (ONE_WAITING_READ * self.waiting)
-            .max((self.unchanged / BACK_OFF).clamp(CHECK_INTERVAL_RANGE.0, SETTLING_PERIOD))
+        (READ_INTERVAL_PER_WAITING_OBJECT * self.waiting)
+            .max((self.unchanged / BACK_OFF_DIVISOR).clamp(CHECK_INTERVAL_RANGE.0, SETTLING_PERIOD))
             .min(MAX_CACHE_AGE)
     }
 
     /// The age of the cached Secrets at which a check reads them anew.
-    pub(crate) fn oldest_secret(self) -> Duration {
-        (ONE_QUIET_READ * self.objects).max(SECRET_READ_INTERVAL)
+    pub(crate) fn max_secret_age(self) -> Duration {
+        (SECRET_READ_INTERVAL_PER_OBJECT * self.objects).max(MIN_SECRET_READ_INTERVAL)
     }
 }
 
@@ -72,7 +74,7 @@ mod tests {
         let quiet = [1, 10, 100, 1000, 5000].map(|objects| of(true, 3600, objects, 0));
         assert_eq!(quiet, [(5, 1200), (5, 1200), (25, 1200), (120, 1200), (120, 1200)]);
         let pace = |objects| Pace { is_quiet: true, unchanged: MAX_CACHE_AGE, objects, waiting: 0 };
-        assert_eq!([1, 10, 40].map(|objects| pace(objects).oldest_secret().as_secs()), [180, 180, 600]);
+        assert_eq!([1, 10, 40].map(|objects| pace(objects).max_secret_age().as_secs()), [180, 180, 600]);
         assert_eq!(of(true, 10, 1000, 1), (120, 5), "it has just changed");
     }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::lock::lock;
 
-/// It ends some time after the last renewal of the lease.
+/// The permit to write. It expires some time after the last renewal of the lease.
 #[derive(Debug, Default)]
 pub struct WritePermit {
     until: Mutex<Option<Instant>>,

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use crate::lock::lock;
 
-/// One of so many places goes to the oldest object, whatever its urgency.
+/// Every so many places, one goes to the object that has waited longest, whatever its urgency.
 const OLDEST_EVERY: u8 = 4;
-/// Which of these places goes to an edited object, if one waits.
+/// The position, within each cycle of [`OLDEST_EVERY`] places, of the place that goes to an edited object if one waits.
 const PLACE_OF_EDITS: u8 = 2;
 
-/// Most urgent first.
+/// How urgent a reconcile is. The most urgent variant is the first, and so the smallest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
     /// The cluster has lost a member.
@@ -77,7 +77,7 @@ impl Queue {
         }
     }
 
-    /// How many objects wait, and since when the oldest one does.
+    /// How many objects wait, and for how long the oldest one has waited.
     pub(crate) fn backlog(&self) -> (usize, Duration) {
         let mut state = lock(&self.0);
         state.waiters.retain(|waiter| !waiter.grant.is_closed());

@@ -92,7 +92,7 @@ pub(crate) async fn read_or_use_cache<T: Found, E>(
     };
     // Boxed, because a request is large, and most are never sent.
     let found = match &view.object {
-        Some(object) => object.cache.answer(view.reads, (kind, what), Box::pin(request)).await?,
+        Some(object) => object.cache.answer(view.reads, kind, what, Box::pin(request)).await?,
         None => Box::pin(request).await?,
     };
     found.compare_inherited(kind, &context.inheritance);

@@ -1,4 +1,4 @@
-//! What the reconciles of all kinds share: the loop of their passes, the status, and its events.
+//! What the reconciles of all kinds share: the loop that repeats them, the status, and its events.
 
 use std::fmt::{Debug, Display};
 use std::sync::Arc;
@@ -34,22 +34,22 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// When an object is reconciled next, unless it changes before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// It waits for something: after this time, or later the longer nothing changes.
+    /// The object waits for something: after this time, or later the longer nothing changes.
     Wait(Duration),
-    /// It waits for nothing: after this time, or later the more objects there are.
+    /// The object waits for nothing: after this time, or later the more objects there are.
     Quiet(Duration),
-    /// There is something to do, which is not decided on the cache.
+    /// At once, and without the cache: there is something to do, and nothing is decided on cached answers.
     ReadAnew,
     AwaitChange,
-    /// It does not exist.
+    /// Never, because the object does not exist.
     Gone,
 }
 
-/// Result of a pass.
+/// The result of [`Kind::reconcile_once`].
 pub enum Pass {
     /// Something was written, so everything is observed again at once.
     Again,
-    /// Nothing is left to do before this time, or before the next event.
+    /// Nothing is left to do until the action says so, or something changes.
     Done(Action),
 }
 
@@ -63,19 +63,19 @@ pub trait Kind:
     + Sync
     + 'static
 {
-    /// Its metrics.
+    /// The metrics of one object.
     type Sample: Sample;
     type Status: Clone + Default + DeserializeOwned + Serialize + Send + Sync;
 
-    /// The label of its objects in Kubernetes, with the name of the custom resource.
+    /// The label with the name of the custom resource, which all objects that belong to it have.
     const LABEL: &str;
-    /// Maximum number of passes in a row. More mean that two clients keep reverting each other's changes.
+    /// Maximum number of reconciles without a pause. More mean that two clients keep reverting each other's changes.
     const PASSES: usize;
     /// Whether the status has a record that is needed again, so that it is not overwritten if it cannot be read.
     const HAS_RECORD: bool;
-    /// Whether its checks use the cache. That needs a watch of all that it reads and that changes by itself.
+    /// Whether routine checks use the cache. That needs a watch of everything that they read and that changes by itself.
     const IS_CACHED: bool = false;
-    /// Conditions whose changes are events.
+    /// The conditions whose changes are published as events.
     const TOLD: &[&str];
 
     /// The smallest spec that can be parsed.
@@ -90,7 +90,7 @@ pub trait Kind:
     /// The status of an object whose spec is invalid.
     fn invalid(&self, why: &dyn Display, now: Timestamp) -> Self::Status;
 
-    /// Whether the change is worth a write.
+    /// Whether the change of the status is worth a write.
     fn differs(before: &Self::Status, after: &Self::Status, now: Timestamp) -> bool;
 
     /// Whether the change only reports what members have just answered. Only such a status is written from the cache.
@@ -98,7 +98,7 @@ pub trait Kind:
         false
     }
 
-    /// Whether the inherited metadata of its existing objects must not be changed now.
+    /// Whether the inherited metadata of the resource's existing objects must not be changed now.
     fn defers_inheritance(&self) -> bool {
         false
     }
@@ -141,7 +141,7 @@ pub async fn reconcile<K: Kind>(
     context: Arc<Context>,
     scope: Option<String>,
 ) -> Result<Action, ReconcileError> {
-    if context.authority.check().is_err() {
+    if context.permit.check().is_err() {
         return Ok(Action::Wait(RETRY_INTERVAL));
     }
     let namespace = object.namespace().unwrap_or_default();
@@ -161,7 +161,7 @@ pub async fn reconcile<K: Kind>(
             get.map_err(|_| ReconcileError::Deadline)?.map_err(ReconcileError::Get)
         };
         let Some(mut found) = read_or_use_cache(&context, &K::kind(&()), &name, get).await? else {
-            return unless_cached(gone::<K>(&context, &namespace, &name).await.map(|()| Action::Gone));
+            return read_anew_if_cached(gone::<K>(&context, &namespace, &name).await.map(|()| Action::Gone));
         };
         let uid = found.uid().unwrap_or_default();
         context.memory.register(&K::kind(&()), &namespace, &name, &uid);
@@ -175,9 +175,9 @@ pub async fn reconcile<K: Kind>(
             status.take();
         }
         let Ok(current) = json::parse::<K>(&found) else {
-            return unless_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
+            return read_anew_if_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
         };
-        match Box::pin(reconcile_once(&current, &context, scope.as_deref())).await {
+        match Box::pin(reconcile_and_inherit(&current, &context, scope.as_deref())).await {
             Ok(Pass::Again) => {}
             Ok(Pass::Done(action)) => return Ok(action),
             Err(ReconcileError::Apply(error)) if error.is_conflict() => {
@@ -194,9 +194,9 @@ pub async fn reconcile<K: Kind>(
     Ok(Action::Wait(RETRY_INTERVAL))
 }
 
-/// One pass. Inherited metadata comes last, so that it delays no repair. It also follows a refused write, because an admission
-/// policy may refuse every change of an object until that has its labels.
-async fn reconcile_once<K: Kind>(
+/// Reconciles once, and then updates inherited metadata. That comes last, so that it delays no repair. It also follows a refused
+/// write, because an admission policy may refuse every change of an object until the object has its labels.
+async fn reconcile_and_inherit<K: Kind>(
     object: &K,
     context: &Context,
     scope: Option<&str>,
@@ -204,7 +204,7 @@ async fn reconcile_once<K: Kind>(
     let context = context.for_resource(object.meta());
     let result = Box::pin(object.pass(&context, scope)).await;
     let has_ended = match &result {
-        Ok(pass) => matches!(pass, Pass::Done(_)),
+        Ok(outcome) => matches!(outcome, Pass::Done(_)),
         Err(error) => matches!(error, ReconcileError::Apply(error) if error.is_refusal()),
     };
     if has_ended && !object.defers_inheritance() {
@@ -213,7 +213,7 @@ async fn reconcile_once<K: Kind>(
     result
 }
 
-fn unless_cached(result: Result<Action, ReconcileError>) -> Result<Action, ReconcileError> {
+fn read_anew_if_cached(result: Result<Action, ReconcileError>) -> Result<Action, ReconcileError> {
     if matches!(result, Err(ReconcileError::Apply(ApplyError::Cached))) {
         Ok(Action::ReadAnew)
     } else {
@@ -227,7 +227,8 @@ async fn report_unreadable<K: Kind>(
     context: &Context,
     found: &DynamicObject,
 ) -> Result<Action, ReconcileError> {
-    let with = |field: Option<(&String, &Value)>| {
+    // Parses the object with the smallest spec and at most one field of its own, to find the field that cannot be read.
+    let parse_with = |field: Option<(&String, &Value)>| {
         let mut object = found.clone();
         let mut spec = K::smallest_spec();
         if let (Some(fields), Some((field, value))) = (spec.as_object_mut(), field) {
@@ -238,9 +239,9 @@ async fn report_unreadable<K: Kind>(
         }
         json::parse::<K>(&object)
     };
-    let object = with(None).map_err(|source| ReconcileError::Get(kube::Error::SerdeError(source)))?;
+    let object = parse_with(None).map_err(|source| ReconcileError::Get(kube::Error::SerdeError(source)))?;
     let mut fields = found.data.get("spec").and_then(Value::as_object).into_iter().flatten();
-    let wrong = fields.find_map(|field| Some((field.0, with(Some(field)).err()?)));
+    let wrong = fields.find_map(|field| Some((field.0, parse_with(Some(field)).err()?)));
     let why = match wrong {
         Some((field, why)) => format!("spec.{field}: {why}"),
         None => "spec: a field is missing".to_owned(),
@@ -299,7 +300,7 @@ pub(crate) async fn write_status<K: Kind>(
     let version =
         put_status::<K>(context, &namespace, &name, version.as_deref(), &after).await?.resource_version;
     if only_reports && let Some(object) = context.view.object.as_ref() {
-        object.mark_reported(version.clone());
+        object.note_reported_version(version.clone());
     }
     Ok(version)
 }
@@ -316,9 +317,9 @@ fn condition_events(before: &[Condition], after: &[Condition], types: &[&str]) -
     let mut notes = Notes::new();
     for type_ in types {
         let of = |all: &[Condition]| all.iter().find(|condition| condition.type_ == *type_).cloned();
-        let word =
+        let essence =
             |condition: &Condition| (condition.status.clone(), condition.reason.clone(), cause(condition));
-        let Some(is) = of(after).filter(|is| of(before).as_ref().map(word) != Some(word(is))) else {
+        let Some(is) = of(after).filter(|is| of(before).as_ref().map(essence) != Some(essence(is))) else {
             continue;
         };
         let note = Reason::parse(&is.reason).map(|reason| (reason, is.message));

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 const BACKOFF_RANGE: (SignedDuration, SignedDuration) =
     (SignedDuration::from_secs(1), SignedDuration::from_secs(30));
 
-/// Refused writes, for one object, by what was to be written.
+/// The refused writes for one custom resource, by a description of what was to be written.
 pub struct Refusals<T>(HashMap<String, Refusal<T>>);
 
 struct Refusal<T> {
@@ -34,19 +34,19 @@ impl<T: Clone + PartialEq> Refusals<T> {
         let pause = first.checked_mul(1 << refusal.count.min(10)).unwrap_or(longest).min(longest);
         let since = now.duration_since(refusal.tried);
         // A clock that was set back does not delay the next attempt.
-        let early = since < pause && since >= SignedDuration::ZERO;
-        (early && refusal.generation == generation).then(|| refusal.error.clone())
+        let is_early = since < pause && since >= SignedDuration::ZERO;
+        (is_early && refusal.generation == generation).then(|| refusal.error.clone())
     }
 
     /// Records a refusal. Returns whether the error is new.
     pub fn refused(&mut self, what: &str, generation: i64, now: Timestamp, error: T) -> bool {
         let before = self.0.get(what);
-        let is_news = before.is_none_or(|before| before.error != error);
+        let is_new = before.is_none_or(|before| before.error != error);
         let same = before.filter(|before| before.generation == generation);
         let count = same.map_or(0, |before| before.count.saturating_add(1));
         let refusal = Refusal { error, count, tried: now, generation };
         self.0.insert(what.to_owned(), refusal);
-        is_news
+        is_new
     }
 
     /// Records that the write was accepted.

@@ -31,16 +31,19 @@ pub(crate) fn lacks_permission(refusal: &Status) -> bool {
 
 /// Returns the advice as one sentence.
 pub fn cure(refusal: &Status) -> String {
-    let said = refusal.message.as_str();
-    let after = |words: &str| {
-        let rest = said.split_once(words)?.1;
+    let message = refusal.message.as_str();
+    let after = |prefix: &str| {
+        let rest = message.split_once(prefix)?.1;
         rest.split([',', ':', ' '])
             .find(|word| !word.is_empty())
             .map(|word| word.trim_matches('"').to_owned())
     };
     let causes = refusal.details.iter().flat_map(|details| &details.causes);
     let field = causes.into_iter().find_map(|cause| {
-        FIELDS.iter().find(|(theirs, _)| cause.field.starts_with(theirs)).map(|(_, ours)| *ours)
+        FIELDS
+            .iter()
+            .find(|(object_field, _)| cause.field.starts_with(object_field))
+            .map(|(_, spec_field)| *spec_field)
     });
     if let Some(quota) = after("exceeded quota: ") {
         // The apiserver names only the limits that are exceeded.
@@ -53,7 +56,7 @@ pub fn cure(refusal: &Status) -> String {
             "services=",
             "services.",
         ];
-        if counts.iter().any(|count| said.contains(count)) {
+        if counts.iter().any(|count| message.contains(count)) {
             return format!(
                 "Raise the ResourceQuota {quota}, because it limits the number of these objects."
             );
@@ -68,19 +71,19 @@ pub fn cure(refusal: &Status) -> String {
         );
     }
     // The schema of an EtcdCluster does not let a request exceed its own limit, so such a limit is a default.
-    let has_default_limit = said.contains("must be less than or equal to") && said.contains(" limit");
-    if has_default_limit || said.contains("usage per Container") || said.contains("usage per Pod") {
+    let has_default_limit = message.contains("must be less than or equal to") && message.contains(" limit");
+    if has_default_limit || message.contains("usage per Container") || message.contains("usage per Pod") {
         return "Change spec.resources, or the LimitRange of the namespace.".to_owned();
     }
-    if said.contains("enough allocatable resources") {
+    if message.contains("enough allocatable resources") {
         return "Request less in spec.resources, or let the member look for another node: kubectl quorate restart."
             .to_owned();
     }
-    if said.contains("violates PodSecurity") {
+    if message.contains("violates PodSecurity") {
         return "Change what it names in spec.podTemplate, or the Pod Security level of the namespace."
             .to_owned();
     }
-    if said.contains("security context constraint") {
+    if message.contains("security context constraint") {
         return "Set spec.podTemplate.runAsUser to a user that the namespace allows, or change its policy."
             .to_owned();
     }
@@ -90,7 +93,7 @@ pub fn cure(refusal: &Status) -> String {
     if let Some(policy) = after("admission webhook ").or_else(|| after("ValidatingAdmissionPolicy ")) {
         return format!("The admission policy {policy} refuses it: change what it names, or the policy.");
     }
-    if said.contains("disruption budget") {
+    if message.contains("disruption budget") {
         return "Another Pod of the cluster is missing, or another PodDisruptionBudget selects this one: `kubectl get pdb` shows them."
             .to_owned();
     }
@@ -118,7 +121,7 @@ mod tests {
 
     #[test]
     fn the_words_of_the_apiserver_lead_to_what_a_user_can_change() {
-        let said = [
+        let cases = [
             (
                 r#"pods "main-1" is forbidden: exceeded quota: team, requested: pods=1, used: pods=3"#,
                 "the ResourceQuota team, because it limits the number",
@@ -153,7 +156,7 @@ mod tests {
                 "less in spec.resources",
             ),
         ];
-        for (message, wanted) in said {
+        for (message, wanted) in cases {
             let cure = cure(&status(403, message, ""));
             assert!(cure.contains(wanted), "{message}: {cure}");
         }

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The priority lasts this long while the status calls all members healthy: after a changed heartbeat, which the status does not
-/// show yet, and after a repair, which the next one may follow.
-const WHILE_HEALTHY: Duration = Duration::from_mins(1);
-/// Otherwise it lasts this long after a member has failed or returned, or a replacement has begun or ended.
-const WHILE_DEGRADED: Duration = Duration::from_mins(10);
+/// show yet, and after a repair, which another one may follow.
+const DURATION_WHILE_HEALTHY: Duration = Duration::from_mins(1);
+/// In a degraded cluster the priority lasts this long after a member has failed or returned, or a replacement has begun or ended.
+const DURATION_WHILE_DEGRADED: Duration = Duration::from_mins(10);
 
 #[derive(Default)]
 pub(crate) struct RepairPriority(watch::Sender<State>);
@@ -32,7 +32,7 @@ enum Health {
     #[default]
     NothingToRepair,
     Healthy,
-    /// Other reasons do not count, because that of a member which keeps crashing changes all the time.
+    /// The condition's reason counts only for `is_replacing`, because it changes all the time while a member keeps crashing.
     Degraded {
         healthy_members: Option<i64>,
         is_replacing: bool,
@@ -72,11 +72,11 @@ impl State {
 }
 
 impl RepairPriority {
-    /// A member answers its heartbeat differently than before.
+    /// Takes note that a member answers its heartbeat differently than before.
     pub(crate) fn note_heartbeat_change(&self) {
         self.0.send_modify(|state| {
             if state.health != Health::NothingToRepair {
-                state.until = state.until.max(Some(Instant::now() + WHILE_HEALTHY));
+                state.until = state.until.max(Some(Instant::now() + DURATION_WHILE_HEALTHY));
             }
         });
     }
@@ -92,8 +92,8 @@ impl RepairPriority {
             state.until = match health {
                 Health::NothingToRepair => None,
                 Health::Healthy if before == Health::NothingToRepair => None,
-                Health::Healthy => Some(Instant::now() + WHILE_HEALTHY),
-                Health::Degraded { .. } => Some(Instant::now() + WHILE_DEGRADED),
+                Health::Healthy => Some(Instant::now() + DURATION_WHILE_HEALTHY),
+                Health::Degraded { .. } => Some(Instant::now() + DURATION_WHILE_DEGRADED),
             };
             true
         });
@@ -142,7 +142,7 @@ mod tests {
         priority.note_heartbeat_change();
         priority.note_members(3, Reason::Healthy);
         assert!(priority.is_active(), "the reconcile begins with the old status");
-        sleep(WHILE_HEALTHY).await;
+        sleep(DURATION_WHILE_HEALTHY).await;
         assert!(!priority.is_active());
     }
 
@@ -151,15 +151,15 @@ mod tests {
         let priority = RepairPriority::default();
         priority.note_members(2, Reason::MemberDown);
         priority.note_heartbeat_change();
-        sleep(WHILE_DEGRADED / 2).await;
+        sleep(DURATION_WHILE_DEGRADED / 2).await;
         assert!(priority.is_active());
         priority.note_members(2, Reason::EtcdFailed);
-        sleep(WHILE_DEGRADED / 2).await;
+        sleep(DURATION_WHILE_DEGRADED / 2).await;
         assert!(!priority.is_active());
         for (healthy, reason) in [(2, Reason::Replacing), (1, Reason::Replacing)] {
             priority.note_members(healthy, reason);
             assert!(priority.is_active());
-            sleep(WHILE_DEGRADED).await;
+            sleep(DURATION_WHILE_DEGRADED).await;
             assert!(!priority.is_active());
         }
     }
@@ -169,7 +169,7 @@ mod tests {
         let priority = RepairPriority::default();
         priority.note_members(2, Reason::Replacing);
         priority.note_members(3, Reason::Healthy);
-        sleep(WHILE_HEALTHY).await;
+        sleep(DURATION_WHILE_HEALTHY).await;
         assert!(!priority.is_active());
     }
 

@@ -12,16 +12,16 @@ use crate::lock::lock;
 use crate::metrics::ReadPriority;
 use crate::repair_priority::RepairPriority;
 
-/// Reads for objects that are neither edited nor being repaired.
+/// Concurrent reads for objects that are neither edited nor being repaired.
 const MAX_ROUTINE_READS: u32 = 12;
-/// The same while an edited object is being read, and for [`YIELD`] after that.
-const BESIDE_AN_EDIT: u32 = 2;
-const YIELD: Duration = Duration::from_secs(1);
-/// Reads for clusters that have lost a member. One observation sends about ten at once.
-const REPAIRS_AT_ONCE: usize = 12;
-/// Reads for edited objects, for [`YIELD_TO_A_REPAIR`] after a read for a repair. At other times they have no limit.
-const EDITS_BESIDE_A_REPAIR: usize = 12;
-/// It covers the writes that follow an observation.
+/// Concurrent routine reads while an edited object is being read, and for [`YIELD_TO_AN_EDIT`] after that.
+const MAX_ROUTINE_READS_BESIDE_AN_EDIT: u32 = 2;
+const YIELD_TO_AN_EDIT: Duration = Duration::from_secs(1);
+/// Concurrent reads for clusters that have lost a member. One observation sends about ten at once.
+const MAX_REPAIR_READS: usize = 12;
+/// Concurrent reads for edited objects, for [`YIELD_TO_A_REPAIR`] after a read for a repair. At other times they have no limit.
+const MAX_EDIT_READS_BESIDE_A_REPAIR: usize = 12;
+/// Long enough for the writes that follow the observation of a repair.
 const YIELD_TO_A_REPAIR: Duration = Duration::from_secs(3);
 
 pub struct Requests {
@@ -29,9 +29,9 @@ pub struct Requests {
     edits: Semaphore,
     others: Semaphore,
     /// When the last read for a repair began.
-    repaired: Mutex<Option<Instant>>,
+    last_repair_read: Mutex<Option<Instant>>,
     /// When the last read for an edited object began.
-    edited: Mutex<Option<Instant>>,
+    last_edit_read: Mutex<Option<Instant>>,
 }
 
 /// The permission to send one read.
@@ -43,11 +43,11 @@ pub(crate) struct Turn<'a> {
 impl Default for Requests {
     fn default() -> Self {
         Self {
-            repairs: Semaphore::new(REPAIRS_AT_ONCE),
-            edits: Semaphore::new(EDITS_BESIDE_A_REPAIR),
+            repairs: Semaphore::new(MAX_REPAIR_READS),
+            edits: Semaphore::new(MAX_EDIT_READS_BESIDE_A_REPAIR),
             others: Semaphore::new(MAX_ROUTINE_READS as usize),
-            repaired: Mutex::default(),
-            edited: Mutex::default(),
+            last_repair_read: Mutex::default(),
+            last_edit_read: Mutex::default(),
         }
     }
 }
@@ -71,22 +71,26 @@ impl Requests {
     async fn turn_of_repair(&self, is_edited: bool) -> Turn<'_> {
         // An edit restarts members. Those clusters must not use up the limit of the ones that have lost a member by a fault.
         if is_edited {
-            *lock(&self.edited) = Some(Instant::now());
+            *lock(&self.last_edit_read) = Some(Instant::now());
             return Turn { priority: ReadPriority::Edit, _permit: None };
         }
         let permit = self.repairs.acquire().await.ok();
-        *lock(&self.repaired) = Some(Instant::now());
+        *lock(&self.last_repair_read) = Some(Instant::now());
         Turn { priority: ReadPriority::Repair, _permit: permit }
     }
 
     async fn turn_without_repair(&self, is_edited: bool) -> Turn<'_> {
         if is_edited {
-            let yields = is_within(&self.repaired, YIELD_TO_A_REPAIR);
+            let yields = is_within(&self.last_repair_read, YIELD_TO_A_REPAIR);
             let permit = if yields { self.edits.acquire().await.ok() } else { None };
-            *lock(&self.edited) = Some(Instant::now());
+            *lock(&self.last_edit_read) = Some(Instant::now());
             return Turn { priority: ReadPriority::Edit, _permit: permit };
         }
-        let permits = if is_within(&self.edited, YIELD) { MAX_ROUTINE_READS / BESIDE_AN_EDIT } else { 1 };
+        let permits = if is_within(&self.last_edit_read, YIELD_TO_AN_EDIT) {
+            MAX_ROUTINE_READS / MAX_ROUTINE_READS_BESIDE_AN_EDIT
+        } else {
+            1
+        };
         Turn { priority: ReadPriority::Other, _permit: self.others.acquire_many(permits).await.ok() }
     }
 }
@@ -133,7 +137,7 @@ mod tests {
         assert_eq!(at_once(), 12);
         requests.wait_for_turn(true, None).await;
         assert_eq!(at_once(), 2);
-        sleep(YIELD).await;
+        sleep(YIELD_TO_AN_EDIT).await;
         assert_eq!(at_once(), 12);
     }
 
@@ -164,8 +168,8 @@ mod tests {
         priority.note_members(3, Reason::Healthy);
         let _taken = immediate(&requests, false, None);
         let mut turn = pin!(requests.wait_for_turn(false, Some(&priority)));
-        assert!(timeout(YIELD, &mut turn).await.is_err());
+        assert!(timeout(YIELD_TO_AN_EDIT, &mut turn).await.is_err());
         priority.note_heartbeat_change();
-        assert_eq!(timeout(YIELD, turn).await.unwrap().priority, ReadPriority::Repair);
+        assert_eq!(timeout(YIELD_TO_AN_EDIT, turn).await.unwrap().priority, ReadPriority::Repair);
     }
 }

@@ -69,13 +69,13 @@ async fn run_operator(config: OperatorConfig) -> Result<(), RunError> {
     let (client, watches) = connect_clients(clock.clone()).await.map_err(RunError::Client)?;
     let listener = listen(config.listen).await?;
     let metrics = Arc::new(Metrics::new());
-    let authority = Arc::new(WritePermit::default());
+    let permit = Arc::new(WritePermit::default());
     let stop = stop_signal()?;
     let server = tokio::spawn(serve(listener, metrics.clone(), wait_for_stop(stop.clone())));
 
     let identity = config.lease.identity.clone();
     let mut candidate =
-        Candidate::new(client.clone(), config.lease, config.namespaces.clone(), authority.clone());
+        Candidate::new(client.clone(), config.lease, config.namespaces.clone(), permit.clone());
     tracing::info!(identity, "waiting for the lease");
     tokio::select! {
         () = candidate.acquire() => {}
@@ -90,7 +90,7 @@ async fn run_operator(config: OperatorConfig) -> Result<(), RunError> {
         clock,
         config.installation,
         metrics.clone(),
-        authority,
+        permit,
     );
     if !config.namespaces.is_empty() {
         context.scopes = config.namespaces.iter().cloned().map(Scope::One).collect();
@@ -159,7 +159,7 @@ async fn run_controllers(context: &Arc<Context>, watches: Client) {
             run_controller::<quorate_api::EtcdRestore>(&scope, &shared)
         );
     };
-    let measure = async {
+    let measure_queue = async {
         loop {
             let (waiting, oldest) = shared.queue.backlog();
             context.metrics.queue_length.set(i64::try_from(waiting).unwrap_or(i64::MAX));
@@ -170,7 +170,7 @@ async fn run_controllers(context: &Arc<Context>, watches: Client) {
     tokio::join!(
         futures::future::join_all(scopes.iter().cloned().map(kinds)),
         crate::users::run_controller(scopes, &shared),
-        measure
+        measure_queue
     );
 }
 

@@ -7,9 +7,9 @@ use kube::{Api, Client, Resource};
 /// The namespaces that the operator watches.
 #[derive(Clone, Debug)]
 pub enum Scope {
-    /// All.
+    /// All namespaces.
     All,
-    /// This one.
+    /// One namespace.
     One(String),
 }
 
@@ -33,12 +33,12 @@ impl Scope {
         }
     }
 
-    /// The same, not parsed.
+    /// The objects of a kind in these namespaces, with their spec and status left as JSON.
     pub(crate) fn untyped(&self, client: &Client, resource: &ApiResource) -> Api<DynamicObject> {
         self.of_resource(client, resource)
     }
 
-    /// Their metadata. The type is the same for all kinds, so that its requests are compiled only once.
+    /// The metadata of the objects of a kind. The type is the same for all kinds, so that its requests are compiled only once.
     pub(crate) fn metadata<K: Resource<DynamicType = ()>>(
         &self,
         client: &Client,

@@ -11,26 +11,26 @@ use crate::cache::Cache;
 use crate::change::{Change, Key, Revision};
 use crate::cluster::monitor::Monitor;
 use crate::lock::lock;
-use crate::pace::{ONE_AFTER_ANOTHER, Pace, SETTLING_PERIOD};
+use crate::pace::{Pace, SETTLING_PERIOD, STAGGER_INTERVAL};
 use crate::queue::Urgency;
 use crate::repair_priority::RepairPriority;
 
 /// Why an object is reconciled. The greatest of several causes counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
-    /// Its time has come, or an object has changed that many read.
+    /// A routine check is due, or an object has changed that many custom resources read.
     Check,
-    /// The object has a new resourceVersion, perhaps only by the operator's own report.
+    /// The object has a new resourceVersion, perhaps only because the operator has written its status.
     Version,
-    /// One of its members or Kubernetes objects has changed.
+    /// One of the object's members or Kubernetes objects has changed.
     Change,
-    /// A check has found something to do.
+    /// A check from the cache has found something to do, or the object was deleted.
     Work,
-    /// It is new, or its spec or annotations were edited.
+    /// The object is new, or its spec, labels or annotations were edited.
     Edit,
 }
 
-/// One custom resource.
+/// What the controller keeps for one custom resource: its cache, its heartbeats, and when it is reconciled next.
 #[derive(Default)]
 pub struct Tracked {
     pub cache: Cache,
@@ -45,13 +45,13 @@ struct State {
     cause: Option<Cause>,
     /// When the next check is due.
     due: Option<Instant>,
-    /// As the watch has last reported it; `None` if it does not exist.
+    /// The object as the watch has last reported it; `None` if it does not exist.
     version: Option<Revision>,
     /// The resourceVersion after the last status that only reported, and so needs no further reconcile.
     reported: Option<String>,
     edited: Option<Instant>,
     changed: Option<Instant>,
-    /// Whether its last reconcile has left it waiting for something.
+    /// Whether the last reconcile has left the object waiting for something.
     waits: bool,
     /// Whether a member's heartbeat has changed since the last reconcile began.
     has_new_heartbeat: bool,
@@ -70,14 +70,17 @@ impl Tracked {
         let now = Some(Instant::now());
         state.cause = state.cause.max(Some(cause));
         match cause {
-            Cause::Edit => (state.edited, state.changed) = (now, now),
+            Cause::Edit => {
+                state.edited = now;
+                state.changed = now;
+            }
             Cause::Change => state.changed = now,
             Cause::Check | Cause::Version | Cause::Work => {}
         }
         self.woken.notify_one();
     }
 
-    /// A member answers differently than before.
+    /// Takes note that a member answers its heartbeat differently than before, and wakes the reconcile.
     pub(crate) fn note_heartbeat_change(&self) {
         // The member may have another address by now.
         self.cache.forget("Pod");
@@ -86,25 +89,25 @@ impl Tracked {
         self.wake(Cause::Change);
     }
 
-    /// Checks it after this time at the latest.
-    pub(crate) fn check_in(&self, pause: Duration) {
+    /// Schedules a check of the object after this time at the latest.
+    pub(crate) fn schedule_check(&self, pause: Duration) {
         let mut state = lock(&self.state);
         let due = Instant::now() + pause;
         state.due = Some(state.due.map_or(due, |earlier| earlier.min(due)));
         self.woken.notify_one();
     }
 
-    /// A reconcile has changed something, whose effect no watch may report.
+    /// Takes note that a reconcile has changed something, perhaps without any watch event.
     pub(crate) fn mark_changed(&self) {
         lock(&self.state).changed = Some(Instant::now());
     }
 
-    pub(crate) fn mark_reported(&self, resource_version: Option<String>) {
+    pub(crate) fn note_reported_version(&self, resource_version: Option<String>) {
         lock(&self.state).reported = resource_version;
     }
 
     /// Returns when there is a cause for a reconcile.
-    pub(crate) async fn is_due(&self) {
+    pub(crate) async fn wait_until_due(&self) {
         loop {
             let due = {
                 let mut state = lock(&self.state);
@@ -127,13 +130,13 @@ impl Tracked {
         }
     }
 
-    /// Returns when its spec has been edited, or a heartbeat has changed, since the last reconcile began.
+    /// Returns when the object has been edited, or a heartbeat has changed, since the last reconcile began.
     pub(crate) async fn wait_for_edit_or_heartbeat(&self) {
-        let has_come = || {
+        let has_happened = || {
             let state = lock(&self.state);
             state.cause == Some(Cause::Edit) || state.has_new_heartbeat
         };
-        while !has_come() {
+        while !has_happened() {
             self.woken.notified().await;
         }
     }
@@ -154,7 +157,7 @@ impl Tracked {
         }
     }
 
-    /// A reconcile begins, and covers all causes so far. Returns the greatest, and the object's UID.
+    /// Takes all causes so far for a reconcile that begins. Returns the greatest cause, and the object's UID.
     pub(crate) fn begin(&self) -> (Cause, Option<String>) {
         let mut state = lock(&self.state);
         state.due = None;
@@ -171,11 +174,11 @@ impl Tracked {
     }
 }
 
-/// All of one kind. There is one entry and one task for each object, which bounds the queue.
+/// All tracked objects of one kind. There is one entry and one task for each object, which bounds the queue.
 pub(crate) struct Objects {
     kind: String,
     all: Mutex<BTreeMap<Key, Arc<Tracked>>>,
-    /// New ones, for which a task is to be started.
+    /// Gets each new object, so that a task is started for it.
     new: mpsc::UnboundedSender<(Key, Arc<Tracked>)>,
 }
 
@@ -188,7 +191,7 @@ impl Objects {
     /// Takes note of what a watch reports.
     pub(crate) fn apply(&self, change: Change) {
         let mut all = lock(&self.all);
-        let turn = ONE_AFTER_ANOTHER * u32::try_from(all.len()).unwrap_or(u32::MAX);
+        let delay = STAGGER_INTERVAL * u32::try_from(all.len()).unwrap_or(u32::MAX);
         let mut tracked = |key: Key| {
             let track = |key: &Key| {
                 let object = Arc::<Tracked>::default();
@@ -204,7 +207,7 @@ impl Objects {
                 match before {
                     Some(before) if before.has_spec_of(&version) => {}
                     Some(_) => object.wake(Cause::Edit),
-                    None if is_quiet => object.check_in(turn),
+                    None if is_quiet => object.schedule_check(delay),
                     None => object.wake(Cause::Change),
                 }
             }
@@ -224,18 +227,18 @@ impl Objects {
                 object.wake(Cause::Change);
             }
             Change::Shared { kind, namespace, name } => {
-                let near =
+                let in_namespace =
                     all.iter().filter(|(key, _)| namespace.as_ref().is_none_or(|own| *own == key.namespace));
-                for (_, object) in near.filter(|(_, object)| object.cache.has_asked(&kind, &name)) {
+                for (_, object) in in_namespace.filter(|(_, object)| object.cache.has_asked(&kind, &name)) {
                     object.cache.forget(&kind);
-                    object.check_in(Duration::ZERO);
+                    object.schedule_check(Duration::ZERO);
                 }
             }
             Change::Unwatched { kind } => all.values().for_each(|object| object.cache.forget(&kind)),
             Change::Watched { kind } => {
                 for (number, object) in (0..).zip(all.values()) {
                     object.cache.forget(&kind);
-                    object.check_in(ONE_AFTER_ANOTHER * number);
+                    object.schedule_check(STAGGER_INTERVAL * number);
                 }
             }
         }
@@ -254,14 +257,14 @@ impl Objects {
         Pace { is_quiet: !state.waits, unchanged: state.time_since_change(), objects, waiting }
     }
 
-    /// Stops tracking an object that does not exist, unless something new is known of it. Returns whether it has.
+    /// Stops tracking an object that does not exist, unless it has a new cause for a reconcile. Returns whether it was removed.
     pub(crate) fn remove(&self, key: &Key) -> bool {
         let mut all = lock(&self.all);
-        let is_over = all.get(key).is_none_or(|object| lock(&object.state).cause.is_none());
-        if is_over {
+        let is_removable = all.get(key).is_none_or(|object| lock(&object.state).cause.is_none());
+        if is_removable {
             all.remove(key);
         }
-        is_over
+        is_removable
     }
 }
 
@@ -290,7 +293,7 @@ mod tests {
     /// After how many milliseconds the object is reconciled, and why.
     async fn next(object: &Tracked) -> Option<(u128, Urgency, Cause)> {
         let begun = Instant::now();
-        timeout(HOUR, object.is_due()).await.ok()?;
+        timeout(HOUR, object.wait_until_due()).await.ok()?;
         Some((begun.elapsed().as_millis(), object.urgency(), object.begin().0))
     }
 
@@ -330,7 +333,7 @@ mod tests {
         assert_eq!(next(&object).await, Some((0, Urgency::Edited, Cause::Edit)));
         // The event may come before the answer to the write.
         seen(1, "2");
-        object.mark_reported(Some("2".to_owned()));
+        object.note_reported_version(Some("2".to_owned()));
         assert_eq!(next(&object).await, None);
         seen(1, "3");
         assert_eq!(next(&object).await, Some((0, Urgency::Changed, Cause::Version)));

@@ -1,6 +1,6 @@
 //! Watches the objects of a kind, and what belongs to them.
 //!
-//! A watch only tells what has changed, and no copies of objects are kept. So the operator's memory does not depend on the size
+//! A watch only reports what has changed, and no copies of objects are kept. So the operator's memory does not depend on the size
 //! of the Kubernetes cluster.
 
 use std::fmt::Debug;
@@ -26,7 +26,7 @@ use crate::scope::Scope;
 /// Longest pause after a watch has failed. A restart of the apiserver ends every watch two or three times: the connection is
 /// refused, the client is not authorized yet, or the history is gone. With growing pauses, events would be missing for minutes.
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
-/// The same if the operator has no permission for the watch.
+/// Pause after a watch has failed because the RBAC permission or the CRD is missing.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 /// A watch is renewed after so many seconds, so a connection that is silent for longer is dead. Some load balancers drop one that is
 /// silent for four minutes.
@@ -41,7 +41,7 @@ pub(crate) fn config_for_watches(mut config: kube::Config) -> kube::Config {
     config
 }
 
-/// How a watch has come by an object.
+/// How a watch has learnt of an object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sight {
     Listed,
@@ -107,7 +107,7 @@ pub(crate) fn change_for_owner<K: Kind>(kind: &str, child: &impl ResourceExt) ->
     Some(Change::Child { kind: kind.to_owned(), owner: Key { namespace: child.namespace()?, name } })
 }
 
-/// What an event of an object means. It is a trait object, so that a watch is compiled once for each type, not for each use.
+/// Turns a watch event into changes. It is a trait object, so that a watch is compiled once for each type, not for each use.
 type ToChanges<T> = Box<dyn Fn(&T, Sight) -> Vec<Change> + Send>;
 
 fn watch_changes<T>(

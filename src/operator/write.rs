@@ -1,4 +1,4 @@
-//! All writes of the operator, including events, go through one function, which checks the right to write.
+//! All writes of the operator, including events, go through one function, which checks the permit to write.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -40,14 +40,14 @@ async fn write_boxed<T>(
     send_report(context, verb, what, request).await
 }
 
-/// Sends a status or an event, if this replica still holds the lease.
+/// Sends a request if this replica still holds the lease. Statuses and events use it directly, so a cached reconcile may send them.
 async fn send_report<T>(
     context: &Context,
     verb: Verb,
     what: String,
     request: BoxFuture<'_, kube::Result<T>>,
 ) -> Result<T, ApplyError> {
-    context.authority.check()?;
+    context.permit.check()?;
     match tokio::time::timeout(REQUEST_DEADLINE, request).await {
         Err(_) => Err(ApplyError::Deadline { verb, what }),
         Ok(Err(source)) => Err(ApplyError::Refused { verb, what, source }),
@@ -61,31 +61,20 @@ pub(crate) fn dynamic_api(context: &Context, namespace: &str, kind: ObjectKind) 
     Api::namespaced_with(context.client.clone(), namespace, &resource)
 }
 
-/// Server-side apply for the object with the UID `of`, by force if other clients have set the same fields. Returns
-/// whether anything has changed.
-///
-/// A manifest without a kind is a merge patch, which can also remove what was set when the object was created.
-///
-/// An admission policy may revert an apply. So an apply that changed nothing is not repeated while the object keeps the
-/// resourceVersion `before`.
+/// Server-side apply for the custom resource with the UID `owner`, by force if other clients have set the same fields. Returns
+/// whether anything has changed. `before` is the observed resourceVersion.
 pub(crate) async fn server_side_apply(
     context: &Context,
     api: &Api<DynamicObject>,
-    of: &str,
+    owner: &str,
     kind: ObjectKind,
     manifest: &Value,
     before: Option<&str>,
 ) -> Result<bool, ApplyError> {
     let name = name_of(manifest);
-    let object = (kind, name.clone());
-    let applied = fingerprint(manifest);
-    if before
-        .is_some_and(|before| context.memory.reverted_manifest_hash(of, &object, before) == Some(applied))
-    {
-        return Ok(false);
-    }
     let what = format!("{kind} {name}");
-    let after = if manifest.get("kind").is_some() {
+    let object = (kind, name.clone());
+    let request = std::pin::pin!(async {
         // The apply replaces the record of inherited keys, so former ones must be removed first.
         if let Some(patch) = context.inheritance.take_patch(&object) {
             patch_inherited(context, api, &object, &patch).await?;
@@ -97,14 +86,50 @@ pub(crate) async fn server_side_apply(
             write(context, Verb::Apply, what.clone(), api.patch(name, parameters, &Patch::Apply(manifest)))
                 .await
         };
-        with_inherited(context, kind, manifest, apply).await?
-    } else {
-        write(context, Verb::Apply, what, api.patch(&name, &merge_parameters(), &Patch::Merge(manifest)))
-            .await?
-    };
+        with_inherited(context, kind, manifest, apply).await
+    });
+    unless_reverted(context, owner, kind, manifest, before, request).await
+}
+
+/// A merge patch for the custom resource with the UID `owner`. Unlike an apply, it can remove what was set when the object was
+/// created. Returns whether anything has changed. `before` is the observed resourceVersion.
+pub(crate) async fn patch_unless_reverted(
+    context: &Context,
+    api: &Api<DynamicObject>,
+    owner: &str,
+    kind: ObjectKind,
+    patch: &Value,
+    before: Option<&str>,
+) -> Result<bool, ApplyError> {
+    let name = name_of(patch);
+    let what = format!("{kind} {name}");
+    let request = std::pin::pin!(async {
+        write(context, Verb::Apply, what, api.patch(&name, &merge_parameters(), &Patch::Merge(patch))).await
+    });
+    unless_reverted(context, owner, kind, patch, before, request).await
+}
+
+/// Sends a request that writes `manifest`. An admission policy may revert a write, so one that changed nothing is not repeated
+/// while the object keeps the resourceVersion `before`.
+async fn unless_reverted(
+    context: &Context,
+    owner: &str,
+    kind: ObjectKind,
+    manifest: &Value,
+    before: Option<&str>,
+    request: impl Future<Output = Result<DynamicObject, ApplyError>>,
+) -> Result<bool, ApplyError> {
+    let object = (kind, name_of(manifest));
+    let applied = fingerprint(manifest);
+    if before
+        .is_some_and(|before| context.memory.reverted_manifest_hash(owner, &object, before) == Some(applied))
+    {
+        return Ok(false);
+    }
+    let after = request.await?;
     let same = before.filter(|before| after.resource_version().as_deref() == Some(*before));
     if let Some(same) = same {
-        context.memory.was_futile(of, object, applied, same);
+        context.memory.note_reverted_manifest(owner, object, applied, same);
     }
     Ok(same.is_none())
 }
@@ -152,7 +177,7 @@ fn merge_parameters() -> PatchParams {
     PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() }
 }
 
-/// Patches the objects that this pass has read with other metadata than they inherit. A refusal is only an event, because the
+/// Patches the objects that this reconcile has read with other metadata than they inherit. A refusal is only an event, because the
 /// objects work all the same.
 pub(crate) async fn update_inherited<K>(context: &Context, resource: &K) -> Result<(), ApplyError>
 where
@@ -198,12 +223,12 @@ async fn patch_inherited(
         {
             Ok(after) if after.resource_version().as_deref() == Some(version) => None,
             Ok(_) => return Ok(None),
-            // The object has changed or is gone, and the next pass compares it again.
+            // The object has changed or is gone, and the next reconcile compares it again.
             Err(error) if error.is_overtaken() => return Ok(None),
             Err(error) if error.is_refusal() => Some(apiserver_message(&error)),
             Err(error) => return Err(error),
         };
-    context.memory.was_futile(owner, key, applied, version);
+    context.memory.note_reverted_manifest(owner, key, applied, version);
     Ok(refused)
 }
 
@@ -236,7 +261,7 @@ where
     Ok(())
 }
 
-/// Deletes a Pod whose etcd has only tried something. It has no data worth writing to disk.
+/// Deletes a canary Pod without a grace period, because its etcd has no data worth writing to disk.
 pub(crate) async fn delete_canary_pod(
     context: &Context,
     namespace: &str,
@@ -249,8 +274,8 @@ pub(crate) async fn delete_canary_pod(
     write(context, Verb::Delete, format!("Pod {name}"), api.delete(name, &parameters)).await.map(drop)
 }
 
-/// Writes the status of one of our objects, if it has not changed since it was read. Otherwise another operator, or a user,
-/// was faster, and the caller looks again. Returns the object's new metadata.
+/// Writes the status of a custom resource, if it has not changed since it was read. Otherwise another operator, or a user,
+/// was faster, and the caller observes again. Returns the object's new metadata.
 pub(crate) async fn put_status<K>(
     context: &Context,
     namespace: &str,

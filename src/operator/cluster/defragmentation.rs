@@ -1,4 +1,5 @@
-//! The request that defragments a member. It runs in the background, because it takes minutes; `rules/maintenance/defragmentation.rs` decides.
+//! The request that defragments a member. It runs in the background, because it takes minutes.
+//! `rules/maintenance/defragmentation.rs` decides when it is sent.
 
 use std::time::Duration;
 

@@ -48,7 +48,7 @@ fn new_repair(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(
     Some((Reason::RepairStarted, note))
 }
 
-/// What a cluster has started from. An EtcdRestore is meant to leave later data behind.
+/// The event about the data that a cluster has started from. An EtcdRestore is meant to discard later data, so that is no warning.
 fn new_restore(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> Option<(Reason, String)> {
     if after.restored_from == before.restored_from {
         return None;
@@ -118,7 +118,7 @@ pub(super) fn new_guard_stops(context: &Context, desired: &Desired, observed: &O
 /// The events that belong to a new record in the status.
 pub(super) fn of_new_record(before: &EtcdClusterStatus, plan: &Plan, record: &Record) -> Notes {
     let mut events: Notes =
-        plan.findings.iter().map(|finding| (finding.reason, finding.message.clone())).collect();
+        plan.findings.iter().map(|finding| (finding.reason.into(), finding.message.clone())).collect();
     let (None, Some(id)) = (&before.cluster_id, record.cluster_id) else { return events };
     if record.guests.is_empty() {
         let members: Vec<&str> = record.members.keys().map(String::as_str).collect();

@@ -20,12 +20,14 @@ use crate::lock::lock;
 
 /// Pause between two samples while a member is known to be slow.
 const SLOW_MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// Reads that are slow for a cause that all members share lead to two samples in this time, unless they get twice as slow.
+/// If reads are slow and no single member is the cause, two samples are taken in this time, unless the reads get twice as slow.
 const RESAMPLE_COOLDOWN: Duration = Duration::from_secs(20);
-/// Interval at which the memory is read while clients write, and while they do not.
+/// Intervals at which the members' memory use is read: while clients write, and while they do not.
 const MEMORY_READ_INTERVALS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
-/// So many copies of the leader's database within this time are reported. One after a start or a fault is normal.
-const REPEATED_COPIES: (usize, Duration) = (3, Duration::from_hours(1));
+/// A member that copies the leader's database this often within [`COPIES_PERIOD`] is reported. One copy after a start or a fault is
+/// normal.
+const COPIES_BEFORE_REPORT: usize = 3;
+const COPIES_PERIOD: Duration = Duration::from_hours(1);
 
 /// What the reconcile of a cluster and its examiner share.
 #[derive(Debug, Default)]
@@ -37,10 +39,11 @@ pub struct Measurements {
     pub(crate) pod_limits: Mutex<BTreeMap<String, PodLimits>>,
 }
 
+/// Finds members that are slow, short of memory, or keep copying the database.
 pub(super) struct Examiner<'a> {
     pub(super) addresses: &'a BTreeMap<String, Address>,
     pub(super) identity: Option<&'a ClientIdentity>,
-    /// Those of the spec.
+    /// The resource limits of the spec.
     pub(super) limits: Limits,
     pub(super) measurements: &'a Arc<Measurements>,
 }
@@ -49,11 +52,11 @@ impl Examiner<'_> {
     /// `reads` has the slowest linearizable read of each heartbeat, or `None` while no client writes. Calls `changed` when the verdict
     /// changes. Never returns.
     pub(super) async fn run(&self, mut reads: watch::Receiver<Option<Duration>>, changed: impl Fn()) {
-        // A verdict about other Pods says nothing about these.
+        // An earlier verdict may be about other Pods.
         *lock(&self.measurements.examination) = Examination::default();
         let mut samples = Vec::new();
-        let mut weighed = Instant::now();
-        let mut in_vain = None::<(Instant, Duration)>;
+        let mut last_memory_read = Instant::now();
+        let mut last_inconclusive = None::<(Instant, Duration)>;
         let mut is_retry = false;
         let mut copies = BTreeMap::new();
         while reads.changed().await.is_ok() {
@@ -62,12 +65,12 @@ impl Examiner<'_> {
             let mut after = before.clone();
             let awaits_recovery =
                 self.measurements.awaits_recovery.load(Ordering::Relaxed) || before.slow.is_some();
-            let usual = in_vain
+            let threshold = last_inconclusive
                 .filter(|(at, _)| at.elapsed() < RESAMPLE_COOLDOWN)
                 .map_or(Duration::ZERO, |(_, read)| read * 2);
-            let is_suspect = read.is_some_and(|read| read >= MIN_SLOW_LATENCY.max(usual));
+            let is_suspect = read.is_some_and(|read| read >= MIN_SLOW_LATENCY.max(threshold));
             if self.addresses.len() > 2 && (is_suspect || awaits_recovery) {
-                // Those of an earlier suspicion are too old.
+                // The samples of an earlier suspicion are too old.
                 if !awaits_recovery {
                     samples.clear();
                 }
@@ -80,18 +83,18 @@ impl Examiner<'_> {
                         break;
                     }
                     if samples.last().and_then(|last| find_slow_member(last, &limits)).is_none() {
-                        // The first may have straddled the beginning of a fault.
+                        // A sample without a slow member is repeated once, because it may have straddled the beginning of a fault.
                         is_retry = !is_retry;
-                        in_vain = if is_retry { None } else { read.map(|read| (Instant::now(), read)) };
+                        last_inconclusive =
+                            if is_retry { None } else { read.map(|read| (Instant::now(), read)) };
                         break;
                     }
                 }
             }
-            if weighed.elapsed()
-                >= if read.is_some() { MEMORY_READ_INTERVALS.0 } else { MEMORY_READ_INTERVALS.1 }
-            {
+            let (while_busy, while_idle) = MEMORY_READ_INTERVALS;
+            if last_memory_read.elapsed() >= if read.is_some() { while_busy } else { while_idle } {
                 Box::pin(self.read_memory(&mut after, &mut copies)).await;
-                weighed = Instant::now();
+                last_memory_read = Instant::now();
             }
             let verdict = |one: &Examination| {
                 let slow = one.slow.as_ref().map(|slow| slow.member.clone());
@@ -104,16 +107,16 @@ impl Examiner<'_> {
                     one.keeps_copying.clone(),
                 )
             };
-            let is_new = verdict(&before) != verdict(&after);
+            let has_new_verdict = verdict(&before) != verdict(&after);
             let is_slow = after.slow.is_some();
-            if is_new {
+            if has_new_verdict {
                 let slow = after.slow.as_ref().map_or("", |slow| slow.member.as_str());
                 let [without_clients, short_of_memory] = [&after.without_clients, &after.short_of_memory]
                     .map(|names| names.iter().map(String::as_str).collect::<Vec<_>>().join(","));
                 tracing::info!(slow, without_clients, short_of_memory, "the members were measured");
             }
             *lock(&self.measurements.examination) = after;
-            if is_new {
+            if has_new_verdict {
                 changed();
             }
             if is_slow || awaits_recovery {
@@ -145,14 +148,14 @@ impl Examiner<'_> {
         examination.keeps_copying.clear();
         for ((name, _, limit), (bytes, counter)) in limited.into_iter().zip(found) {
             examination.update_memory_warning(name, bytes.unwrap_or_default(), limit);
-            if copies.entry(name.clone()).or_default().note(counter, Instant::now()) >= REPEATED_COPIES.0 {
+            if copies.entry(name.clone()).or_default().note(counter, Instant::now()) >= COPIES_BEFORE_REPORT {
                 examination.keeps_copying.insert(name.clone());
             }
         }
     }
 }
 
-/// When one process was found to have copied the leader's database.
+/// When one etcd process was found to have copied the leader's database.
 #[derive(Default)]
 struct RecentCopies {
     counter: Option<Copies>,
@@ -171,7 +174,7 @@ impl RecentCopies {
             }
         }
         self.counter = counter.or(self.counter);
-        self.times.retain(|at| now.duration_since(*at) < REPEATED_COPIES.1);
+        self.times.retain(|at| now.duration_since(*at) < COPIES_PERIOD);
         self.times.len()
     }
 }

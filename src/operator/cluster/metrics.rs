@@ -26,7 +26,7 @@ pub struct ClusterSample {
     pub ready: bool,
     /// Number of recorded members.
     pub known: i64,
-    /// Number of healthy ones among them.
+    /// Number of recorded members that are healthy.
     pub healthy: i64,
     /// How many more voters may fail; -1: quorum is lost.
     pub margin: i64,
@@ -42,7 +42,8 @@ pub struct ClusterSample {
     pub repairs: BTreeMap<String, i64>,
     /// Name, node and cause of each ill member.
     pub ill: Vec<[String; 3]>,
-    /// Whether auth and revocations hold. Unless they are known to fail, it is absent while auth is not wanted, or its state is unknown.
+    /// Whether auth and revocations are enforced. Unless they are known to fail, this is absent while auth is not wanted, or its
+    /// state is unknown.
     pub access_enforced: Option<bool>,
     /// Known defects of the cluster's version of etcd.
     pub defects: Option<KnownDefects>,

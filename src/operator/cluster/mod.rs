@@ -1,6 +1,7 @@
 //! EtcdCluster: the operator is the only writer of its members.
 //!
-//! [`mod@reconcile`] has the main path: [`observe`] reads Kubernetes and etcd, `quorate-plan` decides and makes the status, and [`apply`] writes.
+//! [`mod@reconcile`] has the main path: [`observe`] reads Kubernetes and etcd, `quorate-plan` decides and makes the status,
+//! and [`apply`] writes.
 
 pub mod apply;
 pub(crate) mod defragmentation;

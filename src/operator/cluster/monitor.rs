@@ -1,5 +1,6 @@
 //! Asks the members of one cluster for their status between its reconciles, over connections that stay open. While clients write,
-//! it also asks for a linearizable read, since a status does not show a stalled disk. It only wakes the reconcile, which asks again.
+//! it also asks for a linearizable read, since a status does not show a stalled disk. Nothing is decided on these heartbeats: a
+//! change only wakes the reconcile, which asks the members again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -29,22 +30,25 @@ const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 /// For this time after a member is found so slow that its clients fail, observations may use [`ShortTimeout::All`].
 const SHORT_TIMEOUT_PERIOD: Duration = Duration::from_secs(5);
 
+/// The heartbeats of one cluster, and what they have found out.
 #[derive(Default)]
 pub(crate) struct Monitor {
     members: watch::Sender<Members>,
-    /// Members that have not answered since a heartbeat timed out, or that have had no leader twice, so that a linearizable read would time out.
+    /// Members that have not answered since a heartbeat timed out, or that have had no leader twice, so that a linearizable read
+    /// would time out.
     silent: watch::Sender<BTreeSet<String>>,
     /// When the samples last found a member so slow that its clients fail.
-    found: watch::Sender<Option<Instant>>,
+    severe_slowness_at: watch::Sender<Option<Instant>>,
     timeouts: Mutex<Timeouts>,
 }
 
+/// The monitored members. A new value restarts the heartbeats.
 #[derive(Clone, Default)]
 struct Members {
     addresses: BTreeMap<String, Address>,
     identity: Option<ClientIdentity>,
-    /// What the reconcile has seen that first had these addresses.
-    first: Vec<Pulse>,
+    /// The members' answers in the observation that started the monitoring. The first heartbeats are compared with them.
+    first_pulses: Vec<Pulse>,
     limits: Limits,
     measurements: Arc<Measurements>,
 }
@@ -58,32 +62,34 @@ impl Monitor {
             let Members { addresses, identity, limits, measurements, .. } = &members;
             let examiner = Examiner { addresses, identity: identity.as_ref(), limits: *limits, measurements };
             let reads = watch::Sender::new(None);
-            let judged = || {
-                let is_grave = lock(&measurements.examination)
+            let on_new_verdict = || {
+                let is_severe = lock(&measurements.examination)
                     .slow
                     .as_ref()
                     .is_some_and(|slow| slow.own >= SEVERE_LATENCY);
-                if is_grave && !measurements.awaits_recovery.load(Ordering::Relaxed) {
-                    self.found.send_replace(Some(Instant::now()));
+                if is_severe && !measurements.awaits_recovery.load(Ordering::Relaxed) {
+                    self.severe_slowness_at.send_replace(Some(Instant::now()));
                 }
                 changed();
             };
             tokio::select! {
                 () = Box::pin(self.ask_members(&members, &reads, &changed)) => {}
-                () = examiner.run(reads.subscribe(), judged) => {}
+                () = examiner.run(reads.subscribe(), on_new_verdict) => {}
                 _ = receiver.changed() => {}
             }
             self.silent.send_replace(BTreeSet::new());
         }
     }
 
+    /// Sends the heartbeats, and reports the time of the slowest read of each round to `reads`. Never returns.
     async fn ask_members(
         &self,
         members: &Members,
         reads: &watch::Sender<Option<Duration>>,
         changed: impl Fn(),
     ) {
-        let (Members { addresses, identity, .. }, mut before) = (members, members.first.clone());
+        let Members { addresses, identity, .. } = members;
+        let mut before = members.first_pulses.clone();
         if addresses.is_empty() {
             return std::future::pending().await;
         }
@@ -92,10 +98,10 @@ impl Monitor {
         let mut ticks = tokio::time::interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut revision = None;
-        let mut written = None::<Instant>;
+        let mut last_write = None::<Instant>;
         loop {
             ticks.tick().await;
-            let is_busy = written.is_some_and(|at| at.elapsed() < BUSY_PERIOD_AFTER_WRITE);
+            let is_busy = last_write.is_some_and(|at| at.elapsed() < BUSY_PERIOD_AFTER_WRITE);
             if is_busy {
                 ticks.reset_after(HEARTBEAT_INTERVAL / 2);
             }
@@ -117,7 +123,7 @@ impl Monitor {
             let now: Vec<Pulse> = answers.into_iter().map(|(pulse, _)| pulse).collect();
             let newest = heartbeats.iter().map(Heartbeat::revision).max();
             if std::mem::replace(&mut revision, newest).is_some_and(|before| Some(before) != newest) {
-                written = Some(Instant::now());
+                last_write = Some(Instant::now());
             }
             let mut silent = self.silent.borrow().clone();
             for (name, (before, now)) in addresses.keys().zip(before.iter().zip(&now)) {
@@ -128,7 +134,7 @@ impl Monitor {
                 }
             }
             self.silent.send_replace(silent);
-            // Connections to a dead node are refused and time out in turn.
+            // Only answers are compared, because connections to a dead node are refused and time out in turn.
             let answer = |pulse: &Pulse| matches!(pulse, Pulse::Answered { .. }).then_some(*pulse);
             if !now.iter().map(answer).eq(before.iter().map(answer)) {
                 changed();
@@ -150,7 +156,8 @@ impl Monitor {
         addresses: &BTreeMap<String, Address>,
         identity: Option<&ClientIdentity>,
         survey: &Survey,
-        (limits, measurements): (Limits, &Arc<Measurements>),
+        limits: Limits,
+        measurements: &Arc<Measurements>,
     ) {
         self.members.send_if_modified(|members| {
             let is_new = members.addresses != *addresses
@@ -158,12 +165,12 @@ impl Monitor {
                 || members.limits != limits
                 || !Arc::ptr_eq(&members.measurements, measurements);
             if is_new {
-                let first =
+                let first_pulses =
                     survey.values().map(|answer| answer.as_ref().map_or(Pulse::Refused, Pulse::of)).collect();
                 *members = Members {
                     addresses: addresses.clone(),
                     identity: identity.cloned(),
-                    first,
+                    first_pulses,
                     limits,
                     measurements: measurements.clone(),
                 };
@@ -173,7 +180,7 @@ impl Monitor {
     }
 }
 
-/// A member's status, and the time of its read if one is wanted. A voter that does not end the read counts as silent.
+/// A member's status, and the time that the heartbeat took. A voter that does not complete a wanted read counts as silent.
 async fn send_heartbeat(heartbeat: &mut Heartbeat, reads: bool) -> (Pulse, Duration) {
     let begun = Instant::now();
     match heartbeat.ask().await {
@@ -190,7 +197,8 @@ pub(super) async fn survey_members(
     monitor: Option<&Monitor>,
     addresses: &BTreeMap<String, Address>,
     identity: Option<&ClientIdentity>,
-    examination: (Limits, &Arc<Measurements>),
+    limits: Limits,
+    measurements: &Arc<Measurements>,
 ) -> Survey {
     let ask = |members: BTreeMap<String, Address>| etcd.survey(members, identity.cloned());
 
@@ -203,9 +211,11 @@ pub(super) async fn survey_members(
         // The heartbeat may also time out while the survey waits.
         let is_late = async {
             let mut silent = monitor.silent.subscribe();
-            let mut found = monitor.found.subscribe();
+            let mut severe_slowness_at = monitor.severe_slowness_at.subscribe();
             let is_urgent = async {
-                drop(found.wait_for(|at| at.is_some_and(|at| at.elapsed() < SHORT_TIMEOUT_PERIOD)).await);
+                let is_recent =
+                    |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < SHORT_TIMEOUT_PERIOD);
+                drop(severe_slowness_at.wait_for(is_recent).await);
                 tokio::time::sleep(SHORT_TIMEOUT).await;
             };
             let is_silent = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };
@@ -225,6 +235,6 @@ pub(super) async fn survey_members(
         }
     };
     let survey: Survey = join_all(addresses.iter().map(one)).await.into_iter().flatten().collect();
-    monitor.start_monitoring(addresses, identity, &survey, examination);
+    monitor.start_monitoring(addresses, identity, &survey, limits, measurements);
     survey
 }

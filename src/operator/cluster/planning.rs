@@ -77,7 +77,7 @@ async fn note_memory_limits(
     observed: &mut Observed,
     plan: &Plan,
 ) -> bool {
-    // Such a reconcile creates nothing.
+    // A reconcile from the cache creates nothing.
     if context.view.reads == Reads::Cached {
         return false;
     }

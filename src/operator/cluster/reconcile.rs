@@ -44,7 +44,7 @@ use crate::write::{Notes, delete_canary_pod, publish_events};
 
 /// Why a reconcile ends without the time of the next one.
 enum EarlyExit {
-    /// It has changed something, or its observation may be outdated. The next reconcile follows at once.
+    /// The reconcile has changed something, or its observation may be outdated. The next reconcile follows at once.
     Repeat,
     Failed(ReconcileError),
 }
@@ -130,7 +130,7 @@ async fn observe_cluster(
     Ok((desired, observed))
 }
 
-/// The next observation asks again what is otherwise asked only every few minutes.
+/// Ends the reconcile. The next observation asks again what is otherwise asked only every few minutes.
 fn discard_observation(context: &Context, desired: &Desired) -> EarlyExit {
     context.memory.reset_question_timers(&desired.uid);
     EarlyExit::Repeat
@@ -223,7 +223,7 @@ async fn store_record(
     object.metadata.resource_version = write_status(context, &object, status.clone()).await?;
     object.status = Some(status);
 
-    // A bootstrap goes on from the same observation, because only this record has changed. A step needs a new one.
+    // A bootstrap goes on from the same observation, because only this record has changed. A step needs a new observation.
     let is_bootstrapping = observed.record.cluster_id.is_none() && record.guests.is_empty();
     if is_bootstrapping && let Ok(desired) = Desired::of(&object, &context.installation) {
         let mut observed = Observed { record, ..observed };
@@ -269,7 +269,7 @@ async fn apply_and_report(
     Err(EarlyExit::Repeat)
 }
 
-/// Whether other members serve than the status says.
+/// Whether the members that serve differ from those that the status calls healthy.
 fn health_has_changed(object: &EtcdCluster, observed: &Observed) -> bool {
     let mut members =
         object.status.iter().flat_map(|status| &status.members).filter(|member| !member.joining);

@@ -15,7 +15,7 @@ use crate::failure::{ApplyError, ObserveError, Verb};
 use crate::read::read;
 use crate::write::{dynamic_api, write};
 
-/// Whether the cluster has an order whose EtcdRestore has ended or is gone, also together with its CRD or the right to read it.
+/// Whether the cluster has an order whose EtcdRestore has ended or is gone. A missing CRD or RBAC permission counts as gone.
 pub async fn has_orphan(context: &Context, cluster: &EtcdCluster) -> Result<bool, ObserveError> {
     let Some(RestoreOrder { name, uid, .. }) = RestoreOrder::on(cluster) else { return Ok(false) };
     let restores = dynamic_api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdRestore);

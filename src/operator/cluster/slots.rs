@@ -16,18 +16,20 @@ use crate::failure::{ObserveError, ReconcileError};
 use crate::read::read;
 use crate::reconcile::write_status;
 
-/// A list is valid for so long. That is longer than a write whose answer was lost can take.
+/// How long a list of the slots' holders is valid. That is longer than a write whose answer was lost can take.
 const LIST_VALIDITY: SignedDuration = SignedDuration::from_secs(30);
-/// EtcdClusters per request, and the most requests for one namespace or all.
+/// EtcdClusters per request.
 const CLUSTERS_PER_PAGE: u32 = 200;
+/// Maximum number of requests for each watched namespace, or for all together.
 const MAX_PAGES: u16 = 500;
 
 pub(super) enum Outcome {
     Written,
-    /// These clusters have the slots.
+    /// No slot is free. The value names the clusters that have one.
     Refused(Vec<String>),
 }
 
+/// Writes the change of a slot into the status, unless it requests a slot and none is free.
 pub(super) async fn carry_out(
     context: &Context,
     object: &EtcdCluster,

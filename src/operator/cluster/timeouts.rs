@@ -1,4 +1,4 @@
-//! How long an observation waits for members. With the full deadline, a zone of silent members would keep all places of the queue
+//! How long an observation waits for members. With the full deadline, a zone of silent members would occupy all places of the queue
 //! for minutes, and clients would wait for a slow leader. What needs the answers of those members is decided on a second observation.
 
 /// The members for which an observation does not wait the full deadline.
@@ -6,17 +6,17 @@
 pub(super) enum ShortTimeout {
     #[default]
     None,
-    /// Those for which a heartbeat has just waited in vain.
+    /// The members whose heartbeat has just timed out.
     Silent,
-    /// All, because a member is so slow that its clients fail. Under a slow leader, members that are well also answer late.
+    /// All members, because one is so slow that its clients fail. Under a slow leader, members that are well also answer late.
     All,
 }
 
 #[derive(Default)]
 pub(super) struct Timeouts {
-    /// Of the last observation.
+    /// The members for which the last observation has used the short timeout.
     used: ShortTimeout,
-    /// For the next one.
+    /// The members for which the next observation may use the short timeout; `None` for all.
     limit: Option<ShortTimeout>,
 }
 
@@ -32,7 +32,7 @@ impl Timeouts {
 
     /// Whether the last observation used the short timeout for more members than its plan tolerates. If so, the next one does not.
     pub(super) fn must_ask_again(&mut self, tolerated: ShortTimeout) -> bool {
-        self.limit = Some(tolerated).filter(|tolerated| self.used > *tolerated);
+        self.limit = (self.used > tolerated).then_some(tolerated);
         self.limit.is_some()
     }
 }

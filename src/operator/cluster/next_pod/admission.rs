@@ -1,4 +1,4 @@
-//! Shows a Pod to Kubernetes' admission in a dry run.
+//! Submits a Pod to Kubernetes' admission in a dry run.
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec, ResourceQuota};
 use kube::api::{ListParams, PostParams};
@@ -78,7 +78,7 @@ async fn admit_variant(
 ) -> Result<PodSpec, Obstacle> {
     let desired = inputs.desired;
     let is_same_spec = has_present_spec(inputs, &pod.name_any());
-    // Only under its own name is the verdict that of the real Pod, but only under a free one does the answer have the admitted Pod.
+    // Only a dry run under the Pod's own name gets the real verdict, but only one under a free name returns the admitted Pod.
     let mut renamed = pod.clone();
     renamed.metadata.name = Some(format!("{}-next", pod.name_any()));
     let (verdict, admitted) =
@@ -91,7 +91,7 @@ async fn admit_variant(
         Err(ObserveError::Read { source: kube::Error::Api(status), .. }) => status,
         Err(error) => return Err(error.into()),
     };
-    // The storage says this, after admission.
+    // The apiserver checks the name last, so admission has accepted the Pod.
     if refusal.reason == "AlreadyExists" {
         return Ok(next);
     }

@@ -112,7 +112,7 @@ async fn find_obstacle(
     nodes::check_nodes(context, inputs, member, &next, unreadable).await
 }
 
-/// Reads the user's objects if the last result is too old. After a failed read that result still counts.
+/// Reads the user's objects if the last result is too old. If the read fails, the last result still counts.
 async fn known_needs(context: &Context, desired: &Desired) -> Option<KnownNeeds> {
     let before = context
         .memory

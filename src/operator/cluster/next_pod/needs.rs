@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::needs::read_object;
 
-const READS_AT_ONCE: usize = 4;
+const MAX_CONCURRENT_READS: usize = 4;
 
 pub(super) async fn list_missing(
     context: &Context,
@@ -20,7 +20,7 @@ pub(super) async fn list_missing(
 ) -> Result<Vec<Missing>, ObserveError> {
     let reads: Vec<_> =
         needs.0.keys().map(|(kind, name)| read_object(context, &desired.namespace, *kind, name)).collect();
-    let answers: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
+    let answers: Vec<_> = stream::iter(reads).buffered(MAX_CONCURRENT_READS).collect().await;
     let mut missing = Vec::new();
     for (((kind, name), keys), answer) in needs.0.iter().zip(answers) {
         if let Some(object) = unless_forbidden(answer, *kind, unreadable)? {

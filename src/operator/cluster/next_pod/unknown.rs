@@ -1,4 +1,4 @@
-//! Reads that fail. A missing right must not stop what the operator did before it needed that right.
+//! Reads that fail. A missing RBAC permission only leaves a part of the check out, and must not prevent a restart.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use quorate_plan::observed::next_pod::{NeededKind, Obstacle};
 
 use crate::failure::ObserveError;
 
-/// The kinds that a check could not read, because the operator lacks the right.
+/// The kinds that a check could not read, because the operator lacks the RBAC permission.
 pub(in crate::cluster) type Unreadable = BTreeSet<NeededKind>;
 
 /// The answer to a read; `None` if the read is forbidden.

@@ -1,4 +1,4 @@
-//! Reads the Services of aliases and their EndpointSlices. Those of others are not watched, so none of this is cached.
+//! Reads the Services of aliases and their EndpointSlices. Objects of other owners are not watched, so none of this is cached.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Reads the Secrets with certificates, and checks whether members already use and trust new ones while the authorities
-//! are being replaced.
+//! Reads the Secrets with certificates, and checks whether members already use and trust new ones while the CAs are being
+//! replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,15 +37,15 @@ use crate::read::get;
 use crate::state::Question;
 
 /// Interval of the checks of etcd's auth while it matches the spec, because a user may change it by hand.
-const AUTH_PAUSE: SignedDuration = SignedDuration::from_mins(5);
-/// After this time the next member is asked, too.
-const AUTH_TURN: std::time::Duration = std::time::Duration::from_millis(250);
+const AUTH_CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(5);
+/// If a member has not answered whether auth is on within this time, the next member is asked, too.
+const AUTH_REQUEST_STAGGER: std::time::Duration = std::time::Duration::from_millis(250);
 /// Interval of the checks of mirrors' fences.
-const FENCES_PAUSE: SignedDuration = SignedDuration::from_secs(30);
-/// How long the leader may take to list them.
+const FENCES_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+/// How long the leader may take to list the fences.
 const FENCES_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// Reads all Secrets with certificates, and that with the key for signed tokens.
+/// Reads all Secrets with certificates, and the Secret with the key for signed tokens.
 pub(crate) async fn read_certificates(
     context: &Context,
     desired: &Desired,
@@ -95,7 +95,7 @@ async fn own_certificates(
     let mut secrets = read_secrets(context, desired, &names).await?.into_iter();
     let needed_until = context.now() + desired.lifetimes.renew_before * 3;
     let kept_ca = kept.map(|_| credentials::kept_ca(secrets.next_back().flatten().as_ref(), needed_until));
-    let whose = |secret: &Secret| holder(&desired.name, &desired.uid, &secret.metadata);
+    let holder_of = |secret: &Secret| holder(&desired.name, &desired.uid, &secret.metadata);
     let stored = secrets.next().flatten();
     let authority = credentials::authority(stored.as_ref());
     let mut found = Credentials { authority, kept_ca, looked_at: context.now(), ..Credentials::default() };
@@ -105,7 +105,7 @@ async fn own_certificates(
             .extend(stored.as_ref().and_then(Secret::uid).map(|uid| (names::authority(&desired.name), uid)));
     }
     found.owners =
-        stored.as_ref().filter(|secret| !matches!(whose(secret), Holder::Other(_))).map(|secret| {
+        stored.as_ref().filter(|secret| !matches!(holder_of(secret), Holder::Other(_))).map(|secret| {
             credentials::Owners {
                 secret: names::authority(&desired.name),
                 resource_version: secret.metadata.resource_version.clone().unwrap_or_default(),
@@ -115,13 +115,13 @@ async fn own_certificates(
     // A Secret that was restored from a copy may have lost its labels. Its certificates then prove that it belongs to
     // this cluster.
     let is_usable = matches!(found.authority, SecretState::Usable(_));
-    let unusable_holder = if is_usable { None } else { stored.as_ref().map(whose) };
+    let unusable_holder = if is_usable { None } else { stored.as_ref().map(holder_of) };
     if let Some(holder @ (Holder::Earlier | Holder::Other(_))) = unusable_holder {
         found.taken.insert(names::authority(&desired.name), holder);
     }
     for (leaf, secret) in wanted.iter().zip(secrets) {
         let Some(secret) = secret else { continue };
-        let holder = whose(&secret);
+        let holder = holder_of(&secret);
         let signed =
             matches!(&found.authority, SecretState::Usable(of) if credentials::is_of(leaf, &secret, of));
         if holder != Holder::Cluster && !signed {
@@ -145,7 +145,7 @@ async fn own_certificates(
                     desired.lifetimes.renew_before,
                     found.looked_at,
                 );
-                // Without an owner it would outlive the cluster that has adopted it.
+                // Without an owner the Secret would outlive the cluster that has adopted it.
                 let is_orphan = record.cluster_id.is_some()
                     && secret.owner_references().is_empty()
                     && secret.labels().get(names::CLUSTER_UID).is_some_and(|uid| *uid != desired.uid);
@@ -224,7 +224,8 @@ async fn read_secrets(
     try_join_all(requests).await
 }
 
-/// Asks members what the Secrets do not show: which certificates they serve and trust, whether auth is on, and who has fenced it.
+/// Asks members what the Secrets do not show: which certificates they serve and trust, whether auth is on, and which mirrors have
+/// fenced the cluster.
 pub(crate) async fn ask_about_tls_and_auth(
     context: &Context,
     desired: &Desired,
@@ -292,8 +293,8 @@ pub(crate) async fn tls_failures(
     join_all(silent.map(ask)).await.into_iter().flatten().collect()
 }
 
-/// The members that refuse the operator's certificate because they do not know its authority: etcd reads the trusted
-/// authorities only when it starts. If the Secrets do not match each other, none is returned, because a restart would not help.
+/// The members that refuse the operator's certificate because they do not know its CA: etcd reads the trusted CAs only when it
+/// starts. If the Secrets do not match each other, no member is returned, because a restart would not help.
 pub(crate) fn refused_by(
     desired: &Desired,
     credentials: &Credentials,
@@ -310,7 +311,7 @@ async fn accepts_certificate(address: &Address, identity: &ClientIdentity) -> Op
     match probe(address, identity).await {
         Handshake::Accepted(_) => Some(true),
         Handshake::UnknownAuthority => Some(false),
-        Handshake::Failed(_) => None,
+        Handshake::WrongName(_) | Handshake::InvalidCertificate(_) | Handshake::Failed(_) => None,
     }
 }
 
@@ -322,20 +323,20 @@ async fn ask_for_fences(
     credentials: &Credentials,
     addresses: &BTreeMap<String, Address>,
 ) -> Option<Vec<String>> {
-    let (status, identity) =
-        status.filter(|status| status.handover.is_none()).zip(credentials.operator.as_ref())?;
+    let status = status.filter(|status| status.handover.is_none())?;
+    let identity = credentials.operator.as_ref()?;
     if status.auth.as_deref().and_then(Auth::of) != Some(Auth::On) {
         return Some(Vec::new());
     }
     let leader = addresses.get(status.leader.as_ref()?)?;
-    if !context.memory.is_due(&desired.uid, Question::Fences, FENCES_PAUSE) {
+    if !context.memory.is_due(&desired.uid, Question::Fences, FENCES_CHECK_INTERVAL) {
         return None;
     }
     let asked = context.auth_store.list_fences(RootAccess { address: leader, identity });
     tokio::time::timeout(FENCES_DEADLINE, asked).await.ok()?
 }
 
-/// Asks for the state of etcd's auth: always while it differs from the spec, later only every [`AUTH_PAUSE`].
+/// Asks for the state of etcd's auth: always while it differs from the spec, later only every [`AUTH_CHECK_INTERVAL`].
 async fn ask_for_auth_state(
     context: &Context,
     desired: &Desired,
@@ -354,7 +355,7 @@ async fn ask_for_auth_state(
     let waits = seen == Some(Auth::Unfinished) && desired.spec.handover.is_some();
     let is_closed = status.is_some_and(EtcdClusterStatus::awaits_auth);
     let settled = wanted && !is_closed && (seen == Some(Auth::On) || waits);
-    if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_PAUSE)) {
+    if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_CHECK_INTERVAL)) {
         return None;
     }
     let user = names::client_certificate(&desired.name);
@@ -369,7 +370,7 @@ async fn ask_for_auth_state(
     };
     // An ill member must not delay the observation, which its clients wait for.
     let in_turn = async |(turn, address): (u32, &Address)| {
-        tokio::time::sleep(AUTH_TURN * turn).await;
+        tokio::time::sleep(AUTH_REQUEST_STAGGER * turn).await;
         ask(address).await
     };
     let mut answers: FuturesUnordered<_> = (0..).zip(addresses.values()).map(in_turn).collect();

@@ -1,9 +1,9 @@
 //! The routine check of a healthy cluster, by the hashes of etcd's compactions. They cost a few requests at any size.
 //!
-//! They never give a verdict, and only move the next full comparison:
+//! The hashes of compactions never give a verdict, and only move the next full comparison:
 //!
-//! - Equal hashes postpone it, to one interval after the hashed revision was written. So no damage is found later than without them.
-//!   They make no member a witness, because a member keeps its hashes when it copies the leader's database.
+//! - Equal hashes postpone it, to one interval after the hashed revision was written. So no damage is found later than without
+//!   them. They make no member a witness, because a member keeps its hashes when it copies the leader's database.
 //! - Different hashes start it at once. They also cover values that were overwritten since, so it may find no difference.
 
 use std::collections::VecDeque;
@@ -24,17 +24,17 @@ use super::copies::Counters;
 const MAX_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 /// How long an observation waits for a check that it has started. etcd takes up to 100 ms to name its last compaction.
 const OBSERVATION_WAIT: Duration = Duration::from_millis(200);
-/// So many revisions of one interval are remembered with their times.
+/// Number of revisions per interval of the full comparisons that are remembered with their times.
 const MAX_REVISION_SAMPLES: i32 = 50;
 
-/// What is known about one set of processes.
+/// The state of the checks for one set of etcd processes.
 #[derive(Debug, Default)]
 pub(super) struct Compactions {
     /// The revision of the last compaction that was seen.
     seen: Option<i64>,
     /// The highest revision of the voters at several times, oldest first.
     revisions: VecDeque<(Timestamp, i64)>,
-    /// When the last check began, and the raft index then. A compaction raises that, so an idle cluster is not asked.
+    /// When the last check began, and the raft index then. A compaction raises the index, so an idle cluster is not asked.
     checked: Option<(Timestamp, u64)>,
     /// When leases, users and roles were last equal, and no member had copied the database.
     lists_equal_at: Option<Timestamp>,
@@ -46,7 +46,7 @@ pub(super) struct Compactions {
 #[derive(Debug)]
 struct Checked {
     found: CompactionHashes,
-    /// The hashes are equal, and cover what was written before this time.
+    /// If the hashes are equal: they cover what was written before this time.
     covered: Option<Timestamp>,
     lists_equal_at: Option<Timestamp>,
 }
@@ -60,7 +60,8 @@ pub(super) enum Evidence {
 }
 
 impl Compactions {
-    /// Call it only while all voters serve, and their last full comparison has found them equal, with the counters `verified`.
+    /// Continues the checks. Call this only while all voters serve, and their last full comparison has found them equal. `verified`
+    /// has the counters from the beginning of that comparison.
     pub(super) async fn advance(
         &mut self,
         etcd: &Arc<dyn Members>,
@@ -83,7 +84,7 @@ impl Compactions {
             self.check.try_join_next()
         };
         match answer?.ok()? {
-            Ok(checked) => self.take(&checked?),
+            Ok(checked) => self.evaluate(&checked?),
             Err(why) => {
                 tracing::debug!("the hashes of compactions were not compared: {why}");
                 None
@@ -123,7 +124,7 @@ impl Compactions {
                 return Ok(None);
             };
             let are_equal = found.hashes.len() == voters.len() && compare(&found.hashes) == Comparison::Equal;
-            // The revision did not exist at that time, so it was hashed later.
+            // The last sample from before the hashed revision was written. The hash covers everything up to its time.
             let before = revisions.iter().rfind(|(_, revision)| *revision < found.revision);
             let covered = if are_equal { before.map(|(at, _)| *at) } else { None };
             if covered.is_some()
@@ -137,7 +138,7 @@ impl Compactions {
         });
     }
 
-    fn take(&mut self, Checked { found, covered, lists_equal_at }: &Checked) -> Option<Evidence> {
+    fn evaluate(&mut self, Checked { found, covered, lists_equal_at }: &Checked) -> Option<Evidence> {
         self.seen = Some(found.last);
         self.lists_equal_at = *lists_equal_at;
         if found.differ() {
@@ -172,7 +173,7 @@ mod tests {
                 [(1, KeyHash { hash: 7, compact_revision: 1 }), (2, KeyHash { hash, compact_revision })];
             let hashes = hashes.map(|(id, hash)| (MemberId(id), hash)).into();
             let found = CompactionHashes { last: 9, revision: 5, hashes };
-            compactions.take(&Checked { found, covered: None, lists_equal_at: None }).is_some()
+            compactions.evaluate(&Checked { found, covered: None, lists_equal_at: None }).is_some()
         };
         assert!(!is_suspected(8, 2), "the hashes cover different histories");
         assert_eq!((1..=20).filter(|_| is_suspected(8, 1)).collect::<Vec<_>>(), [1, 2, 4, 8, 16]);

@@ -1,5 +1,6 @@
-//! Which members have got the leader's database since their data were found equal (W-1). With a short log a member needs that after a
-//! lag of a moment, which no observation shows; and a leader that has just started has only a part of a long one. So etcd's counter is read.
+//! Which members have got the leader's database since their data were found equal (W-1). With a short log, a member needs a copy
+//! after a lag too brief for any observation to show; and a leader that has just started has only a part of a long log. So etcd's
+//! counter of copies is read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +26,8 @@ impl Counters {
         }
     }
 
-    /// The voters that may have copied since `earlier`. An operator that has just started has no earlier counters, and counts every copy.
+    /// The voters that may have copied since `earlier`. An operator that has just started has no earlier counters, and counts
+    /// every copy.
     pub(super) fn copied_since(&self, earlier: &Self) -> BTreeSet<MemberId> {
         let has_copied = |(id, now): &(&MemberId, &Option<Copies>)| {
             now.is_none_or(|copies| copies.count > 0.0 && earlier.0.get(id) != Some(now))

@@ -1,7 +1,8 @@
 //! Compares the keys of guests and members, in the background. etcd's own hash would keep clients waiting, differs between minor
 //! versions, and is refused by a learner.
 //!
-//! The reading begins at the highest revision that any has reported. At a lower one, a member that has skipped the last write would look equal.
+//! The keys are read at the highest revision that any guest or member has reported. At a lower one, a member that has skipped
+//! the last write would look equal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +25,11 @@ use tokio::task::JoinSet;
 const OBSERVATION_WAIT: Duration = Duration::from_millis(200);
 /// A member that has applied the log, and lacks the revision after this time, has skipped a write.
 const REVISION_CATCH_UP_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
-/// How long equal keys count, and after which time others are compared again.
-const EQUAL_FOR: SignedDuration = SignedDuration::from_hours(1);
-const DIFFERENT_FOR: SignedDuration = SignedDuration::from_mins(1);
-/// So many failures in a row are reported.
+/// How long the result counts that all keys are equal.
+const EQUAL_RESULT_LIFETIME: SignedDuration = SignedDuration::from_hours(1);
+/// Pause before keys that differ are compared again.
+const DIFFERENT_RESULT_LIFETIME: SignedDuration = SignedDuration::from_mins(1);
+/// A failure is reported after this many in a row.
 const FAILURES_BEFORE_REPORT: u32 = 3;
 
 /// The comparison of one set of members. It ends when one of them joins, leaves or stops answering.
@@ -37,7 +39,7 @@ pub(crate) struct GuestKeys {
     /// The revision and the raft index that all must reach, and since when.
     target: Option<(i64, u64, Timestamp)>,
     reading: JoinSet<Result<KeyHashes, NoAnswer>>,
-    /// The last result, and when it is repeated.
+    /// The last result, and when the comparison is repeated.
     result: Option<(KeyHashes, Timestamp)>,
     progress: Progress,
     failures: Option<Failures>,
@@ -95,7 +97,10 @@ pub(super) async fn compare_guest_keys(
             Ok(keys) => {
                 state.failures = None;
                 let are_equal = keys.values().min() == keys.values().max();
-                state.result = Some((keys, now + if are_equal { EQUAL_FOR } else { DIFFERENT_FOR }));
+                state.result = Some((
+                    keys,
+                    now + if are_equal { EQUAL_RESULT_LIFETIME } else { DIFFERENT_RESULT_LIFETIME },
+                ));
             }
             Err(why) => {
                 tracing::info!(
@@ -139,7 +144,7 @@ impl GuestKeys {
         // Without a voter there is nothing to read: only a learner has the revision.
         if complete.values().all(|member| member.participant.learner) {
             keys.extend(complete.keys().map(|id| (*id, Some(0))));
-            self.result = Some((keys, now + DIFFERENT_FOR));
+            self.result = Some((keys, now + DIFFERENT_RESULT_LIFETIME));
             self.failures = None;
             return;
         }

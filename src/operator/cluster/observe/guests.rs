@@ -7,9 +7,10 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Api;
 use quorate_api::handover::{Goal, HandoverSpec};
-use quorate_client::handshake::{HandshakeError, try_handshake};
+use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::credential_files;
 use quorate_etcd::membership::Members;
 use quorate_etcd::survey::{Answer, ListedMember, NoAnswer};
 use quorate_plan::desired::Desired;
@@ -27,9 +28,10 @@ use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{get, read};
 
-/// A member has its own list in memory.
-const LOCAL_LIST: Duration = Duration::from_secs(1);
-const RECREATION: Duration = Duration::from_secs(2);
+/// Deadline for a member's own member list, which it has in memory.
+const LOCAL_LIST_DEADLINE: Duration = Duration::from_secs(1);
+/// How long a StatefulSet may take to create a guest's Pod again.
+const POD_RECREATION_WAIT: Duration = Duration::from_secs(2);
 
 /// Adds the guests to an observation of the members.
 pub(super) async fn observe_guests(
@@ -65,7 +67,8 @@ pub(super) async fn observe_guests(
             member.name = host(member);
         }
     }
-    // A member's list of connections would not do: it keeps a peer from which the member has caught up, even after that has ended.
+    // Asks whom the leader hears from. Its list of connections would not do: that keeps a peer from which the member has caught
+    // up, even after the peer has ended.
     let leader = observed
         .known_answers()
         .find(|(_, answer)| answer.quorum.is_some() && answer.leader == Some(answer.member_id));
@@ -81,12 +84,14 @@ pub(super) async fn observe_guests(
     Ok(())
 }
 
-/// The member list of a single member that does not read with quorum. etcd lets only that one add a voter that ends quorum.
+/// The member list of a single member that does not read with quorum. Only in a cluster of one does etcd allow adding a voter
+/// that ends quorum.
 pub(super) async fn without_quorum(context: &Context, observed: &Observed) -> Vec<ListedMember> {
     let members: Vec<_> = observed.record.members.iter().collect();
     let ([(name, id)], None) = (members.as_slice(), observed.listed()) else { return Vec::new() };
     let Some(Route { address, identity, .. }) = observed.route(name) else { return Vec::new() };
-    let listed = tokio::time::timeout(LOCAL_LIST, context.etcd.local_list(address, identity)).await.ok();
+    let listed =
+        tokio::time::timeout(LOCAL_LIST_DEADLINE, context.etcd.local_list(address, identity)).await.ok();
     listed.filter(|listed| listed.iter().any(|member| member.id == **id)).unwrap_or_default()
 }
 
@@ -119,9 +124,8 @@ async fn read_guest_access(
         |secret: &Option<Secret>, key: &str| Some(secret.as_ref()?.data.as_ref()?.get(key)?.0.clone());
     if let Some(reference) = &handover.auth_secret_ref {
         let found = read_secret(context, desired, &reference.name).await?;
-        let text = |key| {
-            Some(String::from_utf8(field(&found, key)?).ok()?.trim_end_matches(['\r', '\n']).to_owned())
-        };
+        // Both fields are often made from files.
+        let text = |key| credential_files::password(&field(&found, key)?).ok();
         let Some((user, password)) = text("username").zip(text("password")) else {
             return Ok(Err(format!("{} is missing, or lacks username or password", reference.name)));
         };
@@ -178,7 +182,8 @@ async fn ask_through_endpoints(
     Ok(())
 }
 
-/// Tries the members' peer certificate at a guest. Before a member has one of the operator, only the CA can be tried.
+/// Tests whether a guest accepts the members' peer certificate, and returns why not. With the operator's own CA, the members may
+/// have no certificate yet, and only the guest's certificate can be checked against the CA.
 async fn probe_peer_trust(
     context: &Context,
     desired: &Desired,
@@ -197,23 +202,24 @@ async fn probe_peer_trust(
         (None, ..) => None,
     };
     let Some(identity) = identity else { return Ok(Some("the members have no certificates yet".to_owned())) };
-    Ok(match try_handshake(peer, &identity).await {
-        Err(HandshakeError::UnknownCa) if desired.secrets().is_some() => {
+    Ok(match probe(peer, &identity).await {
+        Handshake::UnknownAuthority if desired.secrets().is_some() => {
             Some(format!("{} does not know the members' CA", peer.name))
         }
-        Err(HandshakeError::WrongName(why) | HandshakeError::InvalidCertificate(why)) => {
+        Handshake::WrongName(why) | Handshake::InvalidCertificate(why) => {
             Some(format!("{}: {why}", peer.name))
         }
         // A NetworkPolicy may let members in, and not the operator.
-        Ok(_) | Err(HandshakeError::UnknownCa | HandshakeError::Deadline | HandshakeError::Other(_)) => None,
+        Handshake::Accepted(_) | Handshake::UnknownAuthority | Handshake::Failed(_) => None,
     })
 }
 
+/// Whether a host name has at most two labels, so that what it leads to depends on the namespace of the client.
 fn is_short(name: &str) -> bool {
     name.split('.').count() <= 2 && name.split('.').all(is_name)
 }
 
-/// A Pod looks for a short name in its own namespace first, and the operator runs in another one than the guests' peers.
+/// Dials short names in the cluster's namespace. The guests' peers resolve them there first, but the operator runs elsewhere.
 async fn qualify_short_names(context: &Context, desired: &Desired, access: &mut Access, urls: &[String]) {
     let names = urls.iter().filter_map(|url| Some(Address::of_url(url)?.name));
     let short = names.filter(|name| is_short(name) && !access.dialled.contains_key(name));
@@ -257,12 +263,12 @@ async fn ask_all(
         let (answer, metrics) = tokio::join!(ask_listed(context.etcd.as_ref(), route, id), metrics);
         // Only its Pod shows that a short name is a Pod's.
         let is_short = Address::of_url(&url).is_some_and(|address| is_short(&address.name));
-        let matters = answer.is_err() || desired.goal() == Some(Goal::Give) || is_short;
-        let pod = if matters { read_guest_pod(context, desired, &url).await? } else { None };
+        let needs_pod = answer.is_err() || desired.goal() == Some(Goal::Give) || is_short;
+        let pod = if needs_pod { read_guest_pod(context, desired, &url).await? } else { None };
         // A StatefulSet creates a Pod again at once, so a guest that restarts lacks one only for a moment.
         let pod = if answer.is_err() && pod.is_none() {
-            tokio::time::sleep(RECREATION).await;
-            self::read_guest_pod(context, desired, &url).await?
+            tokio::time::sleep(POD_RECREATION_WAIT).await;
+            read_guest_pod(context, desired, &url).await?
         } else {
             pod
         };
@@ -289,7 +295,7 @@ async fn read_guest_pod(
     }
 }
 
-/// The name of a stopped guest leads to the members, so the answer of another ID counts as none.
+/// Asks the guest with this ID. The name of a stopped guest leads to the members, so an answer with another ID is an error.
 pub(crate) async fn ask_listed(etcd: &dyn Members, route: Route, id: MemberId) -> Result<Answer, NoAnswer> {
     let answer = ask(etcd, route).await?;
     (answer.member_id == id).then_some(answer).ok_or_else(|| ANOTHER_MEMBER.to_owned())

@@ -1,9 +1,10 @@
-//! Compares the members' data in the background: an observation waits for the answer for a moment, and the next ones continue
-//! without it. `comparison` decides when, and which member is asked for etcd's hash.
+//! Compares the members' data in the background: an observation waits briefly for the answer, and later ones continue without
+//! it. `quorate_plan::observed::comparison` decides when to compare, and which member is asked for etcd's hash.
 //!
-//! A round first compares all members together: revisions, leases, users and roles, and the keys unless etcd's hash covers those of
-//! all. With a small database each voter is then asked for that hash. If that has no result, the keys are read instead.
-//! If the hashes differ, the round is repeated, and only the same groups in both count. Between the rounds, `compactions` checks.
+//! A round first compares all members together: revisions, leases, users and roles, and the keys unless etcd's hash will cover
+//! those of all members. With a small database each voter is then asked for that hash. If that has no result, the keys are read
+//! instead. If the hashes differ, the round is repeated, and the difference counts only if both rounds find the same groups.
+//! Between the rounds, `compactions` does a cheaper check.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,50 +37,54 @@ use crate::clock::Clock;
 /// Time that an observation waits for hashes. Small databases are all compared within it, and the rest of the
 /// observation does not become outdated.
 const OBSERVATION_WAIT: Duration = Duration::from_secs(1);
-/// The same while keys are read. That takes seconds or minutes, and every step of a repair would otherwise take a second longer.
+/// Time that an observation waits while keys are read. Reading takes seconds or minutes, and every step of a repair would otherwise
+/// take a second longer.
 const OBSERVATION_WAIT_FOR_KEYS: Duration = Duration::from_millis(1);
 /// A member that fails within this time has refused its hash, and is not computing it.
 const MAX_TIME_OF_REFUSAL: Duration = Duration::from_secs(30);
 /// Pause before the round that confirms different hashes. It is short, so that the same observation can have the result.
-const BEFORE_CONFIRMATION: Duration = Duration::from_millis(500);
-/// A request of this age was for an earlier operator.
-const OLD_REQUEST: SignedDuration = SignedDuration::from_hours(1);
+const PAUSE_BEFORE_CONFIRMATION: Duration = Duration::from_millis(500);
+/// A request for a comparison that is older than this at the operator's start was meant for an earlier operator.
+const MAX_REQUEST_AGE: SignedDuration = SignedDuration::from_hours(1);
 
-/// So many clusters are compared as soon as an operator starts.
+/// Up to this number of clusters are compared as soon as an operator starts.
 const MAX_INITIAL_COMPARISONS: u32 = 10;
-/// Each further one adds this to the time in which all are.
-const ONE_COMPARISON: Duration = Duration::from_secs(4);
+/// Each further cluster adds this to the time over which the first comparisons are spread.
+const INITIAL_DELAY_PER_CLUSTER: Duration = Duration::from_secs(4);
 
 /// The comparisons of one cluster, and the request that is running. They are kept in memory only.
 #[derive(Debug, Default)]
 pub(crate) struct HashRounds {
     comparisons: Comparisons,
-    /// At most one request, with its answer, when that came, and the counters from before it. The next observation may be minutes later.
-    question: JoinSet<(Reply, Instant, Option<Counters>)>,
-    /// Whether it compares all members together, so that none stops serving for it.
+    /// At most one running request. It returns the reply, when the reply came, and the counters from before the request. The time
+    /// is needed because the next observation may be minutes later.
+    running_request: JoinSet<(Reply, Instant, Option<Counters>)>,
+    /// Whether the request compares all members together, so that none stops serving for it.
     reads_keys: bool,
     /// When the first comparison by this operator is due, while the cluster is healthy and these processes run.
     first: Option<(Timestamp, Starts)>,
     occasions: BTreeSet<Occasion>,
+    /// The result of the last round that has ended.
     result: Option<Compared>,
     /// Why the last round has failed, if it has.
     error: Option<NoAnswer>,
     revisions: Revisions,
-    /// From the beginning of the running round, and of the last one that found the data equal.
-    begun: Counters,
-    verified: Counters,
+    /// The counters of copies at the beginning of the running round, and of the last round that found the data equal.
+    counters_at_start: Counters,
+    verified_counters: Counters,
     /// The processes that the next three fields are about, and whether their minor version is to change.
-    about: (Starts, bool),
+    processes: (Starts, bool),
     progress: Progress,
     compactions: Compactions,
     /// The groups by etcd's hash, if only one round has found them.
     unconfirmed: Option<BTreeSet<BTreeSet<MemberId>>>,
     /// The last value of the annotation that requests a comparison.
     request: Option<String>,
+    /// Why a comparison is due before its interval has passed.
     early: Option<EarlyComparison>,
 }
 
-/// Something for which a comparison that began before it does not count.
+/// A situation that needs a comparison of its own: one that began earlier does not count.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Occasion {
     /// A removal has waited since this time.
@@ -94,9 +99,9 @@ enum Occasion {
 
 #[derive(Debug)]
 enum Reply {
-    /// With the member that is asked for its hash next.
+    /// The result for all members together, and the member that is asked for its hash next.
     Together(Result<Compared, NoAnswer>, Option<MemberId>),
-    /// With the time that it took.
+    /// One member's hash, and the time that the request took.
     Hash(Result<KeyHash, NoAnswer>, Duration),
 }
 
@@ -121,7 +126,7 @@ impl HashRounds {
         let voters = recorded_voters(desired, observed);
         let interval = desired.spec.repair.compare_interval.as_deref();
         self.comparisons.set_interval(interval.and_then(|text| parse_duration(text).ok()?.try_into().ok()));
-        self.note(comparison_occasions(observed));
+        self.note_occasions(comparison_occasions(observed));
         self.note_voters(&voters);
         self.note_request(observed);
         self.check_compactions(etcd, observed, &voters).await;
@@ -146,11 +151,12 @@ impl HashRounds {
         }
         self.report(observed, &voters);
         if observed.data_differ() {
-            observed.comparison.copied = Counters::read(etcd, observed).await.copied_since(&self.verified);
+            observed.comparison.copied =
+                Counters::read(etcd, observed).await.copied_since(&self.verified_counters);
         }
     }
 
-    fn note(&mut self, occasions: BTreeSet<Occasion>) {
+    fn note_occasions(&mut self, occasions: BTreeSet<Occasion>) {
         let differs = self.result.as_ref().is_some_and(Compared::differs);
         let is_settled =
             self.occasions.contains(&Occasion::Dispute) && !occasions.contains(&Occasion::Dispute);
@@ -172,11 +178,11 @@ impl HashRounds {
     }
 
     fn note_voters(&mut self, voters: &Voters) {
-        let about = (voters.starts.clone(), voters.changes_minor);
-        if self.about != about {
+        let processes = (voters.starts.clone(), voters.changes_minor);
+        if self.processes != processes {
             self.progress = Progress::default();
             self.compactions = Compactions::default();
-            self.about = about;
+            self.processes = processes;
             self.unconfirmed = None;
         }
     }
@@ -186,8 +192,8 @@ impl HashRounds {
         let is_new = request.is_some() && self.request != *request;
         // The annotation stays on the object. An operator that has just started compares soon in any case.
         let time = request.as_ref().and_then(|value| value.trim().parse().ok());
-        let is_old =
-            self.first.is_none() && time.is_some_and(|time| observed.now.duration_since(time) > OLD_REQUEST);
+        let is_old = self.first.is_none()
+            && time.is_some_and(|time| observed.now.duration_since(time) > MAX_REQUEST_AGE);
         if is_new && !is_old {
             self.compare_early(EarlyComparison::Requested);
         }
@@ -207,7 +213,7 @@ impl HashRounds {
             return;
         }
         let interval = self.comparisons.interval(voters);
-        match self.compactions.advance(etcd, observed, interval, &self.verified).await {
+        match self.compactions.advance(etcd, observed, interval, &self.verified_counters).await {
             Some(Evidence::EqualAt(time)) => self.comparisons.postpone(time),
             Some(Evidence::Suspicion(revision)) => self.compare_early(EarlyComparison::Suspicion(revision)),
             None => {}
@@ -219,7 +225,7 @@ impl HashRounds {
         self.unconfirmed = None;
         self.comparisons.begin_again(self.reads_keys);
         if self.reads_keys {
-            self.question = JoinSet::new();
+            self.running_request = JoinSet::new();
         }
     }
 
@@ -231,8 +237,8 @@ impl HashRounds {
         observed: &Observed,
         voters: &Voters,
     ) {
-        if self.comparisons.is_in_vain(voters, self.reads_keys) {
-            self.question = JoinSet::new();
+        if self.comparisons.drop_obsolete_request(voters, self.reads_keys) {
+            self.running_request = JoinSet::new();
         }
         let is_slow = is_large(observed) && !has_corrupt_alarm(observed) || voters.at.is_none();
         let end = Instant::now() + OBSERVATION_WAIT;
@@ -242,8 +248,10 @@ impl HashRounds {
                 self.progress = Progress::default();
             }
             match self.comparisons.next(voters, clock()) {
-                Some(next) if self.comparisons.so_far().is_some_and(|found| !found.is_empty()) => {
-                    self.request_hash(etcd, observed, next);
+                Some((next, revision))
+                    if self.comparisons.so_far().is_some_and(|found| !found.is_empty()) =>
+                {
+                    self.request_hash(etcd, observed, next, revision);
                 }
                 Some((first, _)) => self.start_round(etcd, observed, voters, first),
                 None => {}
@@ -253,11 +261,11 @@ impl HashRounds {
             } else {
                 end
             };
-            let Ok(Some(answer)) = timeout_at(end, self.question.join_next()).await else { break };
+            let Ok(Some(answer)) = timeout_at(end, self.running_request.join_next()).await else { break };
             let (reply, at, counters) = answer.unwrap_or_else(|error| {
                 (Reply::Together(Err(error.to_string()), None), Instant::now(), None)
             });
-            self.begun = counters.unwrap_or_else(|| self.begun.clone());
+            self.counters_at_start = counters.unwrap_or_else(|| self.counters_at_start.clone());
             let ended = clock() - at.elapsed();
             if let Err(error) = self.handle_reply(etcd, observed, voters, reply, ended) {
                 tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
@@ -281,10 +289,13 @@ impl HashRounds {
         first: MemberId,
     ) {
         let is_harmless = has_corrupt_alarm(observed) || !is_large(observed) && !self.comparisons.is_late();
-        let hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
-        let depth =
-            if hashes && participating_learners(observed).is_empty() { Depth::Lists } else { Depth::Keys };
-        self.ask_all(etcd, observed, depth, hashes.then_some(first));
+        let asks_for_hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
+        let depth = if asks_for_hashes && participating_learners(observed).is_empty() {
+            Depth::Lists
+        } else {
+            Depth::Keys
+        };
+        self.ask_all(etcd, observed, depth, asks_for_hashes.then_some(first));
     }
 
     /// Continues the round with a reply.
@@ -297,7 +308,7 @@ impl HashRounds {
         ended: Timestamp,
     ) -> Result<(), NoAnswer> {
         let (Some(found), Some(asked)) = (self.comparisons.so_far(), self.comparisons.reader()) else {
-            // Its round was cancelled.
+            // The reply's round was cancelled.
             self.comparisons.answered(voters, None, ended);
             return Ok(());
         };
@@ -306,7 +317,7 @@ impl HashRounds {
                 // The round may have begun in an earlier observation, whose revision is compacted by now.
                 let revision = voters.at.ok_or("a member has stopped serving")?.revision;
                 self.comparisons.renew_revision(revision);
-                self.request_hash(etcd, observed, (first, revision));
+                self.request_hash(etcd, observed, first, revision);
             }
             // Lists that cannot be read must not hide keys that differ.
             Reply::Together(Err(_), Some(_)) if voters.at.is_some() => {
@@ -333,13 +344,13 @@ impl HashRounds {
             {
                 let mut hashes = found.clone();
                 hashes.insert(asked, hash);
-                if hashes.len() == voters.starts.len() && !self.is_confirmed(&group_by_hash(&hashes))? {
+                if hashes.len() == voters.starts.len() && !self.confirm_groups(&group_by_hash(&hashes))? {
                     self.comparisons.begin_again(true);
                     return Ok(());
                 }
                 self.comparisons.answered(voters, Some(hash), ended);
                 if hashes.len() == voters.starts.len() {
-                    // Their keys were equal when the round began.
+                    // The learners get the voters' hash, because their keys were equal when the round began.
                     if compare(&hashes) == Comparison::Equal {
                         hashes.extend(participating_learners(observed).into_iter().map(|id| (id, hash)));
                     }
@@ -356,8 +367,9 @@ impl HashRounds {
         Ok(())
     }
 
-    /// Whether these groups by etcd's hash count. A member that differs is wiped, so two rounds must have found that.
-    fn is_confirmed(&mut self, found: &BTreeSet<BTreeSet<MemberId>>) -> Result<bool, NoAnswer> {
+    /// Records the groups that a round has found by etcd's hash, and returns whether they count. A member that differs is wiped,
+    /// so two rounds must have found that.
+    fn confirm_groups(&mut self, found: &BTreeSet<BTreeSet<MemberId>>) -> Result<bool, NoAnswer> {
         if found.len() == 1 || self.result.as_ref().is_some_and(|last| group_by_hash(&last.hashes) == *found)
         {
             return Ok(true);
@@ -383,7 +395,7 @@ impl HashRounds {
         self.progress = Progress::default();
         self.unconfirmed = None;
         if !result.differs() {
-            self.verified.clone_from(&self.begun);
+            self.verified_counters.clone_from(&self.counters_at_start);
         }
         self.result = Some(result);
         self.error = None;
@@ -403,11 +415,11 @@ impl HashRounds {
         self.reads_keys = true;
         let counters = Counters::read(&etcd, observed);
         let progress = self.progress.clone();
-        let earlier = self.begun.clone();
+        let earlier = self.counters_at_start.clone();
         let confirms = self.unconfirmed.is_some() && next.is_some();
-        self.question.spawn(async move {
+        self.running_request.spawn(async move {
             if confirms {
-                tokio::time::sleep(BEFORE_CONFIRMATION).await;
+                tokio::time::sleep(PAUSE_BEFORE_CONFIRMATION).await;
             }
             let counters = counters.await;
             if !counters.copied_since(&earlier).is_empty() {
@@ -421,17 +433,12 @@ impl HashRounds {
         });
     }
 
-    fn request_hash(
-        &mut self,
-        etcd: &Arc<dyn Members>,
-        observed: &Observed,
-        (id, revision): (MemberId, i64),
-    ) {
+    fn request_hash(&mut self, etcd: &Arc<dyn Members>, observed: &Observed, id: MemberId, revision: i64) {
         let member = observed.participants(|answer| answer.member_id == id).remove(&id);
         let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
         self.reads_keys = false;
-        self.question.spawn(async move {
+        self.running_request.spawn(async move {
             let begun = Instant::now();
             let hash = async {
                 etcd.hash(member.ok_or("a member has no address")?.address, identity, revision).await
@@ -441,7 +448,7 @@ impl HashRounds {
     }
 
     fn report(&self, observed: &mut Observed, voters: &Voters) {
-        let stands = |result: &&Compared| {
+        let is_current = |result: &&Compared| {
             if result.differs() {
                 result.hashes.keys().all(|id| observed.record.has(*id))
             } else {
@@ -449,7 +456,7 @@ impl HashRounds {
                     && !matches!(self.early, Some(EarlyComparison::Suspicion(_)))
             }
         };
-        if let Some(result) = self.result.as_ref().filter(stands) {
+        if let Some(result) = self.result.as_ref().filter(is_current) {
             observed.comparison.hashes = Some(result.hashes.clone());
             observed.comparison.subject = result.subject;
         }
@@ -487,7 +494,8 @@ fn complaining_members(observed: &Observed) -> impl Iterator<Item = MemberId> {
     })
 }
 
-/// The learners that take part: before a removal, and those in a dispute. Any other one votes without delay, and is compared then.
+/// The learners that take part: all before a removal, otherwise those in a dispute. Any other learner becomes a voter without delay,
+/// and is compared then.
 fn participating_learners(observed: &Observed) -> BTreeSet<MemberId> {
     let record = &observed.record;
     let is_disputed = |id: &MemberId| {
@@ -501,14 +509,14 @@ fn is_large(observed: &Observed) -> bool {
     observed.known_answers().any(|(_, answer)| answer.is_large())
 }
 
-/// Another minor version may compute etcd's hash differently.
+/// Whether all serving members run one minor version. Another one may compute etcd's hash differently.
 fn has_one_minor(observed: &Observed) -> bool {
     observed.serving().map(|answer| Minor::of(&answer.version)).collect::<BTreeSet<_>>().len() == 1
 }
 
 /// Spreads the first comparisons of many clusters over up to an hour, and so all later ones.
 fn initial_delay(clusters: u32) -> Duration {
-    (ONE_COMPARISON * clusters.saturating_sub(MAX_INITIAL_COMPARISONS))
+    (INITIAL_DELAY_PER_CLUSTER * clusters.saturating_sub(MAX_INITIAL_COMPARISONS))
         .min(Duration::from_hours(1))
         .mul_f64(rand::random())
 }
@@ -595,17 +603,19 @@ mod tests {
         };
         assert!(is_resumed_after(&|rounds| rounds.note_voters(&voters(Timestamp::MIN))));
         assert!(!is_resumed_after(&|rounds| rounds.note_voters(&voters(Timestamp::MAX))));
-        assert!(!is_resumed_after(&|rounds| rounds.note([Occasion::Removal("noon".to_owned())].into())));
+        assert!(!is_resumed_after(
+            &|rounds| rounds.note_occasions([Occasion::Removal("noon".to_owned())].into())
+        ));
     }
 
     #[test]
     fn a_failure_counts_only_for_a_removal_that_waited_then() {
         let removal = || [Occasion::Removal("noon".to_owned())].into();
         let mut rounds = HashRounds { error: Some("earlier".to_owned()), ..HashRounds::default() };
-        rounds.note(removal());
+        rounds.note_occasions(removal());
         assert_eq!(rounds.error, None);
         rounds.error = Some("its own".to_owned());
-        rounds.note(removal());
+        rounds.note_occasions(removal());
         assert!(rounds.error.is_some());
     }
 }

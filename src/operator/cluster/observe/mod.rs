@@ -1,4 +1,5 @@
-//! Observes a cluster in three stages: its objects, the answers of its members, and the questions that those raise. Nothing is written.
+//! Observes a cluster in three stages: its objects, the answers of its members, and the questions that those answers raise.
+//! Nothing is written.
 
 mod aliases;
 pub mod certificates;
@@ -27,7 +28,7 @@ use quorate_plan::observed::inquiries::{Inquiries, PlanChecks, SilentNodes};
 use quorate_plan::observed::{DataComparison, Inputs, MemberStates, Observed, high_water};
 
 use self::certificates::{ask_about_tls_and_auth, refused_by, tls_failures};
-use self::hashes::{mark_ready_but_not_serving, observe_comparison};
+use self::hashes::{Environment, mark_ready_but_not_serving};
 use self::objects::{InKubernetes, read_objects};
 use super::{defragmentation, monitor};
 use crate::backup::for_cluster::{awaits_backup, last_revisions};
@@ -83,7 +84,7 @@ async fn ask_members(
     found: &mut InKubernetes,
 ) -> (Survey, MemberStates) {
     let InKubernetes { record, pods, addresses, credentials, .. } = found;
-    // Before the survey, which then sees the new size.
+    // This comes before the survey, so that the survey sees the size after a defragmentation.
     let defragmentation =
         defragmentation::request_state(context, desired, record.defragmentation.as_ref()).await;
     let measurements = context.memory.measurements(&desired.uid);
@@ -91,24 +92,29 @@ async fn ask_members(
     *lock(&measurements.pod_limits) = pods.iter().map(|(name, pod)| (name.clone(), pod.limits)).collect();
     let vitals = lock(&measurements.examination).clone();
 
-    let (inspection, survey) = tokio::join!(
+    let ((presented, auth, fenced_by), survey) = tokio::join!(
         ask_about_tls_and_auth(context, desired, status, credentials, addresses),
         monitor::survey_members(
             &*context.etcd,
             context.view.object.as_ref().map(|object| &object.monitor),
             addresses,
             credentials.operator.as_ref(),
-            (desired.limits(), &measurements),
+            desired.limits(),
+            &measurements,
         ),
     );
-    (credentials.presented, credentials.auth, credentials.fenced_by) = inspection;
+    credentials.presented = presented;
+    credentials.auth = auth;
+    credentials.fenced_by = fenced_by;
     credentials.awaits_users = context.memory.awaits_users(&desired.uid, record.cluster_id);
     credentials.users_failure = context.memory.users_failure(&desired.uid);
     let tls_failures = tls_failures(context, desired, credentials, addresses, &survey).await;
     credentials.refused_by = refused_by(desired, credentials, &tls_failures);
     credentials.acceptance =
-        users_ca::probe_acceptance(context, desired, credentials, pods, (&*addresses, &survey)).await;
-    high_water::raise(record, pods, &survey, |id, mark| context.memory.raise_mark(&desired.uid, id, mark));
+        users_ca::probe_acceptance(context, desired, credentials, pods, addresses, &survey).await;
+    high_water::raise(record, pods, &survey, |id, mark| {
+        context.memory.raise_high_water_mark(&desired.uid, id, mark)
+    });
     (survey, MemberStates { tls_failures, vitals, defragmentation })
 }
 

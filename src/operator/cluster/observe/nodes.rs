@@ -32,7 +32,7 @@ const MIN_TAINT_AGE: jiff::SignedDuration = jiff::SignedDuration::from_mins(2);
 const FLEET_REFRESH_INTERVAL: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 /// Nodes per request; one has about 15 KiB.
 const NODES_PER_PAGE: u32 = 200;
-/// Maximum number of such requests. They are enough for twice the 5,000 nodes that Kubernetes supports.
+/// Maximum number of pages. They are enough for twice the 5,000 nodes that Kubernetes supports.
 const MAX_NODE_PAGES: u8 = 50;
 
 /// Reads the nodes of the Pods. If the operator may not read nodes, no member is moved off them.
@@ -63,7 +63,7 @@ pub(super) async fn read_nodes_of_pods(
     Ok(Ok(found))
 }
 
-/// Reads a node. The list of its images is most of it, and is not kept.
+/// Reads a node, without the list of its images, which is most of its size.
 async fn read_node(context: &Context, api: &Api<Node>, name: &str) -> Result<Option<Node>, ObserveError> {
     let request = async {
         let mut node = read(&format!("Node {name}"), api.get_opt(name)).await?;
@@ -132,12 +132,12 @@ pub(super) async fn matches_no_node(
     inputs: Inputs<'_>,
 ) -> Result<Option<bool>, ObserveError> {
     let Inputs { desired, observed } = inputs;
-    let is_at_stake = |(name, pod): (&String, &MemberPod)| {
+    let would_be_replaced = |(name, pod): (&String, &MemberPod)| {
         pod.unschedulable.is_some() && has_been_down_too_long(inputs, name)
     };
     let placement = &desired.spec.placement;
     let chooses = !placement.node_selector.is_empty() || affinity::chooses_nodes(placement.affinity.as_ref());
-    if !observed.pods.iter().any(is_at_stake) {
+    if !observed.pods.iter().any(would_be_replaced) {
         return Ok(None);
     }
     Ok(Some(
@@ -206,7 +206,7 @@ pub(super) async fn read_fleet(context: &Context) -> Fleet {
     if let Some(known) = context.memory.cached_fleet(FLEET_REFRESH_INTERVAL) {
         return known;
     }
-    let _alone = context.memory.reading_nodes.lock().await;
+    let _only_reader = context.memory.reading_nodes.lock().await;
     // Another reconcile may have read them meanwhile.
     if let Some(known) = context.memory.cached_fleet(FLEET_REFRESH_INTERVAL) {
         return known;

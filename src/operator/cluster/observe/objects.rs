@@ -119,18 +119,18 @@ pub(crate) async fn read_pods(
 
 fn may_have_canary_pod(context: &Context, desired: &Desired, status: Option<&EtcdClusterStatus>) -> bool {
     let is_rolling_out = status.is_some_and(|status| status.roll_out.is_some());
-    // An edit may have ended the need for it.
+    // An edit may have ended the need for a canary Pod that still exists.
     let is_edited = status.is_some_and(|status| status.observed_generation != Some(desired.generation));
     let is_restoring = desired.spec.start_from.as_ref().is_some_and(|from| from.gives_up.is_some());
-    // A delayed reconcile of another operator may have created it after the roll-out's end.
+    // A delayed reconcile of another operator may have created a canary Pod after the roll-out's end.
     is_rolling_out || is_edited || is_restoring || context.view.reads == Reads::Anew
 }
 
-/// Reads the Pod that tries an edited spec.
+/// Reads the canary Pod, which tests an edited spec.
 async fn read_canary_pod(context: &Context, desired: &Desired) -> Result<Option<MemberPod>, ObserveError> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let name = names::canary_pod(&desired.name);
-    // It is not watched.
+    // The canary Pod is not watched, so it is never cached.
     let pod = read(&format!("Pod {name}"), api.get_opt(&name)).await?;
     let pod = pod.map(|pod| MemberPod::of(&pod, context.now()));
     let Some(mut pod) = pod.filter(|pod| pod.owner_uid.as_ref() == Some(&desired.uid)) else {
@@ -146,7 +146,8 @@ async fn read_canary_pod(context: &Context, desired: &Desired) -> Result<Option<
     Ok(Some(pod))
 }
 
-/// Reads the volumes with names of members: also those without the label, which are foreign, but not those of all the other clusters.
+/// Reads the volumes with names of members. That includes volumes without the cluster label, which are foreign, but not those of
+/// all the other clusters.
 async fn read_volumes(
     context: &Context,
     desired: &Desired,

@@ -14,11 +14,11 @@ use crate::context::Context;
 
 /// After this time without quorum, the log of a running member is read.
 const MIN_TIME_WITHOUT_QUORUM: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
-/// Interval at which it is read again.
+/// Interval at which that member's log is read again.
 const LOG_READ_INTERVAL: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 /// Deadline for a log. It comes from the kubelet, which may not answer.
 const LOG_DEADLINE: std::time::Duration = std::time::Duration::from_secs(2);
-/// Maximum number of bytes that are read.
+/// Maximum number of bytes that are read of a log.
 const MAX_LOG_BYTES: i64 = 64 * 1024;
 
 /// Asks the serving voters which members they are connected with.
@@ -36,7 +36,7 @@ pub(super) async fn ask_for_peers(context: &Context, Inputs { desired, observed 
         })
     });
     let results = join_all(add_heard.collect::<Vec<_>>()).await;
-    // Only the leader hears all members. Without its answer, that a member is missing from the metrics proves nothing.
+    // Only the leader hears all members. Without its answer, a member's absence from the metrics proves nothing.
     let leader = observed
         .known_answers()
         .find(|(_, answer)| answer.leader == Some(answer.member_id))

@@ -12,7 +12,7 @@ use quorate_etcd::survey::NoAnswer;
 use quorate_plan::observed::Observed;
 use tokio::task::JoinSet;
 
-/// While clients write, the revisions in a survey nearly always differ.
+/// Minimum time between two checks. While clients write, the revisions in a survey nearly always differ.
 const CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(20);
 
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct Revisions {
 }
 
 impl Revisions {
-    /// Starts a comparison in the background if the survey has different revisions. Returns a difference that one has proven.
+    /// Starts a comparison in the background if the survey has different revisions. Returns a difference once one is verified.
     pub(super) async fn check_for_divergence(
         &mut self,
         etcd: &Arc<dyn Members>,
@@ -32,7 +32,7 @@ impl Revisions {
         let indexes: BTreeSet<u64> = observed.serving().map(|answer| answer.applied_index).collect();
         let is_due =
             self.begun.is_none_or(|begun| observed.now.duration_since(begun).abs() >= CHECK_INTERVAL);
-        let mut patience = Duration::from_millis(1);
+        let mut wait = Duration::from_millis(1);
         if revisions.len() > 1 && is_due && self.request.is_empty() && observed.record.dispute.is_none() {
             let etcd = Arc::clone(etcd);
             let identity = observed.credentials.operator.clone();
@@ -41,12 +41,12 @@ impl Revisions {
                 etcd.compare(members, identity, Depth::Revisions, Progress::default()).await
             });
             self.begun = Some(observed.now);
-            // That is nearly a proof already, and the next observation may be minutes later.
+            // Different revisions at the same raft index are nearly a proof already, and the next observation may be minutes later.
             if indexes.len() == 1 {
-                patience = Duration::from_secs(1);
+                wait = Duration::from_secs(1);
             }
         }
-        let answer = tokio::time::timeout(patience, self.request.join_next()).await.ok()??.ok()?;
+        let answer = tokio::time::timeout(wait, self.request.join_next()).await.ok()??.ok()?;
         answer
             .inspect_err(|why| tracing::debug!("the members' revisions were not compared: {why}"))
             .ok()

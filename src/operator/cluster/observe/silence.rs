@@ -55,10 +55,10 @@ pub(super) async fn find_unheard_members(context: &Context, inputs: Inputs<'_>) 
         match tokio::time::timeout(within + METRICS_DEADLINE, context.etcd.heard(address.clone(), within))
             .await
         {
-            // It receives the heartbeats. etcd answers them only after the write of its log that is under way.
+            // The member receives the heartbeats, but etcd answers them only after the write of its log that is under way.
             Ok(Ok(heard)) if heard.contains(&leader) => Some(Illness::Disk),
             Ok(Ok(_)) => Some(Illness::Network),
-            // Its etcd has ended, is stopping, or defragments.
+            // The member's etcd has ended, is stopping, or defragments.
             Ok(Err(_)) => None,
             Err(_) => Some(Illness::Unresponsive),
         }

@@ -1,4 +1,5 @@
-//! Finds out whether the members accept the user's own CA for EtcdUsers. etcd reads `ca.crt` only when it starts, so the Secrets do not tell.
+//! Finds out whether the members accept the user's own CA for EtcdUsers. etcd reads `ca.crt` only when it starts, so the Secrets do
+//! not show that.
 
 use std::collections::BTreeMap;
 
@@ -20,18 +21,19 @@ use crate::state::UsersCaAnswers;
 /// Lifetime of the certificate for the test connections.
 const TEST_CERTIFICATE_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
 
-/// The chain counts, because a member may trust only the CA's issuer.
-fn name_of(ca: &ClientCa) -> String {
+/// A text that identifies a CA. It includes the chain, because a member may trust only the CA's issuer.
+fn identify(ca: &ClientCa) -> String {
     format!("{}{}", ca.pair.certificate, ca.chain)
 }
 
-/// The answer of each member. One that is silent is not waited for, and the status reports its silence.
+/// Whether each member accepts the CA. A silent member is not waited for, and the status reports its silence.
 pub(super) async fn probe_acceptance(
     context: &Context,
     desired: &Desired,
     credentials: &Credentials,
     pods: &BTreeMap<String, MemberPod>,
-    (addresses, survey): (&BTreeMap<String, Address>, &Survey),
+    addresses: &BTreeMap<String, Address>,
+    survey: &Survey,
 ) -> BTreeMap<String, Acceptance> {
     let (Some(Ok(ca)), Some(_)) = (&credentials.users_ca, &credentials.operator) else {
         return BTreeMap::new();
@@ -55,12 +57,12 @@ pub(super) async fn probe_acceptance(
         .keys()
         .all(|name| by_member.contains_key(name) || pods.get(name).is_none_or(|pod| !pod.running));
     let answers = by_member.iter().map(|(name, (_, answer))| (name.clone(), answer.clone())).collect();
-    let known = UsersCaAnswers { ca: name_of(ca), by_member, is_complete };
+    let known = UsersCaAnswers { ca: identify(ca), by_member, is_complete };
     context.memory.change(&desired.uid, |state| state.users_ca_answers = Some(known));
     answers
 }
 
-/// What the members together have last said to a CA.
+/// The members' last answers about a CA, taken together.
 pub(crate) struct Summary {
     pub(crate) worst: Acceptance,
     is_complete: bool,
@@ -87,11 +89,11 @@ fn cached_answers(context: &Context, desired: &Desired, ca: &ClientCa) -> Option
     context
         .memory
         .read(&desired.uid, |state| state.users_ca_answers.clone())
-        .filter(|answers| answers.ca == name_of(ca))
+        .filter(|answers| answers.ca == identify(ca))
 }
 
 async fn try_test_connection(address: &Address, ca: &ClientCa, now: Timestamp) -> Acceptance {
-    let mut fields = match issue_client(ca, (None, "probe"), TEST_CERTIFICATE_LIFETIME, now) {
+    let mut fields = match issue_client(ca, None, "probe", TEST_CERTIFICATE_LIFETIME, now) {
         Ok(fields) => fields,
         Err(error) => return Acceptance::Failed(chain(&error)),
     };
@@ -100,6 +102,8 @@ async fn try_test_connection(address: &Address, ca: &ClientCa, now: Timestamp) -
     match probe(address, &ClientIdentity { authority, certificate, key }).await {
         Handshake::Accepted(_) => Acceptance::Accepted,
         Handshake::UnknownAuthority => Acceptance::Refused,
-        Handshake::Failed(why) => Acceptance::Failed(why),
+        Handshake::WrongName(why) | Handshake::InvalidCertificate(why) | Handshake::Failed(why) => {
+            Acceptance::Failed(why)
+        }
     }
 }
