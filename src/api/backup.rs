@@ -348,9 +348,9 @@ fn name_leaves_room_for_jobs() -> Rule {
 /// The backup from which a new cluster starts.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = is_one_moment())]
+#[x_kube(validation = has_revision_or_time())]
 #[x_kube(validation = is_one_source())]
-#[x_kube(validation = a_survivor_has_only_consent())]
+#[x_kube(validation = survivor_takes_only_gives_up())]
 #[x_kube(validation = only_a_new_cluster_starts_empty())]
 pub struct StartFrom {
     /// Where the backup is kept. Default: none, which needs survivor.
@@ -407,7 +407,7 @@ pub struct StartFrom {
 /// A bucket or a volume with backups.
 #[derive(Serialize, Deserialize, KubeSchema, Clone, Debug, PartialEq, Eq, Default)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = is_one_place())]
+#[x_kube(validation = has_url_or_claim())]
 #[x_kube(validation = a_bucket_has_credentials())]
 pub struct BackupStore {
     /// URL of a bucket, and of a directory in it: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Default:
@@ -461,7 +461,7 @@ pub struct StorePodTemplate {
     pub priority_class_name: Option<String>,
 }
 
-// A toleration has only texts and an integer.
+// A toleration has only strings and an integer, so its equality is total.
 impl Eq for StorePodTemplate {}
 
 /// The state from which a cluster has started.
@@ -494,7 +494,7 @@ pub struct RestoredFrom {
 }
 
 impl RestoredFrom {
-    /// The newer data that the store had, in words.
+    /// A description of the newer data that the store had and that were not restored.
     pub fn left_behind(&self) -> Option<String> {
         let revisions = self
             .later_revisions
@@ -532,7 +532,7 @@ pub struct ParentTimeline {
     pub revision: i64,
 }
 
-/// The lines that Kubernetes takes for a CronJob, but for ranges that run backwards.
+/// Accepts the schedules that Kubernetes accepts for a CronJob, and also ranges that run backwards.
 fn is_a_cron_line() -> Rule {
     let field = |value: &str| {
         let item = format!("([*?]|({value})(-({value}))?)(/0*[1-9][0-9]*)?");
@@ -545,8 +545,8 @@ fn is_a_cron_line() -> Rule {
         "0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec",
         "0*[0-6]|sun|mon|tue|wed|thu|fri|sat",
     ];
-    let words = "@(yearly|annually|monthly|weekly|daily|midnight|hourly|every [0-9.hms]+)";
-    Rule::new(format!("self.matches('^({words}|(?i)[[:space:]]*{}[[:space:]]*)$')", fields.map(field).join("[[:space:]]+"))).message(
+    let shortcuts = "@(yearly|annually|monthly|weekly|daily|midnight|hourly|every [0-9.hms]+)";
+    Rule::new(format!("self.matches('^({shortcuts}|(?i)[[:space:]]*{}[[:space:]]*)$')", fields.map(field).join("[[:space:]]+"))).message(
         "schedule must have the five fields of cron: minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-6). Use one such as \"17 3 * * *\" or @daily.",
     )
 }
@@ -562,7 +562,7 @@ fn only_a_new_cluster_starts_empty() -> Rule {
         .message("orEmpty is for a new cluster that takes the newest state. Remove givesUp, file, revision and clusterID, and any time but latest.")
 }
 
-pub(crate) fn is_one_moment() -> Rule {
+pub(crate) fn has_revision_or_time() -> Rule {
     Rule::new("!has(self.revision) || !has(self.time)")
         .message("startFrom names one state. Use either revision or time.")
 }
@@ -572,7 +572,7 @@ fn is_one_source() -> Rule {
         .message("startFrom names a backup or a member's volume. Set either store or survivor.")
 }
 
-fn a_survivor_has_only_consent() -> Rule {
+fn survivor_takes_only_gives_up() -> Rule {
     Rule::new("!has(self.survivor) || (has(self.givesUp) && !has(self.file) && !has(self.revision) && !has(self.time))")
         .message("survivor needs givesUp, and takes no file, revision or time. Use kubectl quorate recover.")
 }
@@ -582,7 +582,7 @@ pub(crate) fn has_day_and_zone() -> Rule {
         .message("time must name the day and the zone. Use one such as 2026-12-24T14:03:00Z, or latest.")
 }
 
-fn is_one_place() -> Rule {
+fn has_url_or_claim() -> Rule {
     Rule::new("has(self.url) != has(self.claimName)")
         .message("backups are kept in a bucket or on a volume. Set either url or claimName.")
 }

@@ -25,7 +25,7 @@ pub const IN_SYNC: &str = "InSync";
 pub const SOURCE_REACHABLE: &str = "SourceReachable";
 /// The target of a mirror answers with quorum.
 pub const TARGET_REACHABLE: &str = "TargetReachable";
-/// Both sides of a mirror were compared and are equal.
+/// The source and the target of a mirror were compared and are equal.
 pub const VERIFIED: &str = "Verified";
 /// A change of a mirror's active site would succeed.
 pub const SWITCHOVER_READY: &str = "SwitchoverReady";
@@ -41,7 +41,7 @@ pub const STORE_TOO_SMALL: &str = "StoreTooSmall";
 pub const RECONCILING: &str = "Reconciling";
 /// The user has to act before the work can go on (present only while true).
 pub const STALLED: &str = "Stalled";
-/// Paused by `spec.paused` of a cluster or `spec.state` of a mirror, or asleep by `spec.state` of a cluster (present only while
+/// Paused by `spec.paused` of a cluster or `spec.state` of a mirror, or hibernated by `spec.state` of a cluster (present only while
 /// true).
 pub const PAUSED: &str = "Paused";
 /// Volumes of another EtcdCluster of this name exist (present only while true).
@@ -53,7 +53,7 @@ pub const HANDOVER: &str = "Handover";
 /// The wanted content of a condition. [`set`] adds the time of its last change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Statement {
-    /// One of the types above.
+    /// The condition type, such as [`READY`].
     pub type_: &'static str,
     /// True or False.
     pub status: bool,
@@ -64,11 +64,11 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// The condition, whose status has held `since`.
+    /// This statement as a condition whose status last changed at `since`.
     pub fn condition(&self, generation: Option<i64>, since: Time) -> Condition {
         Condition {
             type_: self.type_.to_owned(),
-            status: self.status_word().to_owned(),
+            status: self.status_text().to_owned(),
             reason: self.reason.to_string(),
             message: self.message.clone(),
             observed_generation: generation,
@@ -76,7 +76,7 @@ impl Statement {
         }
     }
 
-    fn status_word(&self) -> &'static str {
+    fn status_text(&self) -> &'static str {
         if self.status { "True" } else { "False" }
     }
 }
@@ -86,7 +86,7 @@ pub fn is_true(conditions: &[Condition], type_: &str) -> bool {
     conditions.iter().any(|condition| condition.type_ == type_ && condition.status == "True")
 }
 
-/// The reason and the summary of a status: those of its most serious statement, and one sentence of it.
+/// The reason and the summary of a status: the reason and the first sentence of its most serious statement.
 pub fn headline(worst: Option<&Statement>) -> (String, String) {
     let Some(statement) = worst else { return ("Healthy".to_owned(), "Healthy".to_owned()) };
     let sentence = statement.message.split_inclusive(". ").next().unwrap_or_default().trim_end();
@@ -104,7 +104,7 @@ pub fn set(
     statements
         .iter()
         .map(|statement| {
-            let status = statement.status_word();
+            let status = statement.status_text();
             let since = before
                 .iter()
                 .find(|condition| condition.type_ == statement.type_ && condition.status == status)

@@ -1,4 +1,4 @@
-//! `status.dispute` and `status.removalCheck`: what the operator has on record about the members' data.
+//! `status.dispute` and `status.removalCheck`: what the operator has recorded about the members' data.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ impl Dispute {
         self.members.iter().find(|member| member.member_id == id)
     }
 
-    /// The value of the annotation that chooses a member's data. It names this dispute, so that it decides no later one.
+    /// The value of the annotation that chooses a member's data. The value names this dispute, so that it decides no later one.
     pub fn choice_of(&self, id: &str) -> String {
         format!("{id}@{}", self.since)
     }

@@ -1,5 +1,5 @@
-//! The CRD of one kind: kube's derived schema, and the parts that the derive cannot express. Each kind's file
-//! has its own ones (`definition`).
+//! The CRD of one kind: kube's derived schema, and helpers for the parts that the derive cannot express. Each kind's `definition`
+//! applies the helpers that it needs.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, ExternalDocumentation, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
@@ -9,15 +9,15 @@ use kube::CustomResourceExt;
 use serde_json::json;
 
 /// Maximum length of a value in a map of strings: etcd's longest flags are lists of ciphers and of origins.
-const MAX_VALUE: i64 = 4096;
+const MAX_VALUE_LENGTH: i64 = 4096;
 /// Maximum number of entries of a map that declares no limit of its own. The apiserver estimates the cost of a
 /// validation rule by it.
 pub(crate) const MAX_ENTRIES: i64 = 64;
 
 /// Maximum number of resources of a container: CPU, memory, ephemeral storage, huge pages.
-const MAX_AMOUNTS: i64 = 16;
+const MAX_RESOURCES: i64 = 16;
 /// Maximum length of a resource amount, which is more than users need.
-const MAX_AMOUNT: i64 = 32;
+const MAX_AMOUNT_LENGTH: i64 = 32;
 
 /// The CRD of a kind. `complete` changes the derived schema.
 pub(crate) fn definition<K: CustomResourceExt>(
@@ -26,7 +26,7 @@ pub(crate) fn definition<K: CustomResourceExt>(
     let mut definition = K::crd();
     let versions = definition.spec.versions.iter_mut();
     for root in versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut()) {
-        // Argo CD, Flux and `kubectl wait` must not take an object for ready that no operator has seen.
+        // Argo CD, Flux and `kubectl wait` must not consider an object ready before an operator has seen it.
         if let Some(status) = find_property(root, &["status"]) {
             status.default = Some(JSON(json!({"observedGeneration": -1})));
         }
@@ -68,7 +68,7 @@ fn child_schemas(schema: &mut JSONSchemaProps) -> impl Iterator<Item = &mut JSON
     schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).chain(item).chain(value)
 }
 
-/// Removes the texts within a type of Kubernetes, which `kubectl explain pod` has, too: they would be a third of the CRD.
+/// Removes the descriptions within a Kubernetes type. `kubectl explain pod` has them, and they would be a third of the CRD.
 pub(crate) fn drop_descriptions(schema: &mut JSONSchemaProps) {
     for child in child_schemas(schema) {
         child.description = None;
@@ -91,7 +91,7 @@ fn find_property<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&
 }
 
 /// Allows a number of bytes as a size, as in a Pod.
-pub(crate) fn take_bytes(size: &mut JSONSchemaProps) {
+pub(crate) fn allow_number_of_bytes(size: &mut JSONSchemaProps) {
     size.type_ = None;
     size.x_kubernetes_int_or_string = Some(true);
 }
@@ -108,9 +108,9 @@ pub(crate) fn bound_resources(resources: &mut JSONSchemaProps) {
 
 /// Sets limits, because the apiserver estimates the cost of a validation rule by the largest possible value.
 fn bound_amounts(map: &mut JSONSchemaProps) {
-    map.max_properties = Some(MAX_AMOUNTS);
+    map.max_properties = Some(MAX_RESOURCES);
     if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut map.additional_properties {
-        value.max_length = Some(MAX_AMOUNT);
+        value.max_length = Some(MAX_AMOUNT_LENGTH);
         value.description = Some(
             "An amount, such as 500m, 2 or 1Gi. One with a decimal point needs quotation marks.".to_owned(),
         );
@@ -119,7 +119,7 @@ fn bound_amounts(map: &mut JSONSchemaProps) {
 
 pub(crate) fn bound_values(map: &mut JSONSchemaProps) {
     if let Some(JSONSchemaPropsOrBool::Schema(value)) = &mut map.additional_properties {
-        value.max_length = Some(MAX_VALUE);
+        value.max_length = Some(MAX_VALUE_LENGTH);
     }
 }
 

@@ -16,7 +16,7 @@ impl<'a> DbUsage<'a> {
         field.split_once('/').map(|(used, quota)| Self { used, quota })
     }
 
-    /// The used part of the quota, rounded; `None` if either is no quantity, or the quota is zero.
+    /// The used part of the quota in percent, rounded; `None` if either is not a quantity, or the quota is zero.
     pub fn percent(self) -> Option<u64> {
         let used = parse_billionths(self.used)?;
         let quota = parse_billionths(self.quota)?;

@@ -20,7 +20,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
     }
 }
 
-/// Also parses other units and fractions, such as `1d`, `500ms` and `1.5h`. A day has 24 hours.
+/// Parses a duration with any unit or a fraction, such as `1d`, `500ms` and `1.5h`. A day has 24 hours.
 pub fn parse_any_unit(text: &str) -> Option<Duration> {
     // Go takes units in any order and more than once, and jiff does not. So each part is parsed alone.
     let parts = text.as_bytes().chunk_by(|one, next| !(one.is_ascii_alphabetic() && next.is_ascii_digit()));

@@ -42,22 +42,22 @@ pub struct SlowMemberStatus {
     pub restart_pod_uid: Option<String>,
 }
 
-/// What a running member lacks. The status has it as text, so that a client can read the causes of a newer operator.
+/// Why a running member is ill. The status has the cause as text, so that a client can read the causes of a newer operator.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Illness {
-    /// Its disk is slow, or does not answer.
+    /// The member's disk is slow, or does not answer.
     Disk,
-    /// Its node gives it too little CPU.
+    /// The node gives the member too little CPU.
     #[serde(rename = "CPU")]
     Cpu,
-    /// It uses all the CPU that its limit allows.
+    /// The member uses all the CPU that its limit allows.
     #[serde(rename = "CPULimit")]
     CpuLimit,
-    /// Its link is slow, or it is cut off from the leader.
+    /// The member's link is slow, or it is cut off from the leader.
     Network,
-    /// It is close to its memory limit, or was killed for it.
+    /// The member is close to its memory limit, or was killed for exceeding it.
     Memory,
-    /// Neither its peers nor the operator get any answer from it.
+    /// Neither the peers nor the operator get any answer from the member.
     Unresponsive,
 }
 

@@ -757,7 +757,7 @@ pub struct SiteStatus {
 }
 
 /// Maximum length of a key prefix: whole keys of etcd are rarely longer.
-const MAX_PREFIX: i64 = 512;
+const MAX_PREFIX_LENGTH: i64 = 512;
 
 /// The CRD.
 pub(crate) fn definition() -> CustomResourceDefinition {
@@ -767,7 +767,7 @@ pub(crate) fn definition() -> CustomResourceDefinition {
             let Some(JSONSchemaPropsOrArray::Schema(mapping)) = &mut mappings.items else { return };
             change_property(mapping, &["prefixes"], |prefixes| {
                 if let Some(JSONSchemaPropsOrBool::Schema(prefix)) = &mut prefixes.additional_properties {
-                    prefix.max_length = Some(MAX_PREFIX);
+                    prefix.max_length = Some(MAX_PREFIX_LENGTH);
                 }
             });
         });

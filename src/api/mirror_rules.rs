@@ -6,11 +6,11 @@ use kube::core::Rule;
 
 use crate::rules::rule_with_message_expression;
 
-/// Both names for messages, which appear only if there are two sites. (The apiserver assumes an unlimited cost for
-/// `join`.)
-const EITHER: &str = "self.sites[0].name + ' or ' + self.sites[1].name";
-/// Both names, joined by "and".
-const BOTH: &str = "self.sites[0].name + ' and ' + self.sites[1].name";
+/// A CEL expression for both sites' names, joined by "or". Messages with it appear only if there are two sites. (The apiserver assumes
+/// an unlimited cost for `join`.)
+const EITHER_SITE: &str = "self.sites[0].name + ' or ' + self.sites[1].name";
+/// A CEL expression for both sites' names, joined by "and".
+const BOTH_SITES: &str = "self.sites[0].name + ' and ' + self.sites[1].name";
 
 /// The names of the mirror's objects begin with its name, which is also the label that selects its Pods.
 pub(crate) fn name_leaves_room_for_children() -> Rule {
@@ -78,7 +78,7 @@ pub(crate) fn site_name_can_be_a_file() -> Rule {
 pub(crate) fn active_is_a_site() -> Rule {
     rule_with_message_expression(
         "self.sites.size() != 2 || self.sites.exists(site, site.name == self.active)".to_owned(),
-        &format!("'active ' + self.active + ' is no name in sites. Use ' + {EITHER} + '.'"),
+        &format!("'active ' + self.active + ' is no name in sites. Use ' + {EITHER_SITE} + '.'"),
     )
 }
 
@@ -86,7 +86,7 @@ pub(crate) fn ignore_site_is_a_site() -> Rule {
     rule_with_message_expression(
         "!has(self.ignoreSite) || self.sites.size() != 2 || self.sites.exists(site, site.name == self.ignoreSite)"
             .to_owned(),
-        &format!("'ignoreSite ' + self.ignoreSite + ' is no name in sites. Use ' + {EITHER} + '.'"),
+        &format!("'ignoreSite ' + self.ignoreSite + ' is no name in sites. Use ' + {EITHER_SITE} + '.'"),
     )
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn mappings_name_both_sites() -> Rule {
          self.sites.all(site, site.name in mapping.prefixes))"
             .to_owned(),
         &format!(
-            "'mappings: prefixes must have exactly the names of both sites, with a prefix for each. Use ' + {BOTH} + \
+            "'mappings: prefixes must have exactly the names of both sites, with a prefix for each. Use ' + {BOTH_SITES} + \
              '.'"
         ),
     )
@@ -231,8 +231,8 @@ pub(crate) fn fence_uses_its_roles() -> Rule {
     )
 }
 
-/// Permissions are taken at the old site, and given back at the new one. The operator checks a `clusterRef`, because a rule
-/// can read neither the object's own namespace nor the EtcdCluster.
+/// A fence revokes permissions at the old site, and grants them again at the new one. The operator checks a `clusterRef`, because a
+/// rule can read neither the object's own namespace nor the EtcdCluster.
 pub(crate) fn fence_reaches_both_sites() -> Rule {
     Rule::new(
         "!has(self.fence) || self.fence.mode != 'Roles' || self.sites.size() != 2 || self.sites.all(site, \
@@ -250,7 +250,7 @@ pub(crate) fn roots_are_of_sites() -> Rule {
         "!has(self.fence) || self.fence.mode != 'Roles' || !has(self.fence.root) || self.sites.size() != 2 || \
          self.fence.root.all(root, self.sites.exists(site, site.name == root.site))"
             .to_owned(),
-        &format!("'fence.root has a site that is no name in sites. Use ' + {EITHER} + '.'"),
+        &format!("'fence.root has a site that is no name in sites. Use ' + {EITHER_SITE} + '.'"),
     )
 }
 

@@ -27,7 +27,7 @@ reasons! {
     Recovering,
     /// A member is down; the others have quorum.
     MemberDown,
-        /// A running member lacks its disk, CPU, network or memory.
+    /// A running member lacks its disk, CPU, network or memory.
     MemberIll,
     /// A member is much slower than the others.
     MemberSlow,
@@ -83,9 +83,9 @@ reasons! {
     CertificateExpiring,
     /// A certificate has expired.
     CertificateExpired,
-    /// The certificate authorities are being replaced.
+    /// The CAs are being replaced.
     AuthorityRotating,
-    /// The certificate authorities were replaced.
+    /// The CAs were replaced.
     AuthorityRotated,
     /// etcd's access control does not match `spec.auth` yet.
     AuthPending,
@@ -131,7 +131,7 @@ reasons! {
     Defragmenting,
     /// A member was defragmented.
     Defragmented,
-    /// A member should be defragmented, but that has failed, or its volume has no room for it.
+    /// A member should be defragmented, but that has failed, or its volume lacks the space.
     DefragmentationFailed,
     /// The members are stopped, because `spec.state` is Hibernated.
     Hibernated,
@@ -149,7 +149,7 @@ reasons! {
     Trying,
     /// A handover waits until the user has stopped a guest, or has brought one back.
     WaitingForGuest,
-    /// One side of a handover has the whole cluster.
+    /// A handover is complete: only members or only guests are left.
     HandedOver,
     /// A handover cannot begin or continue.
     HandoverRefused,
@@ -207,9 +207,9 @@ reasons! {
     InitialSync,
     /// The target of a mirror was equal to the source once.
     InitialSyncDone,
-    /// A mirror scans both sides and writes the differences.
+    /// A mirror scans source and target, and writes the differences.
     Resyncing,
-    /// A mirror has scanned both sides and written the differences.
+    /// A mirror has scanned source and target, and written the differences.
     Resynced,
     /// A mirror's lag is above `spec.lagObjective`.
     LagHigh,
@@ -221,9 +221,9 @@ reasons! {
     Switching,
     /// Another site of a mirror is active.
     Switched,
-    /// Both sides of a mirror have not been compared yet.
+    /// The source and the target of a mirror have not been compared yet.
     NeverVerified,
-    /// Both sides of a mirror differed when they were last compared.
+    /// The source and the target of a mirror differed when they were last compared.
     MismatchFound,
     /// The EtcdCluster of a site does not exist.
     SiteMissing,
@@ -233,9 +233,9 @@ reasons! {
     ConsentMissing,
     /// An object that Quorate needs would have the name of another application's object.
     NameTaken,
-    /// Both sides of a mirror are the same cluster.
+    /// The source and the target of a mirror are the same cluster.
     SameCluster,
-    /// Mirrors copy in a circle.
+    /// Mirrors form a replication loop.
     MirrorLoop,
     /// Another mirror writes part of the same key range.
     ClaimOverlaps,
@@ -277,15 +277,15 @@ reasons! {
     CheckpointDamaged,
     /// A resync would delete more keys than it may without approval.
     PruneRefused,
-    /// A switch was requested, but nothing stops the writers of the old site.
+    /// A switchover was requested, but nothing stops the writers of the old site.
     FenceMissing,
     /// The writers of the old site cannot be stopped as `spec.fence` says.
     FenceRefused,
-    /// A step of a switch has failed, and the old site stays active.
+    /// A step of a switchover has failed, and the old site stays active.
     SwitchRefused,
     /// The new site is active, and the old one does not follow it yet.
     SwitchUnfinished,
-    /// Writers of the active site are still kept out after a switch.
+    /// Writers of the active site are still kept out after a switchover.
     WritersKeptOut,
     /// A site is back after the other one was promoted without it.
     SiteReturned,

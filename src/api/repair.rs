@@ -39,15 +39,15 @@ pub struct Repair {
 /// How a member has failed. The status has it as text, so that a client can read the causes of a newer operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairCause {
-    /// Its data differ from those of the others.
+    /// The member's data differ from those of the others.
     DataDiffer,
-    /// etcd cannot run on its data: they are lost, damaged, rolled back or unreadable.
+    /// etcd cannot run on the member's data: they are lost, damaged, rolled back or unreadable.
     DataUnusable,
-    /// Its volume is gone, or belongs to another owner.
+    /// The member's volume is gone, or belongs to another owner.
     VolumeLost,
-    /// It was down for longer than `spec.repair.unhealthyAfter`.
+    /// The member was down for longer than `spec.repair.unhealthyAfter`.
     MemberDown,
-    /// It was slow for that long, and `spec.repair.slowMembers` is `Replace`.
+    /// The member was slow for longer than `spec.repair.unhealthyAfter`, and `spec.repair.slowMembers` is `Replace`.
     MemberSlow,
 }
 
@@ -55,6 +55,11 @@ impl RepairCause {
     /// All causes.
     pub const ALL: [Self; 5] =
         [Self::DataDiffer, Self::DataUnusable, Self::VolumeLost, Self::MemberDown, Self::MemberSlow];
+
+    /// Parses [`Repair::cause`]; `None` for a cause that this version does not know.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|cause| cause.to_string() == text)
+    }
 }
 
 impl fmt::Display for RepairCause {

@@ -15,7 +15,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::crd::{bound_values, change_property, take_bytes};
+use crate::crd::{allow_number_of_bytes, bound_values, change_property};
 use crate::reference::ClusterRef;
 use crate::{crd, rules};
 
@@ -292,6 +292,6 @@ fn default_time_limit() -> String {
 pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdMemberReplacement>(|root| {
         change_property(root, &["spec", "placement", "nodeSelector"], bound_values);
-        change_property(root, &["spec", "storage", "size"], take_bytes);
+        change_property(root, &["spec", "storage", "size"], allow_number_of_bytes);
     })
 }

@@ -1,4 +1,4 @@
-//! `EtcdRestore`: puts a backup instead of a running cluster's data, once.
+//! `EtcdRestore`: replaces a running cluster's data with a backup, once.
 //!
 //! The doc comments on fields become the descriptions that users read with `kubectl explain`.
 
@@ -16,7 +16,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::backup::{BackupStore, has_day_and_zone, is_one_moment};
+use crate::backup::{BackupStore, has_day_and_zone, has_revision_or_time};
 use crate::crd;
 use crate::reference::ClusterRef;
 use crate::rules::name_fits_a_label;
@@ -68,7 +68,7 @@ pub struct EtcdRestoreSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = is_one_source())]
 #[x_kube(validation = names_one_state())]
-#[x_kube(validation = a_survivor_is_taken_whole())]
+#[x_kube(validation = survivor_takes_no_backup_fields())]
 pub struct RestoreFrom {
     /// An EtcdBackup, whose store and file are taken. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -220,7 +220,7 @@ fn immutability_rule() -> Rule {
 }
 
 fn names_one_state() -> Rule {
-    is_one_moment().message("from names one state. Use either revision or time.")
+    has_revision_or_time().message("from names one state. Use either revision or time.")
 }
 
 fn is_one_source() -> Rule {
@@ -228,7 +228,7 @@ fn is_one_source() -> Rule {
         .message("from names one source. Use exactly one of backupRef, scheduleRef, store and survivor.")
 }
 
-fn a_survivor_is_taken_whole() -> Rule {
+fn survivor_takes_no_backup_fields() -> Rule {
     Rule::new("!has(self.survivor) || !(has(self.file) || has(self.revision) || has(self.time) || has(self.cluster) || has(self.clusterID) || has(self.dropLeases) || has(self.memberFile))")
         .message("from.survivor copies a volume as it is. Remove the other fields of from.")
 }

@@ -1,7 +1,7 @@
 //! Validation rules of the schema, in CEL: what `kubectl apply` refuses.
 //!
-//! They have a file of their own because CEL is another language; the declaration of a field names its rules. The
-//! apiserver evaluates them, so they apply to every client, also while no operator runs.
+//! The rules have a file of their own because CEL is another language; the declaration of a field names its rules. The apiserver
+//! evaluates them, so they apply to every client, also while no operator runs.
 //!
 //! **Invariant:** every message ends with the solution. Every rule can be evaluated without a cluster
 //! (`tests/it/bad_input.rs` does so), so `sortBy`, `cel.bind` and comprehensions with two arguments are not used.
@@ -124,8 +124,8 @@ pub(crate) fn rule_with_message_expression(rule: String, message: &str) -> Rule 
     Rule { message: Some(Message::Expression(message.to_owned())), ..Rule::new(rule) }
 }
 
-/// Whether an amount is text, and not a whole number without quotation marks. `type()` would tell, but the offline
-/// evaluation does not have it.
+/// A CEL test for whether an amount is a string, and not a whole number without quotation marks. `type()` would be simpler, but the
+/// offline evaluation does not have it.
 fn is_text(amount: &str) -> String {
     format!("string({amount}) == {amount}")
 }
@@ -140,7 +140,7 @@ fn is_a_size(amount: &str) -> String {
     format!("({} ? {amount}.matches('{SIZE}') : {amount} > 0)", is_text(amount))
 }
 
-/// Cheaper than [`is_a_size`] by the estimate of apiservers before 1.34, for rules with two sizes.
+/// A test like [`is_a_size`] for rules with two sizes. Apiservers before 1.34 estimate a lower cost for it.
 fn is_a_quantity(amount: &str) -> String {
     format!("({} ? isQuantity({amount}) : {amount} > 0)", is_text(amount))
 }
@@ -251,7 +251,7 @@ pub(crate) fn repository_has_no_tag() -> Rule {
     )
 }
 
-pub(crate) fn tag_can_begin_so() -> Rule {
+pub(crate) fn tag_prefix_is_valid() -> Rule {
     Rule::new("self.matches('^([a-zA-Z0-9_][a-zA-Z0-9_.-]*)?([{]version[}][a-zA-Z0-9_.-]*)?$')").message(
         "image.tagPrefix is the text before the version number in the tag, of letters, digits, _, . and -. Use v, \"\" \
          for no text, or a whole tag such as {version}-0.",
@@ -393,7 +393,7 @@ pub(crate) fn tls_mode_stays() -> Rule {
     )
 }
 
-/// After the edit only the status tells that the members have no certificates yet.
+/// After the edit only the status shows that the members have no certificates yet.
 pub(crate) fn tls_waits_for_the_operator() -> Rule {
     Rule::new(
         "self.spec.tls.mode == oldSelf.spec.tls.mode || oldSelf.spec.tls.mode != 'Disabled' || !has(self.spec.tls.plain) || !has(oldSelf.status) || \
@@ -485,8 +485,13 @@ pub(crate) fn rotation_is_of_durations() -> Rule {
 }
 
 pub(crate) fn rotation_leaves_time() -> Rule {
-    let good = |field: &str| format!("!self.{field}.matches('{DURATION}')");
-    let bad = format!("{} || {} || {}", good("renewBefore"), good("leafLife"), good("authorityLife"));
+    let is_invalid = |field: &str| format!("!self.{field}.matches('{DURATION}')");
+    let bad = format!(
+        "{} || {} || {}",
+        is_invalid("renewBefore"),
+        is_invalid("leafLife"),
+        is_invalid("authorityLife")
+    );
     let before = "duration(self.renewBefore)";
     rule_with_message_expression(
         format!(

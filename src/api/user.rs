@@ -136,7 +136,7 @@ impl EtcdUser {
         format!("{}/{}", self.namespace().unwrap_or_default(), self.name_any())
     }
 
-    /// The name that it has in etcd now: [`Self::user_name`], and a number if certificates of that name were revoked.
+    /// The user's current name in etcd: [`Self::user_name`], followed by a number if certificates of that name were revoked.
     pub fn etcd_name(&self) -> String {
         let own = self.user_name();
         let recorded = self.status.as_ref().and_then(|status| status.user.clone());

@@ -1,4 +1,4 @@
-//! `spec.maintenance.window`: when work may begin that can wait.
+//! `spec.maintenance.window`: when work that is not urgent may begin.
 
 #![expect(
     unreachable_pub,

@@ -34,7 +34,8 @@ pub use self::storage::{AccessMode, ExistingVolumes, OnDelete, StorageSpec, Volu
 use crate::access::AccessSpec;
 use crate::backup::StartFrom;
 use crate::crd::{
-    MAX_ENTRIES, bound_names, bound_resources, bound_values, change_property, drop_descriptions, take_bytes,
+    MAX_ENTRIES, allow_number_of_bytes, bound_names, bound_resources, bound_values, change_property,
+    drop_descriptions,
 };
 use crate::db_usage::DbUsage;
 use crate::handover::HandoverSpec;
@@ -312,9 +313,9 @@ pub enum ClusterState {
 pub(crate) fn definition() -> CustomResourceDefinition {
     crd::definition::<EtcdCluster>(|root| {
         change_property(root, &["spec", "resources"], bound_resources);
-        change_property(root, &["spec", "quotaBackend"], take_bytes);
-        change_property(root, &["spec", "maintenance", "growQuotaTo"], take_bytes);
-        change_property(root, &["spec", "storage", "size"], take_bytes);
+        change_property(root, &["spec", "quotaBackend"], allow_number_of_bytes);
+        change_property(root, &["spec", "maintenance", "growQuotaTo"], allow_number_of_bytes);
+        change_property(root, &["spec", "storage", "size"], allow_number_of_bytes);
         change_property(root, &["spec", "extraArgs"], |arguments| {
             arguments.max_properties = Some(MAX_ENTRIES);
             bound_values(arguments);
@@ -371,27 +372,27 @@ impl EtcdClusterSpec {
             || status.and_then(|status| status.auth.as_deref()).is_some_and(|auth| auth != "Disabled")
     }
 
-    /// Whether any client can get past auth as a peer. A handover may need that port, so it does not count then.
+    /// Whether any client can bypass auth by connecting as a peer. False during a handover, which may need that port.
     pub fn has_open_peer_port(&self) -> bool {
         self.auth.enabled && self.handover.is_none() && self.tls.plain.contains(&Plain::Peers)
     }
 }
 
 impl EtcdCluster {
-    /// The mode by which clients reach every member. After an edit it is Disabled until all members have certificates.
+    /// The TLS mode with which clients reach every member. After TLS is turned on, it is Disabled until all members have certificates.
     pub fn served_tls(&self) -> TlsMode {
         let port = self.status.as_ref().and_then(|status| status.plain_peer_port);
         if port == Some(2380) { TlsMode::Disabled } else { self.spec.tls.mode }
     }
 
-    /// About the size of the largest member's database when it was last seen; 0 before that.
+    /// The approximate size of the largest member's database at the last observation; 0 before the first one.
     pub fn database_bytes(&self) -> u64 {
         let usage = self.status.as_ref().and_then(|status| DbUsage::parse(status.db.as_ref()?));
         let billionths = usage.and_then(|usage| parse_billionths(usage.used)).unwrap_or_default();
         u64::try_from(billionths / 1_000_000_000).unwrap_or(u64::MAX)
     }
 
-    /// etcd's ID of the cluster, once it is on record.
+    /// etcd's ID of the cluster, once the status has recorded it.
     pub fn cluster_id(&self) -> Option<&str> {
         self.status.as_ref()?.cluster_id.as_deref()
     }

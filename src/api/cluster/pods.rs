@@ -26,7 +26,7 @@ pub struct ImageSpec {
     /// Text before the version number in the image's tag, such as "" if the tag is 3.6.18. For a tag with a suffix, write
     /// the whole tag with {version} in it, such as "{version}-0". Default: the text that is set for the installation, else v.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = rules::tag_can_begin_so())]
+    #[x_kube(validation = rules::tag_prefix_is_valid())]
     #[schemars(length(max = 64))]
     pub tag_prefix: Option<String>,
     /// Digest (sha256:…) that is pulled instead of a tag. The image must have the etcd version of spec.version, because
