@@ -1,7 +1,6 @@
 //! Settings of the installation, which apply to all objects unless their spec sets something else.
 
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
-use serde_json::{Value, json};
 
 use crate::manifests::common::USER;
 
@@ -18,15 +17,44 @@ pub struct Installation {
     pub image: String,
     /// User ID and group ID of Pods; `None` if admission sets them.
     pub user: Option<i64>,
-    /// `runAsGroup` and `fsGroup` of Pods, where they differ from the user ID; `None` leaves the field out.
-    pub groups: Vec<(&'static str, Option<i64>)>,
+    /// `runAsGroup` of Pods.
+    pub run_as_group: GroupId,
+    /// `fsGroup` of Pods.
+    pub fs_group: GroupId,
     /// Repository of etcd's images.
     pub etcd_repository: String,
     /// Text before the version number in the tags of etcd's images, or the whole tag with `{version}` in it.
     pub etcd_tag_prefix: String,
     /// Names of Secrets with registry credentials, in the namespace of each Pod.
     pub pull_secrets: Vec<String>,
+    /// The limit for roll-outs across all clusters, if one is set.
     pub roll_outs: Option<RollOutLimit>,
+}
+
+/// The value of a group field in the security context of Pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupId {
+    SameAsUser,
+    /// The field is left out, so that admission can set it.
+    Omitted,
+    Fixed(i64),
+}
+
+impl From<Option<i64>> for GroupId {
+    fn from(id: Option<i64>) -> Self {
+        id.map_or(Self::Omitted, Self::Fixed)
+    }
+}
+
+impl GroupId {
+    /// Changes a field that has the user ID.
+    fn apply_to(self, field: &mut Option<i64>) {
+        match self {
+            Self::SameAsUser => {}
+            Self::Omitted => *field = None,
+            Self::Fixed(id) => *field = Some(id),
+        }
+    }
 }
 
 /// How many clusters roll out an edit at the same time, and how long each must be healthy before the next one begins.
@@ -42,7 +70,8 @@ impl Installation {
         Self {
             image: image.into(),
             user: Some(USER),
-            groups: Vec::new(),
+            run_as_group: GroupId::SameAsUser,
+            fs_group: GroupId::SameAsUser,
             etcd_repository: ETCD_REPOSITORY.to_owned(),
             etcd_tag_prefix: "v".to_owned(),
             pull_secrets: Vec::new(),
@@ -50,38 +79,24 @@ impl Installation {
         }
     }
 
-    /// Gives the spec of a Pod the groups of the installation, and keeps it to nodes that can run Quorate's image. Neither
-    /// belongs into the hash of a member's template, which must stay that of earlier releases.
+    /// Sets the installation's group IDs in a Pod spec, and restricts the Pod to nodes that can run Quorate's image. Neither is part of
+    /// the hash of a member's template: running Pods store that hash (format 1, since 0.1.0), so it must not change.
     pub(crate) fn apply_to(&self, spec: &mut PodSpec) {
         if let Some(security) = &mut spec.security_context {
-            for &(field, group) in &self.groups {
-                match field {
-                    "runAsGroup" => security.run_as_group = group,
-                    "fsGroup" => security.fs_group = group,
-                    _ => {}
-                }
-            }
+            self.run_as_group.apply_to(&mut security.run_as_group);
+            self.fs_group.apply_to(&mut security.fs_group);
         }
-        // An operator that runs on another architecture comes from an image of the user's own.
-        let is_usual = matches!(std::env::consts::ARCH, "x86_64" | "aarch64");
-        if is_usual && !spec.node_selector.as_ref().is_some_and(|labels| labels.contains_key(ARCHITECTURE)) {
-            keep_to_architectures(spec);
+        // An operator on another architecture runs from an image that the user has built, so its Pods are not restricted.
+        let has_official_image = matches!(std::env::consts::ARCH, "x86_64" | "aarch64");
+        if has_official_image
+            && !spec.node_selector.as_ref().is_some_and(|labels| labels.contains_key(ARCHITECTURE))
+        {
+            require_image_architectures(spec);
         }
-    }
-
-    /// The same for a spec in JSON. Only the released library needs it, and a method cannot stand in `src/released`.
-    pub fn fit(&self, spec: Value) -> Value {
-        let Ok(mut typed) = serde_json::from_value(spec.clone()) else { return spec };
-        self.apply_to(&mut typed);
-        let (Value::Object(mut spec), Value::Object(typed)) = (spec, json!(typed)) else {
-            return Value::Null;
-        };
-        spec.extend(typed.into_iter().filter(|(field, _)| field == "securityContext" || field == "affinity"));
-        spec.into()
     }
 }
 
-fn keep_to_architectures(spec: &mut PodSpec) {
+fn require_image_architectures(spec: &mut PodSpec) {
     let values = Some(vec!["amd64".to_owned(), "arm64".to_owned()]);
     let rule = NodeSelectorRequirement { key: ARCHITECTURE.to_owned(), operator: "In".to_owned(), values };
     let nodes = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
@@ -98,26 +113,38 @@ fn keep_to_architectures(spec: &mut PodSpec) {
     }
 }
 
-/// A term without rules matches no node, so it must not get one.
+/// Whether a term has any rule. An empty term matches no node, so adding a rule to it would widen the selection.
 pub(crate) fn has_rules(term: &NodeSelectorTerm) -> bool {
     [&term.match_fields, &term.match_expressions].into_iter().flatten().any(|rules| !rules.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
-    /// Where the spec of a Pod has the terms of which its node must match one.
+    /// The path to the node selector terms in a Pod spec.
     const TERMS: [&str; 4] =
         ["affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution", "nodeSelectorTerms"];
+
+    /// The spec with the installation's settings. The type adds an empty list of containers, which is removed again.
+    fn applied(installation: &Installation, spec: Value) -> Value {
+        let mut spec = serde_json::from_value(spec).unwrap();
+        installation.apply_to(&mut spec);
+        let mut spec = json!(spec);
+        spec.as_object_mut().unwrap().remove("containers");
+        spec
+    }
 
     #[test]
     fn groups_are_set_or_left_out_apart_from_the_user() {
         let spec = json!({"securityContext": {"runAsUser": 7, "runAsGroup": 7, "fsGroup": 7}});
         let mut installation = Installation::of("quorate:test");
-        assert_eq!(installation.fit(spec.clone())["securityContext"], spec["securityContext"]);
-        installation.groups = vec![("runAsGroup", None), ("fsGroup", Some(9))];
-        assert_eq!(installation.fit(spec)["securityContext"], json!({"runAsUser": 7, "fsGroup": 9}));
+        assert_eq!(applied(&installation, spec.clone())["securityContext"], spec["securityContext"]);
+        installation.run_as_group = GroupId::Omitted;
+        installation.fs_group = GroupId::Fixed(9);
+        assert_eq!(applied(&installation, spec)["securityContext"], json!({"runAsUser": 7, "fsGroup": 9}));
     }
 
     #[test]
@@ -125,13 +152,13 @@ mod tests {
         let installation = Installation::of("quorate:test");
         let with = |terms: Value| TERMS.into_iter().rfold(terms, |inner, field| json!({field: inner}));
         let rules = json!([{"key": ARCHITECTURE, "operator": "In", "values": ["amd64", "arm64"]}]);
-        assert_eq!(installation.fit(json!({})), with(json!([{"matchExpressions": rules}])));
+        assert_eq!(applied(&installation, json!({})), with(json!([{"matchExpressions": rules}])));
         let own = json!([{"key": "metadata.name", "operator": "NotIn", "values": ["n1"]}]);
         assert_eq!(
-            installation.fit(with(json!([{"matchFields": own}, {}]))),
+            applied(&installation, with(json!([{"matchFields": own}, {}]))),
             with(json!([{"matchFields": own, "matchExpressions": rules}, {}]))
         );
         let named = json!({"nodeSelector": {ARCHITECTURE: "s390x"}});
-        assert_eq!(installation.fit(named.clone()), named);
+        assert_eq!(applied(&installation, named.clone()), named);
     }
 }

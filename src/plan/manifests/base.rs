@@ -27,24 +27,7 @@ pub(crate) const COMPONENT: &str = "app.kubernetes.io/component";
 /// Only the Pod's user and group may read a Secret's files.
 pub(crate) const SECRET_MODE: i32 = 0o440;
 
-/// Changes in `target` only what differs between `before` and `after`, so that fields which the types do not know are kept.
-fn copy_changes(before: &Value, after: Value, target: &mut Value) {
-    match (before, after, target) {
-        (before, after, _) if *before == after => {}
-        (Value::Object(before), Value::Object(after), Value::Object(target)) => {
-            target.retain(|field, _| after.contains_key(field) || !before.contains_key(field));
-            for (field, value) in after {
-                let former = before.get(&field).unwrap_or(&Value::Null);
-                if *former != value {
-                    copy_changes(former, value, target.entry(field).or_insert(Value::Null));
-                }
-            }
-        }
-        (_, after, target) => *target = after,
-    }
-}
-
-/// A Pod, or serialized as it is, the template of one.
+/// A Pod's metadata and spec. Serialized directly, it is a Pod template.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PodManifest {
@@ -53,14 +36,11 @@ pub struct PodManifest {
 }
 
 impl PodManifest {
-    /// Edits a Pod or template that is given as JSON. Anything else is returned unchanged.
-    pub fn edited(manifest: &Value, edit: impl FnOnce(&mut Self)) -> Value {
-        let mut manifest = manifest.clone();
-        let Ok(mut pod) = json::parse::<Self>(&manifest) else { return manifest };
-        let before = json!(pod);
+    /// Edits a Pod that [`Self::into_json`] has made. A value that is not a Pod is returned unchanged.
+    pub(crate) fn edited(manifest: &Value, edit: impl FnOnce(&mut Self)) -> Value {
+        let Ok(mut pod) = json::parse::<Self>(manifest) else { return manifest.clone() };
         edit(&mut pod);
-        copy_changes(&before, json!(pod), &mut manifest);
-        manifest
+        pod.into_json()
     }
 
     pub(crate) fn into_pod(self) -> Pod {
@@ -91,8 +71,8 @@ impl PodManifest {
     }
 }
 
-/// A Pod without access to Kubernetes, as Pod Security `restricted` demands it. `user` also owns the files of its volumes. It is
-/// `None` if admission sets it, as on OpenShift, where each namespace has its own user IDs.
+/// A Pod spec without access to Kubernetes, as Pod Security `restricted` demands. `user` also owns the files of the Pod's volumes;
+/// it is `None` if admission sets the user, as on OpenShift, where each namespace has its own user IDs.
 pub fn restricted(user: Option<i64>) -> PodSpec {
     PodSpec {
         automount_service_account_token: Some(false),
@@ -118,8 +98,8 @@ pub(crate) fn of_installation(installation: &Installation) -> PodSpec {
     PodSpec { image_pull_secrets: if_any(&secrets.collect::<Vec<_>>()), ..restricted(installation.user) }
 }
 
-/// A Pod that runs for a cluster: with its members' pull secrets, node selector, tolerations, user and SELinux level. On a volume that ignores
-/// `fsGroup`, members can read only the files of their own user.
+/// The spec of a Pod that runs for a cluster, with the members' pull secrets, node selector, tolerations, user and SELinux level.
+/// The user must be the same: on a volume that ignores `fsGroup`, members can read only the files of their own user.
 pub(crate) fn cluster_pod_spec(installation: &Installation, cluster: &EtcdClusterSpec) -> PodSpec {
     let user = cluster.pod_template.as_ref().and_then(|template| template.run_as_user);
     let own = cluster.image.as_ref().and_then(|image| if_any(&image.pull_secrets));
@@ -137,7 +117,7 @@ pub(crate) fn cluster_pod_spec(installation: &Installation, cluster: &EtcdCluste
     }
 }
 
-/// Adds what is no part of the hash of a member's template.
+/// Adds the fields that are not part of the hash of a member's template.
 pub(crate) fn add_unhashed_fields(installation: &Installation, spec: PodSpec) -> PodSpec {
     let mut spec = on_linux(spec);
     installation.apply_to(&mut spec);
@@ -151,8 +131,8 @@ pub(crate) fn on_linux(mut spec: PodSpec) -> PodSpec {
     spec
 }
 
-/// Metadata that prevent the proxy of a service mesh. A Job would not end beside it, and etcd compares the address of a connecting
-/// peer with the names in its certificate.
+/// Metadata that keep a service mesh from injecting its proxy. A Job would never end beside a proxy, and etcd compares the address of
+/// a connecting peer with the names in its certificate.
 pub(crate) fn outside_mesh() -> ObjectMeta {
     ObjectMeta {
         labels: Some(string_map(NO_MESH)),
@@ -161,7 +141,7 @@ pub(crate) fn outside_mesh() -> ObjectMeta {
     }
 }
 
-/// The references that [`owner`](super::common::owner) has made.
+/// Converts the JSON of [`owner`](super::common::owner) into typed references.
 pub(crate) fn typed_owner_references(references: Value) -> Option<Vec<OwnerReference>> {
     serde_json::from_value(references).ok()
 }
@@ -188,9 +168,9 @@ pub(crate) fn restricted_container(name: &str, image: &str) -> Container {
     }
 }
 
-/// Arguments that Kubernetes passes on as they are. It would put variables in the place of `$(NAME)`.
+/// Escapes arguments so that Kubernetes passes them on unchanged. It would otherwise expand `$(NAME)`.
 pub fn literal(arguments: &[String]) -> Vec<String> {
-    arguments.iter().map(|word| word.replace('$', "$$")).collect()
+    arguments.iter().map(|argument| argument.replace('$', "$$")).collect()
 }
 
 pub fn variable(name: &str, value: impl Into<String>) -> EnvVar {
@@ -203,7 +183,7 @@ pub(crate) fn container_port(name: &str, number: u16) -> ContainerPort {
     ContainerPort { name, container_port: number.into(), protocol, ..ContainerPort::default() }
 }
 
-/// An HTTP probe every `period` seconds, with a timeout of two.
+/// An HTTP probe every `period` seconds, with a timeout of two seconds.
 pub(crate) fn http_probe(path: &str, port: u16, period: i32, failures: Option<i32>) -> Probe {
     let path = Some(path.to_owned());
     let port = IntOrString::Int(port.into());
@@ -216,7 +196,7 @@ pub(crate) fn http_probe(path: &str, port: u16, period: i32, failures: Option<i3
     }
 }
 
-/// Requests that fit on a full node, for a container that holds few data.
+/// Requests that fit on a full node, for a container that holds little data.
 pub(crate) const SMALL: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
 
 pub(crate) fn resource_requirements(

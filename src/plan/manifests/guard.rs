@@ -13,13 +13,13 @@ use crate::desired::Desired;
 
 /// Name of the init container that copies the guard.
 const CONTAINER: &str = "guard";
-/// Name of the volume with the guard's notes, and with the copied guard.
+/// Name of the volume with the guard's state files, and with the copied guard.
 const VOLUME: &str = "guard";
-/// Folder of this volume in the etcd container.
-const FOLDER: &str = "/quorate";
-/// Folder of the mounted image in the etcd container.
+/// Mount path of [`VOLUME`] in the etcd container.
+const STATE_DIR: &str = "/quorate";
+/// Mount path of Quorate's image in the etcd container.
 pub(crate) const IMAGE_FOLDER: &str = "/guard";
-/// Name of the volume with that image.
+/// Name of the volume with Quorate's image.
 pub(crate) const IMAGE_VOLUME: &str = "guard-image";
 /// Path of the guard in Quorate's image.
 pub const PROGRAM: &str = "/usr/local/bin/quorate-guard";
@@ -27,20 +27,20 @@ pub const PROGRAM: &str = "/usr/local/bin/quorate-guard";
 /// Path of the copied guard, which is the etcd container's program.
 pub(super) const BINARY_PATH: &str = "/quorate/quorate-guard";
 
-/// The volume with the guard's notes.
+/// The volume with the guard's state files.
 pub(super) fn state_volume() -> Volume {
     empty_dir(VOLUME, Some("64Mi"))
 }
 
-/// Mounts this volume into a container.
+/// The mount of the [`state_volume`].
 pub(super) fn state_mount() -> VolumeMount {
-    base::volume_mount(VOLUME, FOLDER)
+    base::volume_mount(VOLUME, STATE_DIR)
 }
 
 /// The init container that copies the guard.
 pub(super) fn copy_container(desired: &Desired) -> Container {
     Container {
-        command: Some([PROGRAM, "install", FOLDER].map(str::to_owned).into()),
+        command: Some([PROGRAM, "install", STATE_DIR].map(str::to_owned).into()),
         resources: Some(resource_requirements(&[("cpu", "10m"), ("memory", "16Mi")], &[("memory", "64Mi")])),
         volume_mounts: Some(vec![state_mount()]),
         termination_message_policy: None,
@@ -48,8 +48,8 @@ pub(super) fn copy_container(desired: &Desired) -> Container {
     }
 }
 
-/// Gives the init containers the resources of the etcd container. Then every quota or LimitRange that allows the etcd
-/// container allows all. The Pod needs no more for it, because they never run at the same time.
+/// Gives the init containers the resources of the etcd container, so that every quota or LimitRange that allows the etcd container
+/// allows them, too. The Pod needs no more resources for that, because the containers never run at the same time.
 pub(super) fn share_resources_of_etcd(spec: &mut PodSpec) {
     let Some(etcd) = spec.containers.first().and_then(|etcd| if_any(etcd.resources.as_ref()?)) else {
         return;
@@ -59,15 +59,17 @@ pub(super) fn share_resources_of_etcd(spec: &mut PodSpec) {
     }
 }
 
-/// The same Pod with the guard mounted from its image. Its member starts a second sooner, because no init container
+/// Changes a Pod so that it mounts the guard from Quorate's image. The member then starts a second sooner, because no init container
 /// runs first.
 pub fn mounted(pod: &Value) -> Value {
     PodManifest::edited(pod, |PodManifest { spec, .. }| {
         let Some((containers, etcd)) = spec.init_containers.as_mut().zip(spec.containers.first_mut()) else {
             return;
         };
-        let Some(at) = containers.iter().position(|container| container.name == CONTAINER) else { return };
-        let copy = containers.remove(at);
+        let Some(position) = containers.iter().position(|container| container.name == CONTAINER) else {
+            return;
+        };
+        let copy = containers.remove(position);
         spec.init_containers.take_if(|others| others.is_empty());
         let image = Some(ImageVolumeSource { reference: copy.image, pull_policy: copy.image_pull_policy });
         spec.volumes
@@ -101,12 +103,12 @@ mod tests {
         }});
         let image = json!({"reference": "quorate:1", "pullPolicy": "IfNotPresent"});
         let image_mount = json!({"name": IMAGE_VOLUME, "mountPath": "/guard", "readOnly": true});
-        let mounted_pod = json!({"spec": {
+        let mounted_pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}, "spec": {
             "containers": [{
                 "name": "etcd",
                 "command": ["/guard/usr/local/bin/quorate-guard", "--", "etcd"],
                 "resources": {"requests": {"cpu": "10m"}},
-                // The guard's notes stay in the emptyDir.
+                // The guard's state files stay in the emptyDir.
                 "volumeMounts": [state_mount(), image_mount],
             }],
             "volumes": [state_volume(), {"name": IMAGE_VOLUME, "image": image}],
