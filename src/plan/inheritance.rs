@@ -1,7 +1,7 @@
 //! Labels and annotations that the objects of a custom resource inherit from it.
 //!
-//! Each object records what it has inherited, in the annotation [`names::INHERITED`]. So a key is changed or removed only while
-//! it has the recorded value: what the spec or another client has set stays.
+//! Each object records what it has inherited in the annotation [`names::INHERITED`]. A key is changed or removed only while it has
+//! the recorded value, so values that the spec or another client has set are kept.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -13,11 +13,11 @@ use serde_json::{Map, Value, json};
 use crate::kind::ObjectKind;
 use crate::names;
 
-/// With larger metadata and their record, an object could exceed Kubernetes' limit, and then could not be created.
+/// Limits on inherited metadata. With more, an object and its record could exceed Kubernetes' size limit and fail to be created.
 const MAX_KEYS: usize = 32;
-const MAX_VALUE: usize = 1024;
+const MAX_VALUE_BYTES: usize = 1024;
 
-/// Keys that are never inherited: Quorate's own, and those by which a deployment tool would take a child for its own and prune it.
+/// Keys that are never inherited: Quorate's own, and those by which a deployment tool would claim a child object and prune it.
 const RESERVED: [&str; 17] = [
     "quorate.dev/*",
     "app.kubernetes.io/name",
@@ -38,7 +38,7 @@ const RESERVED: [&str; 17] = [
     "configsync.gke.io/*",
 ];
 
-/// A key, or the beginning of keys followed by `*`.
+/// A key, or a key prefix followed by `*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPattern(String);
 
@@ -69,7 +69,7 @@ impl FromStr for KeyPattern {
 
 fn matches_pattern(pattern: &str, key: &str) -> bool {
     match pattern.strip_suffix('*') {
-        Some(beginning) => key.starts_with(beginning),
+        Some(prefix) => key.starts_with(prefix),
         None => key == pattern,
     }
 }
@@ -78,7 +78,7 @@ fn is_reserved(key: &str) -> bool {
     RESERVED.iter().any(|pattern| matches_pattern(pattern, key))
 }
 
-/// Which keys are inherited, by the operator's settings.
+/// The operator's settings for which keys are inherited.
 #[derive(Clone, Debug, Default)]
 pub struct InheritanceRules {
     pub labels: Vec<KeyPattern>,
@@ -86,14 +86,14 @@ pub struct InheritanceRules {
 }
 
 impl InheritanceRules {
-    /// What the objects of this custom resource inherit.
+    /// The labels and annotations that the objects of this custom resource inherit.
     pub fn select(&self, resource: &ObjectMeta) -> Inherited {
         let select = |patterns: &[KeyPattern], all: &Option<BTreeMap<String, String>>| {
             let is_listed =
                 |key: &str| patterns.iter().any(|KeyPattern(pattern)| matches_pattern(pattern, key));
             all.iter()
                 .flatten()
-                .filter(|(key, value)| is_listed(key) && !is_reserved(key) && value.len() <= MAX_VALUE)
+                .filter(|(key, value)| is_listed(key) && !is_reserved(key) && value.len() <= MAX_VALUE_BYTES)
                 .take(MAX_KEYS)
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect()
@@ -122,7 +122,8 @@ impl Inherited {
         self.labels.is_empty() && self.annotations.is_empty()
     }
 
-    /// What an object has inherited, by its record. An edited record cannot make the operator remove its own keys.
+    /// The metadata that an object has inherited according to its record. Reserved keys are dropped, so that an edited record cannot
+    /// make the operator remove its own keys.
     pub fn recorded_on(object: &ObjectMeta) -> Self {
         let record = object.annotations.as_ref().and_then(|annotations| annotations.get(names::INHERITED));
         let mut recorded: Self = record.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
@@ -131,7 +132,8 @@ impl Inherited {
         recorded
     }
 
-    /// What a child has in common with its custom resource. So a command finds what is inherited, without the operator's settings.
+    /// The metadata that a child shares with its custom resource. Commands use it to find what is inherited, because they do not know
+    /// the operator's settings.
     pub fn shared_by(resource: &ObjectMeta, child: &ObjectMeta) -> Self {
         let shared = |own: &Option<BTreeMap<String, String>>, other: &Option<BTreeMap<String, String>>| {
             let mut shared = own.clone().unwrap_or_default();
@@ -146,7 +148,7 @@ impl Inherited {
         }
     }
 
-    /// Without the keys that the spec or another client has set on an object.
+    /// This metadata, without the keys that the spec or another client has set on the object.
     #[must_use]
     pub fn applicable_to(&self, object: &ObjectMeta) -> Self {
         let recorded = Self::recorded_on(object);
@@ -161,7 +163,7 @@ impl Inherited {
         }
     }
 
-    /// Adds the metadata to an object that is not the operator's, and so gets no record. Its own values take precedence.
+    /// Adds the metadata, without a record, to an object that the operator does not manage. The object's own values take precedence.
     pub fn add_untracked_metadata(&self, object: &mut ObjectMeta) {
         for (inherited, own) in
             [(&self.labels, &mut object.labels), (&self.annotations, &mut object.annotations)]
@@ -172,7 +174,7 @@ impl Inherited {
         }
     }
 
-    /// The manifest with the metadata, also in its templates. Its own values take precedence.
+    /// The manifest with this metadata added, also to its templates. The manifest's own values take precedence.
     pub fn added_to(&self, kind: ObjectKind, manifest: &Value) -> Value {
         let mut manifest = manifest.clone();
         if self.is_empty() {
@@ -188,12 +190,12 @@ impl Inherited {
         manifest
     }
 
-    /// Whether an existing object has this metadata, and none that it has inherited before.
+    /// Whether an existing object has this metadata, and no leftovers of what it inherited earlier.
     pub fn is_on(&self, object: &ObjectMeta) -> bool {
         self.changes(object).is_none()
     }
 
-    /// The merge patch that gives an existing object this metadata, if it still has its resourceVersion.
+    /// The merge patch that gives an existing object this metadata. The patch fails if the resourceVersion has changed.
     pub fn patch_for(&self, kind: ObjectKind, object: &Value) -> Value {
         let mut patch = json!({"metadata": {"resourceVersion": object.pointer("/metadata/resourceVersion")}});
         // The template of a Job cannot be changed.
@@ -297,7 +299,7 @@ mod tests {
         let rules = InheritanceRules { labels: all.clone(), annotations: all };
         let resource = json!({"metadata": {
             "labels": {"app.kubernetes.io/part-of": "shop", "app.kubernetes.io/instance": "shop", "quorate.dev/role": "voter"},
-            "annotations": {"argocd.argoproj.io/tracking-id": "shop", "note": "x".repeat(MAX_VALUE + 1)},
+            "annotations": {"argocd.argoproj.io/tracking-id": "shop", "note": "x".repeat(MAX_VALUE_BYTES + 1)},
         }});
         assert_eq!(
             rules.select(&metadata(&resource)),

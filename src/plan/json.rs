@@ -5,8 +5,8 @@ use serde::de::{DeserializeOwned, Error as _};
 
 /// Parses a [`serde_json::Value`] or a `DynamicObject` as a type of Kubernetes or a custom resource.
 ///
-/// The way through text reuses the parser that kube needs for each of these types. `serde_json::from_value` and
-/// `DynamicObject::try_parse` would compile a second one, which has a megabyte for all of them.
+/// Going through text reuses the parser that kube needs for each of these types. `serde_json::from_value` and
+/// `DynamicObject::try_parse` would compile a second parser for each, about a megabyte of code in all.
 pub fn parse<T: DeserializeOwned>(object: &impl Serialize) -> serde_json::Result<T> {
     serde_json::from_str(&serde_json::to_string(object)?).map_err(|error| describe(&error))
 }

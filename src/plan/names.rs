@@ -4,7 +4,7 @@
 pub const CLUSTER: &str = "quorate.dev/cluster";
 /// Label: UID of the EtcdCluster. A volume with another UID is never changed.
 pub const CLUSTER_UID: &str = "quorate.dev/cluster-uid";
-/// Label on a Service: the alias for one of whose hostnames it has the address.
+/// Label on a Service that provides the address of one hostname of an alias: the name of the alias's Service.
 pub const ALIAS: &str = "quorate.dev/alias";
 /// Label: name of the member.
 pub const MEMBER: &str = "quorate.dev/member";
@@ -33,17 +33,18 @@ pub const STATE: &str = "quorate.dev/state";
 pub const INTENT: &str = "quorate.dev/intent";
 /// Annotation on a volume: ID of the member that the volume's member replaces.
 pub const REPLACES: &str = "quorate.dev/replaces";
-/// Annotation on a volume: its own size, if spec.storage.size does not apply to it.
+/// Annotation on a volume: the volume's own size, if spec.storage.size does not apply to it.
 pub const SIZE: &str = "quorate.dev/size";
 /// Annotation on a volume: the storage class and access mode that the spec asked for, or [`OWN`] if the replacement named its own.
 pub const STORAGE: &str = "quorate.dev/storage";
-/// Annotation on a volume whose replacement chose its size or class: what the spec asked for at that time. A later edit of the spec applies to the volume, too.
+/// Annotation on a volume whose replacement chose its size or class: what the spec asked for at that time. A later edit of the spec
+/// applies to the volume, too.
 pub const INSTEAD_OF: &str = "quorate.dev/instead-of";
 /// Value of [`STORAGE`] for a class that a replacement has chosen.
 pub const OWN: &str = "own";
-/// Annotation on a volume: hash of the `spec.storage.metadata` that it has.
+/// Annotation on a volume: hash of the `spec.storage.metadata` that was applied to it.
 pub const METADATA: &str = "quorate.dev/metadata";
-/// Annotation on the client Service: its source ranges have come from the spec.
+/// Annotation on the client Service: present if its source ranges came from the spec.
 pub const SOURCE_RANGES: &str = "quorate.dev/source-ranges";
 /// Annotation on a volume: additional labels that its member's node must have, as JSON.
 pub const NODE_SELECTOR: &str = "quorate.dev/node-selector";
@@ -53,34 +54,34 @@ pub const DELETE_AFTER: &str = "quorate.dev/delete-after";
 pub const CREATED_BY: &str = "quorate.dev/created-by";
 /// Value of [`CREATED_BY`].
 pub const REPAIR: &str = "repair";
-/// Annotation on an EtcdMemberReplacement of the operator: the reason for it.
+/// Annotation on an EtcdMemberReplacement that the operator created: the reason for the replacement.
 pub const WHY: &str = "quorate.dev/why";
-/// Annotation on an EtcdMemberReplacement of the operator: `true` if its member was only down, without proven damage.
-/// Then spec.repair.maxPerHour counts it.
+/// Annotation on an EtcdMemberReplacement that the operator created: `true` if its member was only down, without known damage.
+/// spec.repair.maxPerHour counts these replacements.
 pub const COUNTED: &str = "quorate.dev/counted";
-/// Annotation on an EtcdMemberReplacement of the operator: `true` if its member shares a node or a zone with others.
+/// Annotation on an EtcdMemberReplacement that the operator created: `true` if its member shares a node or a zone with others.
 pub const APART: &str = "quorate.dev/apart";
-/// Annotation on an EtcdMemberReplacement of the operator: how its member has failed, if it has.
+/// Annotation on an EtcdMemberReplacement that the operator created: how its member has failed, if it has.
 pub const CAUSE: &str = "quorate.dev/cause";
 /// Annotation beside [`CAUSE`]: the node of the failed member.
 pub const NODE: &str = "quorate.dev/node";
 /// Label: `etcd` for the objects of an EtcdCluster, and `quorate` for those of other kinds.
 pub const APPLICATION: &str = "app.kubernetes.io/name";
-/// Annotation on the operator's Lease: the namespaces that it watches, separated by commas. Without it, it watches all.
+/// Annotation on the operator's Lease: the watched namespaces, separated by commas. Absent if the operator watches all.
 pub const WATCHED_NAMESPACES: &str = "quorate.dev/watched-namespaces";
-/// Annotation on a volume: `status.nextSerial`, once the volume of the newest member is gone. An adoption continues from it.
+/// Annotation on a volume: `status.nextSerial`, written once the newest member's volume is gone. An adoption continues with this number.
 pub const NEXT_SERIAL: &str = "quorate.dev/next-serial";
 /// Annotation on an object: the labels and annotations that it has inherited from its custom resource, as JSON.
 pub const INHERITED: &str = "quorate.dev/inherited";
 /// Annotation on an object: hash of the settings that it was created from.
 pub const TEMPLATE: &str = "quorate.dev/template";
-/// Annotation on a member's Pod: hash of the settings that the member can take over only by a restart.
+/// Annotation on a member's Pod: hash of the settings that take effect only when the member restarts.
 pub const SETTINGS: &str = "quorate.dev/settings";
-/// Annotation on a member's Pod: the `spec.resources` that it has, as JSON. Without it a member restarts for an edit of
-/// them.
+/// Annotation on a member's Pod: its current `spec.resources`, as JSON. Without the annotation, an edit of the resources restarts
+/// the member.
 pub const RESOURCES: &str = "quorate.dev/resources";
-/// Annotation on a member's Pod while its resources are changed: its `metadata.generation` before that. One request cannot change
-/// both the resources and [`RESOURCES`], so after a crash between the two only a higher generation shows that they differ.
+/// Annotation on a member's Pod during a resize: its `metadata.generation` before the resize. One request cannot change both the
+/// resources and [`RESOURCES`], so after a crash between the two requests only a higher generation shows that they differ.
 pub const RESIZE_AFTER: &str = "quorate.dev/resize-after";
 /// Annotation on the Pod of a new cluster's first member: hash of `spec.startFrom`.
 pub const START_FROM: &str = "quorate.dev/start-from";
@@ -91,15 +92,16 @@ pub const RESTART: &str = "quorate.dev/restart";
 pub const ADOPT: &str = "quorate.dev/adopt";
 /// Value of [`ADOPT`]: the volumes of earlier EtcdClusters are kept, and the new one starts empty.
 pub const NONE: &str = "none";
-/// Annotation on an EtcdCluster: a time in RFC 3339. For a day after it, members that were not defragmented since are due.
+/// Annotation on an EtcdCluster: a time in RFC 3339. For a day after that time, members that were not defragmented since are due.
 pub const DEFRAGMENT: &str = "quorate.dev/defragment";
 /// Annotation on an EtcdCluster: a new value, such as the time, requests a comparison of all data of the members.
 pub const COMPARE: &str = "quorate.dev/compare";
 /// Annotation on an EtcdCluster: a new value requests new CAs.
 pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
-/// Annotation on an EtcdUser: a new value revokes its certificates, and gives it a new one and a new password. Its Secret has a hash of the last value.
+/// Annotation on an EtcdUser: a new value revokes the user's certificates, and issues a new certificate and password. The user's
+/// Secret has a hash of the last value.
 pub const REVOKE: &str = "quorate.dev/revoke";
-/// Annotation on an EtcdUser: a time. For ten minutes from then it may write although its namespace exceeds its budget.
+/// Annotation on an EtcdUser: a time. For ten minutes from then the user may write although its namespace exceeds its budget.
 pub const CLEAN_UP: &str = "quorate.dev/clean-up";
 /// Annotation on a Pod and on the ConfigMap with the revocation list: a hash of that list. A change makes the kubelet update the file.
 pub const REVOKED: &str = "quorate.dev/revoked";
@@ -123,7 +125,7 @@ pub const MIRROR_UID: &str = "quorate.dev/mirror-uid";
 pub const CONFIG: &str = "quorate.dev/config";
 /// Annotation on an EtcdCluster: namespaces whose EtcdMirrors may use it, separated by commas; `*` means all.
 pub const ALLOW_MIRRORS_FROM: &str = "quorate.dev/allow-mirrors-from";
-/// Annotation on an EtcdMirror: a new value requests a comparison of both sides.
+/// Annotation on an EtcdMirror: a new value requests a comparison of source and target.
 pub const VERIFY: &str = "quorate.dev/verify";
 /// Annotation on an EtcdMirror: a new value requests a scan. The hash of a plan approves that plan.
 pub const RESYNC: &str = "quorate.dev/resync";
@@ -141,13 +143,13 @@ pub const BEFORE_HIBERNATION: &str = "quorate.dev/before-hibernation";
 pub const AWAIT_REVISION: &str = "quorate.dev/await-revision";
 /// Label: name of the EtcdRestore.
 pub const RESTORE: &str = "quorate.dev/restore";
-/// Annotation on an EtcdCluster: what an EtcdRestore asks of it, as JSON.
+/// Annotation on an EtcdCluster: the order of an EtcdRestore ([`crate::desired::restore_order`]), as JSON.
 pub const RESTORE_ORDER: &str = "quorate.dev/restore-order";
 /// Label: UID of the EtcdBackup, EtcdBackupSchedule or EtcdRestore.
 pub const BACKUP_UID: &str = "quorate.dev/backup-uid";
 /// Finalizer of an EtcdCluster with a handover: its members leave the guests' member list before they are deleted.
 pub const HANDOVER: &str = "quorate.dev/handover";
-/// Label on a Secret: name of the EtcdUser. Also the finalizer by which its access ends before the object is gone.
+/// Label on a Secret: name of the EtcdUser. Also the finalizer that revokes an EtcdUser's access before the object is gone.
 pub const USER: &str = "quorate.dev/user";
 /// Label: UID of the EtcdUser.
 pub const USER_UID: &str = "quorate.dev/user-uid";
@@ -158,7 +160,7 @@ pub const LEASE: &str = "quorate-operator";
 /// Field manager of the operator.
 pub const MANAGER: &str = "quorate";
 
-/// Whether text can be the name of an object, and so a part of a URL.
+/// Whether the text can be the name of an object, and is therefore safe as part of a URL.
 pub fn is_name(name: &str) -> bool {
     name.starts_with(char::is_alphanumeric)
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
@@ -177,7 +179,7 @@ pub fn serial(cluster: &str, name: &str) -> Option<i32> {
     (serial.to_string() == digits).then_some(serial)
 }
 
-/// The Pod in which an edited spec is tried.
+/// Name of the canary Pod, in which an edited spec is tested.
 pub fn canary_pod(cluster: &str) -> String {
     format!("{cluster}-trial")
 }
@@ -197,7 +199,7 @@ pub fn slice(cluster: &str, service: &str) -> String {
     format!("{service}.{cluster}.quorate")
 }
 
-/// Secret with the certificate authorities.
+/// Secret with the CAs.
 pub fn authority(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
@@ -219,7 +221,7 @@ pub fn member_certificate(member: &str) -> String {
 
 /// Whether a value of [`ALLOW_MIRRORS_FROM`] allows a namespace.
 pub fn allows_mirrors(value: Option<&String>, namespace: &str) -> bool {
-    value.is_some_and(|value| value.split(',').map(str::trim).any(|one| one == namespace || one == "*"))
+    value.is_some_and(|value| value.split(',').map(str::trim).any(|item| item == namespace || item == "*"))
 }
 
 /// ConfigMap with the certificates that were issued to EtcdUsers and mirrors, and the revocation list.
@@ -242,8 +244,7 @@ pub fn active(mirror: &str) -> String {
     format!("{mirror}-active")
 }
 
-/// Copy of the client Secret of an EtcdCluster in another namespace, because a Pod can only mount Secrets of its own
-/// one.
+/// Copy of the client Secret of an EtcdCluster in another namespace. A Pod can only mount Secrets of its own namespace.
 pub fn site_secret(mirror: &str, site: &str) -> String {
     format!("{mirror}-agent-{site}")
 }

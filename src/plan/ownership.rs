@@ -13,7 +13,7 @@ pub enum Holder {
     Cluster,
     /// A deleted EtcdCluster of the same name. Kubernetes deletes the object with it.
     Earlier,
-    /// Another owner, as described by the object.
+    /// Another owner, with a description for messages.
     Other(String),
 }
 
@@ -21,22 +21,24 @@ pub enum Holder {
 pub fn holder(cluster: &str, uid: &str, object: &ObjectMeta) -> Holder {
     let label = |key: &str| object.labels.as_ref()?.get(key).map(String::as_str);
     // Some platforms rewrite `managed-by` in every object.
-    let is_marked = label(names::MANAGED_BY) == Some(names::MANAGER) || label(names::CLUSTER_UID).is_some();
-    let owners = object.owner_references.iter().flatten();
-    match owners.clone().find(|owner| owner.controller == Some(true)) {
+    let is_made_by_quorate =
+        label(names::MANAGED_BY) == Some(names::MANAGER) || label(names::CLUSTER_UID).is_some();
+    match object.owner_references.iter().flatten().find(|owner| owner.controller == Some(true)) {
         Some(owner) if owner.uid == uid => Holder::Cluster,
         Some(owner)
-            if owner.kind == "EtcdCluster" && owner.name == cluster && is_own_group(&owner.api_version) =>
+            if owner.kind == "EtcdCluster"
+                && owner.name == cluster
+                && is_quorate_group(&owner.api_version) =>
         {
             Holder::Earlier
         }
         // The operator restores an owner reference that a user has removed.
-        None if label(names::CLUSTER) == Some(cluster) && is_marked => Holder::Cluster,
+        None if label(names::CLUSTER) == Some(cluster) && is_made_by_quorate => Holder::Cluster,
         Some(_) | None => Holder::Other(describe_owner(object)),
     }
 }
 
-fn is_own_group(api_version: &str) -> bool {
+fn is_quorate_group(api_version: &str) -> bool {
     api_version.split_once('/').is_some_and(|(group, _)| group == quorate_api::GROUP)
 }
 

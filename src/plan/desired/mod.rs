@@ -46,15 +46,15 @@ pub struct Desired {
     pub generation: i64,
     /// The spec. While an EtcdRestore runs, `startFrom` is its backup.
     pub spec: EtcdClusterSpec,
-    /// That EtcdRestore.
+    /// The EtcdRestore in progress.
     pub restore: Option<RestoreRecord>,
-    /// What it asks for.
+    /// The stage that the EtcdRestore requests.
     pub restore_stage: Option<RestoreStage>,
     /// The last revision that a member has reported. A restore raises the revision above it.
     pub last_revision: Option<i64>,
-    /// Whether it has had no data yet.
+    /// Whether the cluster has never had data.
     pub is_new: bool,
-    /// About the size of the largest database when it was last seen.
+    /// Approximate size of the largest database at the last observation.
     pub database_bytes: u64,
     /// `status.rollOutSlot`.
     pub slot: Option<RollOutSlot>,
@@ -62,12 +62,12 @@ pub struct Desired {
     pub replicas: usize,
     /// The etcd version of new Pods.
     pub version: Version,
-    /// How that version was chosen, and the lower one that may follow it.
+    /// How `version` was chosen, and the lower version that may follow it.
     pub release: Release,
     /// The etcd image of new Pods.
     pub image: String,
-    /// Value of `--quota-backend-bytes`: that of the spec, or to which the operator has raised it, or what the volumes permit
-    /// ([`crate::desired::quota`]).
+    /// Value of `--quota-backend-bytes`: the spec's quota, the one to which the operator has raised it, or the most that the volumes
+    /// permit ([`crate::desired::quota`]).
     pub quota_bytes: u64,
     /// The lower quota that members get as soon as their databases fit into it.
     pub lower_quota: Option<u64>,
@@ -86,28 +86,28 @@ pub struct Desired {
     pub data_choice: Option<String>,
     /// When a user has requested a defragmentation.
     pub defragmentation_request: Option<jiff::Timestamp>,
-    /// Whether it was deleted, and is not held.
+    /// Whether the EtcdCluster was deleted, and no handover delays its deletion.
     pub deleting: bool,
-    /// Whether it was deleted, and its members must leave the guests first.
+    /// Whether the EtcdCluster was deleted, but its finalizer holds it until its members have left the guests' member list.
     pub is_held: bool,
-    /// Whether it has begun by joining guests. Only then all peer URLs are without TLS for `handover.autoTLS`.
-    pub has_joined: bool,
+    /// Whether the cluster began by joining guests. Only then are all peer URLs without TLS, as `handover.autoTLS` needs.
+    pub began_by_joining: bool,
     /// `status.plainPeerPort`.
     pub plain_peer_port: Option<u16>,
     /// Settings of the installation, which apply unless the spec sets something else.
     pub installation: Installation,
-    /// Hash of the Pod template that results from the spec. It is computed once, when it is first needed.
+    /// Cached hash of the Pod template that results from the spec. A changed copy needs [`Self::without_cached_hashes`].
     pub template: OnceLock<String>,
-    /// Hash of the settings that members take over only by a restart. It is computed once, too.
+    /// Cached hash of the settings that take effect only when a member restarts.
     pub settings: OnceLock<String>,
 }
 
-/// The volume that holds a database of this quota, a copy of it and etcd's log.
+/// The size in bytes of a volume that holds a database of this quota, a copy of it and etcd's log.
 pub fn volume_for(quota: u64) -> u64 {
     quota * 3 + (200 << 20)
 }
 
-/// A size as Kubernetes reads it.
+/// A size as a Kubernetes quantity, rounded up to whole mebibytes.
 pub fn mebibytes(bytes: u64) -> String {
     format!("{}Mi", bytes.div_ceil(1 << 20))
 }
@@ -161,7 +161,7 @@ impl Desired {
                 .and_then(|time| time.trim().parse().ok()),
             deleting: deleting && !(is_held && spec.handover.is_some()),
             is_held,
-            has_joined: object
+            began_by_joining: object
                 .status
                 .as_ref()
                 .and_then(|status| status.bootstrap.as_ref())
@@ -180,33 +180,38 @@ impl Desired {
         })
     }
 
-    /// The quota in bytes, if the operator has raised that of the spec.
-    pub fn grown_quota(&self) -> Option<u64> {
-        let own = parse_bytes(&self.spec.quota_backend);
-        let quota = self.lower_quota.unwrap_or(self.quota_bytes);
-        // An invalid quotaBackend must not erase the record of an earlier growth.
-        own.ok().is_none_or(|own| quota > own).then_some(quota)
+    /// Forgets the cached hashes, which are wrong once a field has changed.
+    pub(crate) fn without_cached_hashes(self) -> Self {
+        Self { template: OnceLock::new(), settings: OnceLock::new(), ..self }
     }
 
-    /// The quota as users read it.
+    /// The quota in bytes, if the operator has raised that of the spec.
+    pub fn grown_quota(&self) -> Option<u64> {
+        let in_spec = parse_bytes(&self.spec.quota_backend);
+        let quota = self.lower_quota.unwrap_or(self.quota_bytes);
+        // An invalid quotaBackend must not erase the record of an earlier growth.
+        in_spec.ok().is_none_or(|in_spec| quota > in_spec).then_some(quota)
+    }
+
+    /// The current quota, formatted for messages.
     pub fn quota(&self) -> String {
         self.quota_text(self.quota_bytes)
     }
 
-    /// A quota as users read it: in their own words if it is that of the spec.
+    /// A quota, formatted for messages. The spec's quota keeps the user's spelling.
     pub fn quota_text(&self, bytes: u64) -> String {
-        let own = &self.spec.quota_backend;
-        if parse_bytes(own) == Ok(bytes) { own.clone() } else { format_bytes(bytes) }
+        let in_spec = &self.spec.quota_backend;
+        if parse_bytes(in_spec) == Ok(bytes) { in_spec.clone() } else { format_bytes(bytes) }
     }
 
     /// The size of new volumes: that of the spec, or more if the quota has grown.
     pub fn volume_size(&self) -> String {
         let size = &self.spec.storage.size;
-        let is_more = |grown: &u64| parse_bytes(size).is_ok_and(|bytes| bytes < *grown);
-        self.grown_quota().map(volume_for).filter(is_more).map_or_else(|| size.clone(), mebibytes)
+        let exceeds_spec = |grown: &u64| parse_bytes(size).is_ok_and(|bytes| bytes < *grown);
+        self.grown_quota().map(volume_for).filter(exceeds_spec).map_or_else(|| size.clone(), mebibytes)
     }
 
-    /// What a member requests of its node. Kubernetes takes the limits for missing requests.
+    /// The resources that a member requests. Kubernetes uses the limit where a request is missing.
     pub fn requests(&self) -> BTreeMap<String, Quantity> {
         let resources = &self.spec.resources;
         resources
@@ -218,7 +223,7 @@ impl Desired {
             .collect()
     }
 
-    /// What each member may use.
+    /// The CPU and memory limits of each member, and its heartbeat interval.
     pub fn limits(&self) -> Limits {
         let limit = |name: &str| {
             let billionths = parse_billionths(&self.spec.resources.limits.as_ref()?.get(name)?.0)?;
@@ -238,7 +243,7 @@ impl Desired {
         }
     }
 
-    /// Names and addresses of members' certificates in addition to those of the Services.
+    /// The names and addresses that members' certificates cover in addition to those of the Services.
     pub fn further_names(&self) -> Vec<String> {
         let mut names = self.spec.access.as_ref().map(|access| access.names.clone()).unwrap_or_default();
         for Alias { service, hostnames } in self.aliases() {
@@ -262,20 +267,21 @@ impl Desired {
         self.spec.access.as_ref().map_or(&[], |access| &access.aliases)
     }
 
-    /// The goal of the handover. A deleted cluster gives, because members that just disappeared would cost the guests their quorum.
+    /// The goal of the handover. For a deleted cluster it is `Give`, because members that just disappeared would cost the guests their
+    /// quorum.
     pub fn goal(&self) -> Option<Goal> {
         self.spec.handover.as_ref().map(|handover| if self.is_held { Goal::Give } else { handover.goal })
     }
 
-    /// Whether no member should run. An EtcdRestore decides that while it runs.
+    /// Whether all members should be stopped. While an EtcdRestore runs, its stage decides instead of `spec.state`.
     pub fn stops_members(&self) -> bool {
         self.restore_stage
             .as_ref()
             .map_or(self.spec.state == ClusterState::Hibernated, |stage| *stage == RestoreStage::Stop)
     }
 
-    /// Whether the PodDisruptionBudget permits no eviction: with `surge` the operator replaces members before a drain, and it cannot
-    /// count guests.
+    /// Whether the PodDisruptionBudget permits no eviction. With `surge` the operator replaces members before a drain; during a
+    /// handover the budget cannot count the guests.
     pub fn forbids_evictions(&self) -> bool {
         self.spec.disruption.surge || self.spec.handover.is_some()
     }
@@ -343,7 +349,7 @@ pub(crate) fn duration_or(text: &str, otherwise: SignedDuration) -> SignedDurati
 
 #[cfg(test)]
 pub(crate) mod tests {
-    //! The cluster of other files' tests.
+    //! A fixture for the tests of other modules.
 
     use serde_json::{Value, json};
 

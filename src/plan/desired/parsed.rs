@@ -1,8 +1,8 @@
 //! Parses the settings that the operator can refuse.
 //!
 //! **Invariant:** a cluster with data is repaired, renewed and backed up even if another release has stored a setting that this
-//! one refuses. So each such setting has a fallback, and is reported. The exceptions are those for which any guess could cost
-//! data: members that run an unknown minor version of etcd, a number of members outside of 1 to 7, and an object that cannot be
+//! one refuses. So each such setting has a fallback, and is reported. There is no fallback where any guess could cost data: for
+//! members that run an unknown minor version of etcd, a number of members outside of 1 to 7, and an object that cannot be
 //! deserialized, such as one with an unknown value of an enum.
 
 use std::fmt::Display;
@@ -20,8 +20,8 @@ use crate::versions::choice::Release;
 
 const FALLBACK_PROGRESS_DEADLINE: Duration = Duration::from_mins(15);
 
-/// Longest validity period of a certificate. It is longer than any cluster needs, and keeps all sums of times within
-/// the range of their type.
+/// Longest validity period of a certificate. No cluster needs more, and the limit keeps all sums of times within the range of
+/// their type.
 const MAX_VALIDITY: SignedDuration = SignedDuration::from_hours(24 * 365 * 300);
 
 /// Validity periods of certificates.
@@ -31,7 +31,7 @@ pub struct CertificateLifetimes {
     pub renew_before: SignedDuration,
     /// Validity period of a leaf certificate.
     pub leaf: SignedDuration,
-    /// Validity period of an authority's certificate.
+    /// Validity period of a CA certificate.
     pub authority: SignedDuration,
 }
 
@@ -61,7 +61,7 @@ pub fn invalid_settings(object: &EtcdCluster) -> Vec<InvalidSpec> {
 }
 
 impl Parsed {
-    /// Also corrects what other modules read directly from `spec`.
+    /// Parses the settings, and corrects the fields that other modules read directly from `spec`.
     pub(super) fn of(object: &EtcdCluster, spec: &mut EtcdClusterSpec) -> Result<Self, InvalidSpec> {
         let status = object.status.as_ref();
         let mut fallbacks = Fallbacks::default();
@@ -91,9 +91,9 @@ impl Parsed {
         let replicas =
             fallbacks.take("replicas", replicas, || matches!(count, 2 | 4 | 6).then_some(count + 1))?;
 
-        let own = [object.name_any(), names::peers(&object.name_any())];
+        let own_services = [object.name_any(), names::peers(&object.name_any())];
         if let Some(access) = &mut spec.access {
-            for alias in access.aliases.extract_if(.., |alias| own.contains(&alias.service)) {
+            for alias in access.aliases.extract_if(.., |alias| own_services.contains(&alias.service)) {
                 let message = format!(
                     "{} is the cluster's own Service. Remove the alias, or give the EtcdCluster another name",
                     alias.service
@@ -131,19 +131,19 @@ fn certificate_lifetimes(
     rotation: &RotationSpec,
     fallbacks: &mut Fallbacks,
 ) -> Result<CertificateLifetimes, InvalidSpec> {
-    let of = |text: &str| {
+    let parse = |text: &str| {
         parse_duration(text)
             .map(|life| SignedDuration::try_from(life).unwrap_or(MAX_VALIDITY).min(MAX_VALIDITY))
     };
     let field = "tls.rotation";
     let default = RotationSpec::default();
-    let leaf = fallbacks.take(field, of(&rotation.leaf_life), || of(&default.leaf_life).ok())?;
+    let leaf = fallbacks.take(field, parse(&rotation.leaf_life), || parse(&default.leaf_life).ok())?;
     let authority =
-        fallbacks.take(field, of(&rotation.authority_life), || of(&default.authority_life).ok())?;
+        fallbacks.take(field, parse(&rotation.authority_life), || parse(&default.authority_life).ok())?;
     // With the default, short-lived certificates and CAs would always be due.
-    let fitting = || Some(of(&default.renew_before).ok()?.min(leaf / 3).min(authority / 10));
+    let capped_default = || Some(parse(&default.renew_before).ok()?.min(leaf / 3).min(authority / 10));
     Ok(CertificateLifetimes {
-        renew_before: fallbacks.take(field, of(&rotation.renew_before), fitting)?,
+        renew_before: fallbacks.take(field, parse(&rotation.renew_before), capped_default)?,
         leaf,
         authority,
     })

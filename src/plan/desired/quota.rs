@@ -1,18 +1,16 @@
-//! Which quota the members' databases get: that of the spec, as soon as the members' volumes are larger.
+//! The quota that the members' databases get: the spec's, as soon as the members' volumes are larger than it.
 //!
 //! **Invariants:**
 //! - No member gets a quota that the smallest volume of a member cannot hold. All members have the same data, so the smallest
 //!   volume would be full first, and the others soon after. Until the volumes have grown, members keep the quota that they have.
 //! - No member gets a lower quota before the databases are known to fit into it: etcd would refuse all writes.
-//! - An upgrade of Quorate restarts no member: a quota that an earlier release has given to members stays.
-
-use std::sync::OnceLock;
+//! - An upgrade of Quorate restarts no member: running Pods of 0.1.0 (format 1) keep their quota even if it exceeds their volumes.
 
 use super::Desired;
 use crate::observed::drift::Drift;
 use crate::observed::{Inputs, Observed};
 
-/// What etcd needs on a volume beside its database, for its log. It only matters if the present quota is unknown.
+/// The space that etcd needs for its log beside the database. Used only if the members' current quota is unknown.
 const WAL_RESERVE_BYTES: u64 = 200 << 20;
 
 /// Name and size in bytes of the smallest volume of a member.
@@ -36,41 +34,37 @@ pub fn of_members(observed: &Observed) -> Option<u64> {
     if record.cluster_id.is_some() { quotas.max().or(record.member_quota) } else { None }
 }
 
-/// The members' quota, if they keep it instead of a lower one.
-fn kept_for_data(desired: &Desired, observed: &Observed) -> Option<u64> {
-    let present = of_members(observed).filter(|present| *present > desired.quota_bytes)?;
-    // While the only member restarts for the lower quota, none tells its size.
+/// The members' current quota, if they must keep it because their data may not fit into the spec's lower one.
+fn quota_kept_for_data(desired: &Desired, observed: &Observed) -> Option<u64> {
+    let current = of_members(observed).filter(|current| *current > desired.quota_bytes)?;
+    // While the only member restarts for the lower quota, no member reports its size.
     let did_fit = observed.record.member_quota.is_some_and(|quota| quota <= desired.quota_bytes);
     let fits = largest_database(observed).map_or(did_fit, |bytes| bytes < desired.quota_bytes / 10 * 9);
-    // An edit from before an upgrade of Quorate waits for the user. Another quota would look like a new edit.
-    let waits = observed.pods.values().any(|pod| Drift::of(desired, pod) == Some(Drift::EditedBefore));
-    (!fits && !waits).then_some(present)
+    // An edit from before an upgrade of Quorate waits for the user. Changing the quota would look like a new edit.
+    let edit_awaits_user =
+        observed.pods.values().any(|pod| Drift::of(desired, pod) == Some(Drift::EditedBefore));
+    (!fits && !edit_awaits_user).then_some(current)
 }
 
-/// The spec, with a quota that the members can have now.
+/// The spec, with the quota adjusted to what the members' data and volumes permit now.
 pub fn fitting(desired: Desired, observed: &Observed) -> Desired {
-    if let Some(quota_bytes) = kept_for_data(&desired, observed) {
+    if let Some(quota_bytes) = quota_kept_for_data(&desired, observed) {
         let lower_quota = Some(desired.quota_bytes);
-        return Desired {
-            quota_bytes,
-            lower_quota,
-            template: OnceLock::new(),
-            settings: OnceLock::new(),
-            ..desired
-        };
+        return Desired { quota_bytes, lower_quota, ..desired }.without_cached_hashes();
     }
     let smallest = smallest_volume(Inputs { desired: &desired, observed }).map(|(_, bytes)| bytes);
     let Some(smallest) = smallest.filter(|smallest| *smallest <= desired.quota_bytes) else { return desired };
     let quotas = || observed.pods.values().filter_map(|pod| pod.quota).chain(of_members(observed));
-    let present = quotas().filter(|quota| *quota < smallest).max();
-    if present.is_none() && quotas().any(|quota| quota == desired.quota_bytes) {
+    let current = quotas().filter(|quota| *quota < smallest).max();
+    // Pods of 0.1.0 (format 1) may already run with a quota that exceeds their volumes.
+    if current.is_none() && quotas().any(|quota| quota == desired.quota_bytes) {
         return desired;
     }
-    let quota_bytes = present.unwrap_or_else(|| smallest.saturating_sub(WAL_RESERVE_BYTES).max(smallest / 2));
-    Desired { quota_bytes, template: OnceLock::new(), settings: OnceLock::new(), ..desired }
+    let quota_bytes = current.unwrap_or_else(|| smallest.saturating_sub(WAL_RESERVE_BYTES).max(smallest / 2));
+    Desired { quota_bytes, ..desired }.without_cached_hashes()
 }
 
-/// The quota in bytes that counts: at the smallest one of a member etcd refuses all writes.
+/// The effective quota in bytes: the smallest of any member, because etcd refuses all writes when one member reaches its quota.
 pub fn in_force(inputs: Inputs) -> u64 {
     let Inputs { desired, observed } = inputs;
     let quotas = observed.record.members.keys().filter_map(|name| observed.pods.get(name)?.quota);

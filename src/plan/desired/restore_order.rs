@@ -1,19 +1,19 @@
-//! The order of an EtcdRestore: one annotation on the EtcdCluster, which takes the place of `spec.startFrom` and says whether
-//! members run. So Git finds no edit to revert.
+//! The order of an EtcdRestore: one annotation on the EtcdCluster, which replaces `spec.startFrom` and determines whether members
+//! run. The spec stays unchanged, so a GitOps tool finds no edit to revert.
 //!
 //! | stage | written by | mode of the cluster |
 //! |---|---|---|
 //! | `Stop` | the reconcile of the EtcdRestore | `RestoreStop` |
-//! | `Start` | the same, when no member has a Pod | `RestoreTest`, then `Bootstrap` |
+//! | `Start` | the reconcile of the EtcdRestore, when no member has a Pod | `RestoreTest`, then `Bootstrap` |
 //! | `Failed` | the reconcile of the cluster, which alone sees every failure | by the spec |
-//! | no order | the same, when the EtcdRestore has ended or is gone | by the spec |
+//! | no order | the reconcile of the cluster, when the EtcdRestore has ended or is gone | by the spec |
 //!
 //! **Invariants:**
-//! - An order counts only for the data that it gives up, and for the bootstrap that `status.restore` has on record for it.
-//! - A reconcile of the cluster follows an order only after it has seen that its EtcdRestore runs. So one that a delayed reconcile has
-//!   written, or an old copy of the EtcdCluster has brought back, does nothing.
-//! - To lose an order is to remove `spec.startFrom`: the cluster continues with its former data, or with the backup if a member has
-//!   begun to restore it (the rule `bootstrap`). A `spec.startFrom` of earlier days does not take the order's place.
+//! - An order applies only to the data that it discards, and to the bootstrap that `status.restore` records for it.
+//! - A reconcile of the cluster follows an order only after it has seen that the EtcdRestore runs. So an order has no effect if a
+//!   delayed reconcile wrote it, or an old copy of the EtcdCluster brought it back.
+//! - Losing an order acts like removing `spec.startFrom`: the cluster continues with its former data, or with the backup if a member
+//!   has begun to restore it (the rule `bootstrap`). An older `spec.startFrom` does not take the order's place.
 
 use kube::ResourceExt;
 use quorate_api::backup::StartFrom;
@@ -33,7 +33,7 @@ pub struct RestoreOrder {
     /// UID of the EtcdRestore.
     pub uid: String,
     pub stage: RestoreStage,
-    /// The backup, and the ID of the data that are given up.
+    /// The backup, and the cluster ID of the data that are discarded.
     pub from: StartFrom,
 }
 
@@ -42,36 +42,36 @@ pub struct RestoreOrder {
 pub enum RestoreStage {
     /// All members stop.
     Stop,
-    /// It restarts from the backup.
+    /// The cluster restarts from the backup.
     Start,
-    /// It continues with its former data, for this reason.
+    /// The restore has failed for this reason, and the cluster continues with its former data.
     Failed(String),
 }
 
 impl RestoreOrder {
-    /// The order on a cluster. One that cannot be read is none.
+    /// The order in a cluster's annotation; `None` if it is missing or cannot be parsed.
     pub fn on(cluster: &EtcdCluster) -> Option<Self> {
         serde_json::from_str(cluster.annotations().get(names::RESTORE_ORDER)?).ok()
     }
 
-    /// The order on a cluster, if it counts and has not failed.
+    /// The order in a cluster's annotation, if it applies to the current data and has not failed.
     pub fn running(cluster: &EtcdCluster) -> Option<Self> {
-        let counts = |order: &Self| match cluster.cluster_id() {
+        let applies = |order: &Self| match cluster.cluster_id() {
             Some(id) => order.from.gives_up.as_deref() == Some(id),
             None => begun_restore(cluster).is_some_and(|begun| begun.uid == order.uid),
         };
-        Self::on(cluster).filter(|order| !matches!(order.stage, RestoreStage::Failed(_)) && counts(order))
+        Self::on(cluster).filter(|order| !matches!(order.stage, RestoreStage::Failed(_)) && applies(order))
     }
 }
 
-/// The restore for which the cluster gives its data up.
+/// The restore for which the cluster has begun to discard its data.
 fn begun_restore(cluster: &EtcdCluster) -> Option<&RestoreRecord> {
     let status = cluster.status.as_ref();
     let restore = status?.restore.as_ref()?;
     if Record::of(status).gives_data_up() { Some(restore) } else { None }
 }
 
-/// The spec with the backup of an order that counts, its EtcdRestore, and its stage.
+/// The spec with the running order's backup as `startFrom`, and that order's EtcdRestore and stage.
 pub(crate) fn spec_with_restore_order(
     cluster: &EtcdCluster,
 ) -> (EtcdClusterSpec, Option<(RestoreRecord, RestoreStage)>) {

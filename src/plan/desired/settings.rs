@@ -1,4 +1,4 @@
-//! The part of the spec that a member takes over only by a restart.
+//! The part of the spec that takes effect only when a member restarts.
 //!
 //! **Invariant:** an upgrade of Quorate restarts no member. So the hash has only what users have set, the resolved
 //! version, and no default of this release.
@@ -9,12 +9,12 @@ use serde_json::{Map, Value, json};
 use super::Desired;
 use crate::manifests::common::digest;
 
-/// Hash of these settings.
+/// Hash of the settings that need a restart. Members' Pods store it in [`crate::names::SETTINGS`].
 pub fn hash(desired: &Desired) -> String {
     desired.settings.get_or_init(|| digest(&explicit_settings(desired).to_string())).clone()
 }
 
-/// Only what is set, so that a new field changes no hash.
+/// The settings that have a value. Unset ones are left out, so that a new field changes no hash.
 fn explicit_settings(desired: &Desired) -> Value {
     let spec = &desired.spec;
     let image = spec.image.as_ref();

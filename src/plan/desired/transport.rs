@@ -4,7 +4,7 @@
 //! |---|---|---|---|
 //! | 2380, after an edit of the mode Disabled | any | without TLS on 2380 and 2382 | `http://…:2382` |
 //! | any other | has Peers | with TLS on 2380, without on 2382 | `http://…:2382` |
-//! | 2382 | lacks Peers | the same | `https://…:2380` |
+//! | 2382 | lacks Peers | with TLS on 2380, without on 2382 | `https://…:2380` |
 //! | none | lacks Peers | with TLS on 2380 | `https://…:2380` |
 //!
 //! **Invariant (I-15):** every member listens at its peer URL in the member list. A URL changes only while all members listen at the
@@ -23,7 +23,7 @@ impl Desired {
         self.tls() && self.plain_peer_port == Some(PEER_PORT)
     }
 
-    /// Whether clients may connect without TLS beside those with it.
+    /// Whether clients may connect without TLS although TLS is on.
     pub fn plain_clients(&self) -> bool {
         self.gains_tls() || self.tls() && self.spec.tls.plain.contains(&Plain::Clients)
     }
@@ -37,7 +37,7 @@ impl Desired {
         if self.gains_tls() {
             PeerPorts::BothPlain
         } else if self.tls()
-            && self.has_joined
+            && self.began_by_joining
             && self.spec.handover.as_ref().is_some_and(|handover| handover.auto_tls)
         {
             PeerPorts::Unverified
@@ -48,7 +48,7 @@ impl Desired {
         }
     }
 
-    /// The port of the peer URLs that members should have, if those are without TLS.
+    /// The port of the peer URLs that members should have; `None` if those URLs use TLS.
     pub fn wanted_plain_port(&self) -> Option<u16> {
         if !self.tls() {
             return Some(PEER_PORT);
@@ -62,14 +62,14 @@ impl Desired {
         url(plain.is_none(), &self.address(member), plain.unwrap_or(PEER_PORT))
     }
 
-    /// All peer URLs that it may have.
+    /// All peer URLs that a member may have, with and without TLS.
     pub fn peer_urls(&self, member: &str) -> [String; 3] {
         [(true, PEER_PORT), (false, PLAIN_PEER_PORT), (false, PEER_PORT)]
             .map(|(tls, port)| url(tls, &self.address(member), port))
     }
 
-    /// Name of this cluster's member that has these peer URLs. So a member is also known by the member list if it has
-    /// never started.
+    /// Name of this cluster's member that has these peer URLs. Unlike the name in etcd's member list, the URL is there even if the member
+    /// has never started.
     pub fn member_of(&self, peer_urls: &[String]) -> Option<String> {
         let [peer_url] = peer_urls else { return None };
         let name = peer_url.split("://").nth(1)?.split('.').next()?;
@@ -77,7 +77,7 @@ impl Desired {
         self.peer_urls(name).contains(peer_url).then(|| name.to_owned())
     }
 
-    /// Whether these are the peer URLs of a guest. Its ID would not tell, since some guests return with a new one.
+    /// Whether these are the peer URLs of a guest. Guests are not identified by ID, because some return with a new one.
     pub fn is_guest(&self, peer_urls: &[String]) -> bool {
         let mut patterns = self.spec.handover.iter().flat_map(|handover| &handover.peers);
         self.member_of(peer_urls).is_none()

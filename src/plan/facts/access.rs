@@ -1,4 +1,4 @@
-//! Whether the cluster keeps out the clients that it should.
+//! Whether auth and certificate revocation keep unauthorized clients out of the cluster.
 
 use serde_json::Value;
 
@@ -10,17 +10,17 @@ use crate::observed::{Inputs, Observed};
 use crate::tls::credentials::Auth;
 use crate::tls::revocation::listed_version;
 
-/// Whether a cluster with new data must get auth before it gets clients. An adopted etcd has its clients already.
+/// Whether a cluster with new data must turn auth on before it serves clients. An adopted etcd has its clients already.
 pub(crate) fn needs_auth_first(desired: &Desired) -> bool {
     desired.spec.auth.enabled && desired.tls() && desired.spec.handover.is_none()
 }
 
-/// Whether the record keeps all members out of the Service (U-8).
+/// Whether the bootstrap record keeps all members out of the client Service until auth is on (U-8).
 pub(crate) fn is_closed(observed: &Observed) -> bool {
     observed.record.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.awaits_auth)
 }
 
-/// Whether that may end.
+/// Whether members that wait for auth may enter the client Service now.
 pub(crate) fn may_open(Inputs { desired, observed }: Inputs) -> bool {
     let credentials = &observed.credentials;
     let is_protected = credentials.auth == Some(Auth::On) && !credentials.awaits_users;
@@ -29,23 +29,26 @@ pub(crate) fn may_open(Inputs { desired, observed }: Inputs) -> bool {
 
 /// The ConfigMap with the revocation list.
 pub fn revocations_config_map(Inputs { desired, observed }: Inputs<'_>) -> Option<&Value> {
-    observed.children.get(&(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name)))
+    observed.objects.children.get(&(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name)))
 }
 
-/// Whether that is missing, and can be created: there is a CA whose certificates the operator can revoke, or a Pod that mounts it.
+/// Whether the revocation ConfigMap is missing and should be created: there is a CA whose certificates the operator can revoke, or a
+/// Pod that mounts the ConfigMap.
 pub(crate) fn awaits_revocations(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let has_ca = match desired.secrets() {
         Some(_) => desired.spec.tls.ca_secret_ref.is_some(),
         None => observed.credentials.uids.contains_key(&names::authority(&desired.name)),
     };
-    let is_taken =
-        observed.taken.contains_key(&(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name)));
+    let is_taken = observed
+        .objects
+        .taken
+        .contains_key(&(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name)));
     let is_mounted = observed.pods.values().any(|pod| owns_pod(desired, pod) && pod.checks_revocations);
     (has_ca || is_mounted) && !is_taken && revocations_config_map(inputs).is_none()
 }
 
-/// How certificates let clients get past auth or a revocation, with the remedy.
+/// A message about how certificates let clients bypass auth or a revocation, with the remedy.
 pub fn describe_auth_bypass(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
     observed.credentials.bypass.clone().or_else(|| {

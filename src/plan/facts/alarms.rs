@@ -1,13 +1,18 @@
-//! Which of etcd's alarms are over. etcd keeps each until it is disarmed.
+//! Which of etcd's alarms can be disarmed. etcd keeps an alarm after its cause is gone.
 
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::Alarm;
 
 use super::roster::Roster;
 
-/// Finds an alarm that is over. One of a removed member: NOSPACE at once, CORRUPT when the data of all remaining voters are known to be
-/// equal; members that join do not matter, because etcd refuses writes until then. And NOSPACE of a current member or guest when all
-/// databases are below their quota again. The alarms of an etcd in which no member votes are not Quorate's.
+/// Finds an alarm whose cause is gone:
+///
+/// - NOSPACE of a removed member, at once.
+/// - CORRUPT of a removed member, when the data of all remaining voters are known to be equal. Joining members do not matter, because
+///   etcd refuses writes until then.
+/// - NOSPACE of a current member or guest, when all databases are below their quota again.
+///
+/// Alarms are left alone while none of this cluster's members votes.
 pub(crate) fn outlived_alarm(roster: &Roster) -> Option<(MemberId, Alarm)> {
     if roster.voters.is_empty() {
         return None;
@@ -23,17 +28,17 @@ pub(crate) fn outlived_alarm(roster: &Roster) -> Option<(MemberId, Alarm)> {
     quorum.alarms.iter().copied().find(is_over)
 }
 
-/// Whether each database has at most nine tenths of the quota that its etcd has, and of the one that members get next.
+/// Whether each database is below nine tenths of both its current quota and the quota that members get next.
 fn has_space(roster: &Roster) -> bool {
-    let next = roster.inputs.desired.quota_bytes;
+    let next_quota = roster.inputs.desired.quota_bytes;
     let members = roster.members().map(|member| (member.answer, member.pod.and_then(|pod| pod.quota)));
     // If a guest's quota is unknown and lower after all, etcd only raises the alarm again.
     let guests = roster.guests.iter().map(|guest| {
         let quota = guest.asked.and_then(|asked| asked.metrics.as_ref().ok()?.quota_bytes);
-        (guest.answer, quota.or(Some(next)))
+        (guest.answer, quota.or(Some(next_quota)))
     });
     members.chain(guests).all(|(answer, quota)| {
         let size = answer.and_then(|answer| u64::try_from(answer.db_size_bytes).ok());
-        size.zip(quota).is_some_and(|(size, quota)| size < quota.min(next) / 10 * 9)
+        size.zip(quota).is_some_and(|(size, quota)| size < quota.min(next_quota) / 10 * 9)
     })
 }

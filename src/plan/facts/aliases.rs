@@ -1,4 +1,4 @@
-//! Which names of former Pods lead to the members, and whether clients arrive there.
+//! Which DNS names of former Pods should lead to the members, and whether they resolve yet.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +14,17 @@ use crate::observed::Inputs;
 use crate::observed::alias::AliasState;
 use crate::observed::guests::PodName;
 
-/// A name that is published beside guests, only to see whether DNS finds it.
+/// A name that is published while there are guests, only to test whether DNS resolves it.
 pub(crate) const TEST_NAME: &str = "quorate-dns-test";
-/// The operator asks only one of the DNS servers. Before the last guest stops, the caches of the others must have expired, too.
-const DNS_CACHE: SignedDuration = SignedDuration::from_secs(30);
-/// So many voting members have quorum without the last guest.
-const SELF_SUFFICIENT: usize = 3;
+/// How long DNS servers may cache a name. The operator asks only one server, and before the last guest stops, the caches of the
+/// others must have expired, too.
+const DNS_CACHE_TIME: SignedDuration = SignedDuration::from_secs(30);
+/// The number of voting members that have quorum without the last guest.
+const MIN_VOTERS_WITHOUT_GUEST: usize = 3;
 
 /// This cluster's EndpointSlice for a Service.
 pub fn slice<'a>(Inputs { desired, observed }: Inputs<'a>, service: &str) -> Option<&'a Value> {
-    observed.children.get(&(ObjectKind::EndpointSlice, names::slice(&desired.name, service)))
+    observed.objects.children.get(&(ObjectKind::EndpointSlice, names::slice(&desired.name, service)))
 }
 
 /// The hostnames in a slice, with their addresses.
@@ -42,13 +43,13 @@ pub fn has_pod_name(desired: &Desired, url: &str) -> bool {
     })
 }
 
-/// Whether the last guest's name also leads to the members, so that a client that knows no other goes on at once when it stops.
-/// That waits until the members do not need its vote, because its peers may then dial the wrong address first.
+/// Whether the last guest's name also leads to the members, so that a client that knows no other name continues at once when the guest
+/// stops. This waits until the members do not need the guest's vote, because its peers may then dial the wrong address first.
 fn shares_last_name(Inputs { desired, observed }: Inputs) -> bool {
     desired.goal() == Some(Goal::Take)
         && observed.record.guests.len() == 1
         && observed.record.foreign.is_empty()
-        && observed.record.voters(&desired.name) >= SELF_SUFFICIENT
+        && observed.record.voters(&desired.name) >= MIN_VOTERS_WITHOUT_GUEST
 }
 
 /// The hostnames that should lead to the members now.
@@ -57,18 +58,30 @@ pub(crate) fn wanted_hostnames<'a>(inputs: Inputs, alias: &'a Alias, state: &Ali
     let has_guests = !observed.record.guests.is_empty();
     let is_free = |hostname: &&str| {
         let has_pod = state.others.iter().any(|other| other.hostname.as_deref() == Some(hostname));
-        // Outside a handover such a Pod is no member, and may never serve: clients that know only its name still need one.
+        // Outside a handover such a Pod is not a member and may never serve, so clients that know only its name must reach the members.
         let may_join = has_pod && (has_guests || desired.goal() == Some(Goal::Give));
         shares_last_name(inputs) || !may_join && !is_listed(inputs, &alias.service, hostname, true)
     };
-    let is_tested = has_guests && desired.goal() != Some(Goal::Give) && !alias.hostnames.is_empty();
-    alias.hostnames.iter().map(String::as_str).filter(is_free).chain(is_tested.then_some(TEST_NAME)).collect()
+    let needs_test_name = has_guests && desired.goal() != Some(Goal::Give) && !alias.hostnames.is_empty();
+    alias
+        .hostnames
+        .iter()
+        .map(String::as_str)
+        .filter(is_free)
+        .chain(needs_test_name.then_some(TEST_NAME))
+        .collect()
 }
 
-/// Whether a guest or a foreign member has this name. A stopped guest may be left out, so that its clients need not wait for its removal.
-fn is_listed(Inputs { desired, observed }: Inputs, service: &str, hostname: &str, but_stopped: bool) -> bool {
+/// Whether a guest or a foreign member has this name. With `ignore_stopped` a stopped guest does not count, so that its clients need
+/// not wait for its removal.
+fn is_listed(
+    Inputs { desired, observed }: Inputs,
+    service: &str,
+    hostname: &str,
+    ignore_stopped: bool,
+) -> bool {
     let has_stopped = |id| {
-        but_stopped
+        ignore_stopped
             && desired.goal() == Some(Goal::Take)
             && observed.guests.asked.get(id).is_some_and(|asked| asked.answer.is_err() && asked.pod.is_none())
     };
@@ -79,7 +92,7 @@ fn is_listed(Inputs { desired, observed }: Inputs, service: &str, hostname: &str
     })
 }
 
-/// The first name or Service that should lead to the members, and is not known to.
+/// The first name or Service that should lead to the members, but is not yet known to do so.
 pub(crate) fn first_unverified_name(inputs: Inputs) -> Option<String> {
     inputs.desired.aliases().iter().find_map(|alias| {
         let service = &alias.service;
@@ -90,7 +103,8 @@ pub(crate) fn first_unverified_name(inputs: Inputs) -> Option<String> {
         if slice(inputs, service).is_none() {
             return Some(service.clone());
         }
-        // A guest that advertises an address has its name by its Pod. One that has removed itself may have a Pod that is not ready.
+        // A guest that advertises an IP address holds its name through its Pod. A guest that has removed itself may have a Pod that is
+        // not ready.
         let is_in_use = |name: &str| {
             is_listed(inputs, service, name, false)
                 || state.others.iter().any(|other| other.ready && other.hostname.as_deref() == Some(name))
@@ -101,13 +115,11 @@ pub(crate) fn first_unverified_name(inputs: Inputs) -> Option<String> {
             .map(String::as_str)
             .filter(|name| shares_last_name(inputs) || !is_in_use(name));
         let is_recent = inputs.observed.record.guests.len() == 1
-            && last_change(slice(inputs, service)).is_some_and(|at| inputs.observed.now < at + DNS_CACHE);
+            && last_change(slice(inputs, service))
+                .is_some_and(|at| inputs.observed.now < at + DNS_CACHE_TIME);
         let missing = former.find(|name| is_recent || !state.resolved.contains(*name));
-        let missing =
-            missing
-                .or(Some(TEST_NAME)
-                    .filter(|name| !alias.hostnames.is_empty() && !state.resolved.contains(*name)));
-        missing.map(|hostname| format!("{hostname}.{service}"))
+        let lacks_test_name = !alias.hostnames.is_empty() && !state.resolved.contains(TEST_NAME);
+        missing.or(lacks_test_name.then_some(TEST_NAME)).map(|hostname| format!("{hostname}.{service}"))
     })
 }
 
@@ -126,7 +138,7 @@ pub(crate) fn reserved_hostnames(inputs: Inputs) -> BTreeSet<String> {
     {
         return BTreeSet::new();
     }
-    let of = |Alias { service, hostnames }: &Alias| {
+    let reserved_of_alias = |Alias { service, hostnames }: &Alias| {
         let names = published_hostnames(slice(inputs, service)).map(|(hostname, _)| hostname);
         names
             .filter(|name| {
@@ -135,5 +147,5 @@ pub(crate) fn reserved_hostnames(inputs: Inputs) -> BTreeSet<String> {
             .map(|hostname| format!("{hostname}.{service}"))
             .collect::<Vec<_>>()
     };
-    inputs.desired.aliases().iter().flat_map(of).collect()
+    inputs.desired.aliases().iter().flat_map(reserved_of_alias).collect()
 }

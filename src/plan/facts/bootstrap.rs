@@ -1,4 +1,4 @@
-//! The numbers and the token of new members.
+//! The serial numbers of new members, and the token of a bootstrap.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,8 @@ pub(crate) fn new_bootstrap_record(inputs: Inputs, incarnation: i32, replicas: i
     }
 }
 
-/// The token of a bootstrap. etcd computes the IDs of cluster and members from peer URLs and token, without a time.
-/// So each attempt needs another token to become another cluster (I-5).
+/// The token of a bootstrap. etcd computes the cluster ID and member IDs from peer URLs and token alone, so each attempt needs another
+/// token to become another cluster (I-5).
 pub(crate) fn bootstrap_token(desired: &Desired, incarnation: i32) -> String {
     let token = format!("{}/{}/{}", desired.namespace, desired.name, desired.uid);
     if incarnation == 0 { token } else { format!("{token}/{incarnation}") }
@@ -43,10 +43,10 @@ pub(crate) fn next_serial(inputs: Inputs, members: &BTreeMap<String, MemberId>) 
     observed.record.next_serial.max(by_names).max(next_serial_by_volumes(inputs))
 }
 
-/// The number of the next new member as far as the volumes show it. They are all that is left of a deleted EtcdCluster.
+/// The number of the next new member according to the volumes, which are all that is left of a deleted EtcdCluster.
 pub(crate) fn next_serial_by_volumes(inputs: Inputs) -> i32 {
     let Inputs { desired, observed } = inputs;
     let by_names = observed.volumes.keys().filter_map(|name| Some(names::serial(&desired.name, name)? + 1));
-    let recorded = observed.internal().volumes.values().filter_map(|volume| volume.next_serial);
+    let recorded = observed.volumes.values().filter_map(|volume| volume.next_serial);
     by_names.chain(recorded).max().unwrap_or(0)
 }

@@ -51,26 +51,31 @@ pub(crate) fn wanted_budget(inputs: Inputs, roster: Option<&Roster>) -> Budget {
     }
 }
 
-/// Whether the existing PodDisruptionBudget already protects enough Pods for the next step. If it does not exist, the
-/// answer is true, because it is created in the same reconcile; and if that is impossible, since its name is taken or the
-/// apiserver refuses it, a new voter is worth more than a budget. The same holds while the number of voters is even,
-/// because then one is missing.
+/// Whether the existing PodDisruptionBudget already protects enough Pods for the next step.
+///
+/// True if there is no budget: it is created in the same reconcile, and if its name is taken or the apiserver refuses it, a new voter
+/// is worth more than a budget. Also true while the number of voters is even, because then a voter is missing.
 pub(crate) fn is_in_force(roster: &Roster) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let wanted = wanted_budget(roster.inputs, Some(roster));
     let one_is_missing = observed.record.voters(&desired.name).is_multiple_of(2);
-    let Some(budget) = observed.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone())) else {
+    let Some(budget) =
+        observed.objects.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone()))
+    else {
         return true;
     };
-    let kept = budget.pointer("/spec/minAvailable").and_then(serde_json::Value::as_u64);
+    let min_available = budget.pointer("/spec/minAvailable").and_then(serde_json::Value::as_u64);
     let selector = budget.pointer("/spec/selector/matchLabels").and_then(serde_json::Value::as_object);
-    let counts = selector.is_some_and(|labels| labels.contains_key(names::IN_BUDGET));
+    let selects_by_label = selector.is_some_and(|labels| labels.contains_key(names::IN_BUDGET));
     one_is_missing
-        || counts
-            && kept.is_some_and(|kept| usize::try_from(kept).is_ok_and(|kept| kept >= wanted.min_available))
+        || selects_by_label
+            && min_available.is_some_and(|min_available| {
+                usize::try_from(min_available)
+                    .is_ok_and(|min_available| min_available >= wanted.min_available)
+            })
 }
 
-/// Whether the budget that the cluster needs lets any member be evicted.
+/// Whether the wanted budget allows any member to be evicted.
 pub(crate) fn permits_evictions(roster: &Roster) -> bool {
     wanted_budget(roster.inputs, Some(roster)).min_available < pods_in_budget(roster.inputs).len()
 }
@@ -87,17 +92,17 @@ fn allowance_for_only_member(counted: &BTreeSet<String>, now: usize, next: usize
     usize::from((counted.len(), now, next) == (1, 1, 1))
 }
 
-/// How many of these voters may be missing without losing quorum.
+/// How many of `voters` may be missing without losing quorum.
 fn tolerated_failures(voters: usize) -> usize {
     margin(voters, voters).unwrap_or_default()
 }
 
-/// The labelled Pods. Pods that are being deleted are left out.
+/// The Pods with the label `quorate.dev/in-budget`, except those that are being deleted.
 fn pods_in_budget(inputs: Inputs) -> BTreeSet<String> {
     let Inputs { desired, observed } = inputs;
-    let counts =
+    let labelled =
         observed.pods.iter().filter(|(_, pod)| pod.in_budget && !pod.deleting && owns_pod(desired, pod));
-    counts.map(|(name, _)| name.clone()).collect()
+    labelled.map(|(name, _)| name.clone()).collect()
 }
 
 fn recorded_voters(inputs: Inputs<'_>) -> impl Iterator<Item = String> {
@@ -106,15 +111,18 @@ fn recorded_voters(inputs: Inputs<'_>) -> impl Iterator<Item = String> {
     names.into_iter().filter(|name| !observed.record.joining.contains(name))
 }
 
-/// Whether the budget can select Pods by the label: if it already does, or if the Pods of all voters have it.
+/// Whether the budget can select Pods by `quorate.dev/in-budget`: it already does, or the Pods of all voters have that label. A budget
+/// of 0.1.0 (format 1) selects by `quorate.dev/role`.
 fn is_labelled(inputs: Inputs, roster: Option<&Roster>) -> bool {
     let Inputs { desired, observed } = inputs;
-    let budget = observed.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone()));
-    let selector = budget.and_then(|budget| budget.pointer("/spec/selector/matchLabels/quorate.dev~1role"));
+    let budget = observed.objects.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone()));
+    let role_selector =
+        budget.and_then(|budget| budget.pointer("/spec/selector/matchLabels/quorate.dev~1role"));
     let voters: Vec<String> = match roster {
         Some(roster) => roster.voters.iter().map(|member| member.name.clone()).collect(),
         None => recorded_voters(inputs).collect(),
     };
-    let lacks_it = |name: &String| observed.pods.get(name).is_some_and(|pod| !pod.in_budget && !pod.deleting);
-    selector.is_none() || !voters.iter().any(lacks_it)
+    let lacks_label =
+        |name: &String| observed.pods.get(name).is_some_and(|pod| !pod.in_budget && !pod.deleting);
+    role_selector.is_none() || !voters.iter().any(lacks_label)
 }

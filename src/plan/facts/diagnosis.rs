@@ -19,7 +19,7 @@ use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::{Inputs, Observed};
 
 /// Used if `spec.repair.unhealthyAfter` is invalid.
-const UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_mins(10);
+const FALLBACK_UNHEALTHY_AFTER: SignedDuration = SignedDuration::from_mins(10);
 /// Time for which `maxPerHour` counts the repairs of members that were only down.
 const REPAIR_COUNT_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 
@@ -31,18 +31,21 @@ pub(crate) struct Diagnosis<'a> {
     pub(crate) why: Symptom<'a>,
 }
 
-/// Whether a repair replaces a member that is not healthy, or one whose data are discarded. That can leave only while all are healthy.
+/// Whether a repair replaces an unhealthy member, or one whose data are discarded. A healthy member with discarded data counts only
+/// while all voters are healthy, because it cannot leave before.
 pub(crate) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
     let id: Option<MemberId> = replacement.spec.member_id.as_ref().and_then(|id| id.parse().ok());
     let can_wait = |member: &Member| member.healthy && !(member.discarded && roster.all_healthy());
-    let well = roster.voters.iter().any(|member| Some(member.id) == id && can_wait(member));
-    matches!(replacement.cause, ReplacementCause::BadData | ReplacementCause::Down) && !well
+    let member_can_wait = roster.voters.iter().any(|member| Some(member.id) == id && can_wait(member));
+    matches!(replacement.cause, ReplacementCause::BadData | ReplacementCause::Down) && !member_can_wait
 }
 
 /// Whether a repair counts for `maxPerHour`.
 pub(crate) fn counts_toward_hourly_limit(observed: &Observed, replacement: &Replacement) -> bool {
-    let is_slow =
-        replacement.repair.as_ref().is_some_and(|repair| repair.cause == RepairCause::MemberSlow.to_string());
+    let is_slow = replacement
+        .repair
+        .as_ref()
+        .is_some_and(|repair| RepairCause::parse(&repair.cause) == Some(RepairCause::MemberSlow));
     (replacement.cause == ReplacementCause::Down || is_slow)
         && observed.now.duration_since(replacement.created) < REPAIR_COUNT_PERIOD
 }
@@ -62,7 +65,7 @@ pub(crate) fn is_needed(inputs: Inputs, member: &Member, replacement: &Replaceme
     diagnose_member(inputs, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
 }
 
-/// Whether a repair was made for a healthy member that needs an urgent one by now.
+/// Whether a repair was created for a healthy member that now needs an urgent repair instead.
 pub(crate) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Replacement) -> bool {
     let leaves_first =
         |found: Diagnosis| matches!(found.cause, ReplacementCause::BadData | ReplacementCause::Down);
@@ -73,54 +76,61 @@ pub(crate) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Repla
         && diagnose_member(inputs, member).is_some_and(leaves_first)
 }
 
+/// Why and how a member should be replaced, if it should.
 pub(crate) fn diagnose_member<'a>(inputs: Inputs, member: &'a Member<'a>) -> Option<Diagnosis<'a>> {
     let Inputs { desired, observed } = inputs;
-    let of = |cause, volume, why| Some(Diagnosis { member, cause, volume, why });
+    let diagnosis = |cause, volume, why| Some(Diagnosis { member, cause, volume, why });
     let name = &member.name;
     let volume = observed.volumes.get(name);
     let usable = volume.is_some_and(|volume| is_usable(desired, volume));
-    let kept = |wanted| if usable { wanted } else { ReplacementVolume::New };
+    let if_usable = |wanted| if usable { wanted } else { ReplacementVolume::New };
     if let Some(why) = divergence_symptom(observed, member) {
-        return of(ReplacementCause::BadData, kept(ReplacementVolume::Keep), why);
+        return diagnosis(ReplacementCause::BadData, if_usable(ReplacementVolume::Keep), why);
     }
     if member.healthy {
-        let goes = volume.is_some_and(|volume| volume.deleting);
-        let why = goes.then_some(Symptom::VolumeDeleting(name));
+        let is_volume_deleting = volume.is_some_and(|volume| volume.deleting);
+        let why = is_volume_deleting.then_some(Symptom::VolumeDeleting(name));
         let node = || unfit_node::must_move(inputs, name).map(Symptom::Node);
         if let Some(why) = why.or_else(node).or_else(|| slow_for_too_long(inputs, name)) {
-            return of(ReplacementCause::Moves, ReplacementVolume::New, why);
+            return diagnosis(ReplacementCause::Moves, ReplacementVolume::New, why);
         }
         let class = desired.spec.storage.storage_class_name.as_ref();
-        let is_there = class.is_none_or(|class| !observed.missing_classes.contains(class));
-        let outdated = is_there && volume.is_some_and(|volume| volume.is_outdated(desired));
+        let class_exists = class.is_none_or(|class| !observed.objects.missing_classes.contains(class));
+        let outdated = class_exists && volume.is_some_and(|volume| volume.is_outdated(desired));
         if !outdated {
             return None;
         }
         let why = Symptom::StorageEdited(name);
-        return of(ReplacementCause::StorageEdited, ReplacementVolume::New, why);
+        return diagnosis(ReplacementCause::StorageEdited, ReplacementVolume::New, why);
     }
     // While its Pod is running, the member may answer again.
     let stopped = member.pod.is_none_or(|pod| !pod.running);
     match volume {
         None if stopped => {
-            return of(ReplacementCause::BadData, ReplacementVolume::New, Symptom::VolumeGone(name));
+            return diagnosis(ReplacementCause::BadData, ReplacementVolume::New, Symptom::VolumeGone(name));
         }
         Some(volume) if stopped && !is_ours(desired, volume) => {
             let why = Symptom::VolumeForeign(name);
-            return of(ReplacementCause::BadData, ReplacementVolume::New, why);
+            return diagnosis(ReplacementCause::BadData, ReplacementVolume::New, why);
         }
-        // Both the volume and the Pod are being deleted for good, so there is no reason to wait for the end of the Pod.
+        // Both the volume and the Pod are being deleted for good, so there is no reason to wait until the Pod is gone.
         Some(volume) if volume.deleting && (stopped || member.pod.is_some_and(|pod| pod.deleting)) => {
-            return of(ReplacementCause::BadData, ReplacementVolume::New, Symptom::VolumeDeleting(name));
+            return diagnosis(
+                ReplacementCause::BadData,
+                ReplacementVolume::New,
+                Symptom::VolumeDeleting(name),
+            );
         }
         None | Some(_) => {}
     }
     if let Some((volume, why)) = member.replaceable_failure() {
-        return of(ReplacementCause::BadData, kept(volume), Symptom::Failed(why));
+        return diagnosis(ReplacementCause::BadData, if_usable(volume), Symptom::Failed(why));
     }
     let since = down_too_long_since(inputs, name, member.pod)?;
-    (member.is_down() && is_merely_down(observed, member)).then_some(())?;
-    of(ReplacementCause::Down, ReplacementVolume::New, Symptom::DownSince(since))
+    if !member.is_down() || !is_merely_down(observed, member) {
+        return None;
+    }
+    diagnosis(ReplacementCause::Down, ReplacementVolume::New, Symptom::DownSince(since))
 }
 
 /// Since when a member has been down, if that is longer than the spec allows.
@@ -128,9 +138,9 @@ fn down_too_long_since(inputs: Inputs, name: &str, pod: Option<&MemberPod>) -> O
     let Inputs { desired, observed } = inputs;
     let since = *observed.record.unhealthy_since.get(name)?;
     // The time starts again with a recreated Pod, because it is not known yet whether that fails, too.
-    let made = pod.filter(|pod| !pod.deleting).and_then(|pod| pod.created);
-    let since = made.map_or(since, |made| since.max(made));
-    let limit = duration_or(&desired.spec.repair.unhealthy_after, UNHEALTHY_AFTER);
+    let pod_created = pod.filter(|pod| !pod.deleting).and_then(|pod| pod.created);
+    let since = pod_created.map_or(since, |pod_created| since.max(pod_created));
+    let limit = duration_or(&desired.spec.repair.unhealthy_after, FALLBACK_UNHEALTHY_AFTER);
     (observed.now.duration_since(since) >= limit).then_some(since)
 }
 
@@ -140,18 +150,19 @@ fn slow_for_too_long(inputs: Inputs, name: &str) -> Option<Symptom<'static>> {
     let slow = SlowMember::current(observed)
         .filter(|slow| slow.name == name && slow.should_yield_leadership(inputs))?;
     let is_long = |since: &Timestamp| {
-        observed.now.duration_since(*since) >= duration_or(&repair.unhealthy_after, UNHEALTHY_AFTER)
+        observed.now.duration_since(*since) >= duration_or(&repair.unhealthy_after, FALLBACK_UNHEALTHY_AFTER)
     };
     if repair.slow_members != Some(SlowMembers::Replace) {
         return None;
     }
-    // Samples confirmed a repair when it was requested. A single one without a verdict must not cancel it.
-    let is_requested = observed.replacements.iter().any(|replacement| {
-        let is_for_it = |repair: &Repair| {
-            repair.member_id == slow.record.member_id && repair.cause == RepairCause::MemberSlow.to_string()
+    // A repair was confirmed by samples when it was requested. One inconclusive sample must not cancel it.
+    let is_requested = observed.objects.replacements.iter().any(|replacement| {
+        let is_for_slow_member = |repair: &Repair| {
+            repair.member_id == slow.record.member_id
+                && RepairCause::parse(&repair.cause) == Some(RepairCause::MemberSlow)
         };
         matches!(replacement.phase(), Phase::Pending | Phase::Running)
-            && replacement.repair.as_ref().is_some_and(is_for_it)
+            && replacement.repair.as_ref().is_some_and(is_for_slow_member)
     });
     if !slow.is_confirmed(observed) && !is_requested {
         return None;
@@ -172,12 +183,12 @@ fn divergence_symptom(observed: &Observed, member: &Member) -> Option<Symptom<'s
     })
 }
 
-/// Whether the member is down for no other known reason. Errors of etcd or the guard, an invalid spec, and temporary
-/// problems are no reason to discard a volume; nor is a Pod that is being recreated.
+/// Whether the member is down for no known reason. An error of etcd or the guard, an invalid spec, a temporary problem, or a Pod that is
+/// being recreated is no reason to discard a volume.
 fn is_merely_down(observed: &Observed, member: &Member) -> bool {
     let Some(pod) = member.pod else { return false };
     if pod.deleting {
-        // The kubelet has not ended the Pod in time, so it does not run either.
+        // A kubelet that has not ended the Pod in time is down, too.
         return pod.is_overdue(observed.now);
     }
     let has_reported_error = pod.failure().is_some() && pod.ended_recently;
@@ -186,7 +197,7 @@ fn is_merely_down(observed: &Observed, member: &Member) -> bool {
         && pod.waiting.as_deref().is_none_or(|waiting| !waiting.contains("Image"))
 }
 
-/// Why a member should be replaced. Names are those of its volume.
+/// Why a member should be replaced. A `&str` is the name of the member's volume.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Symptom<'a> {
     #[error("its data differ from those of {others} of {all} members, which are equal")]

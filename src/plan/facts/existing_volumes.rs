@@ -1,16 +1,16 @@
 //! What a new EtcdCluster does beside the volumes and Pods of an earlier one of its name: after a deletion, or when a tool such as
 //! Velero has restored the namespace.
 //!
-//! **Invariant:** no empty cluster is served beside an earlier one's data before the user has chosen that, and none beside its
-//! running Pods. Until then nothing is created or changed, so such Pods go on serving.
+//! **Invariant:** no empty cluster serves beside an earlier one's data before the user has chosen that, and none serves beside the
+//! earlier one's running Pods. Until then nothing is created or changed, so those Pods keep serving.
 
 use std::collections::BTreeSet;
 
 use quorate_api::cluster::ExistingVolumes;
-use quorate_api::reason::Reason;
 use quorate_etcd::ClusterId;
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::desired::Desired;
 use crate::observed::Inputs;
 use crate::observed::member_volume::{Volume, VolumeState};
@@ -25,19 +25,19 @@ pub(super) fn volumes_of_earlier_clusters(
     observed.volumes.iter().filter(move |(_, volume)| is_earlier(volume))
 }
 
-/// Whether Kubernetes deletes a volume of an earlier EtcdCluster by itself.
-fn is_going(volume: &Volume) -> bool {
+/// Whether a volume of an earlier EtcdCluster is being deleted, or will be deleted with its owner.
+fn will_be_deleted(volume: &Volume) -> bool {
     volume.deleting || volume.owned
 }
 
 /// The UIDs of the earlier EtcdClusters whose members have left volumes.
 fn candidate_uids(inputs: Inputs<'_>) -> BTreeSet<&String> {
     let members = volumes_of_earlier_clusters(inputs)
-        .filter(|(_, volume)| volume.state == VolumeState::Member && !is_going(volume));
+        .filter(|(_, volume)| volume.state == VolumeState::Member && !will_be_deleted(volume));
     members.filter_map(|(_, volume)| volume.cluster_uid.as_ref()).collect()
 }
 
-/// The UID that `Adopt` means, if there is only one.
+/// The UID of the earlier EtcdCluster that `existingVolumes: Adopt` takes over, if there is exactly one candidate.
 pub(crate) fn uid_to_adopt(inputs: Inputs<'_>) -> Option<&String> {
     let mut uids = candidate_uids(inputs);
     let adopts = inputs.desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
@@ -45,18 +45,18 @@ pub(crate) fn uid_to_adopt(inputs: Inputs<'_>) -> Option<&String> {
     if adopts && uids.len() == 1 { uids.pop_first() } else { None }
 }
 
-/// Why the bootstrap does not begin, if nothing is adopted.
+/// What the user must decide about earlier volumes or Pods before the bootstrap begins, if nothing is adopted.
 pub(crate) fn ask_about_volumes(inputs: Inputs) -> Option<Finding> {
     let Inputs { desired, observed } = inputs;
-    let given_up =
+    let discarded_id =
         desired.spec.start_from.as_ref().and_then(|from| from.gives_up.as_ref()?.parse::<ClusterId>().ok());
-    let is_given_up = volumes_of_earlier_clusters(inputs)
-        .any(|(_, volume)| volume.identity.map(|(cluster, _)| cluster) == given_up);
+    let is_discarded = volumes_of_earlier_clusters(inputs)
+        .any(|(_, volume)| volume.identity.map(|(cluster, _)| cluster) == discarded_id);
     let kept: Vec<&str> = volumes_of_earlier_clusters(inputs)
-        .filter(|(_, volume)| !is_going(volume))
+        .filter(|(_, volume)| !will_be_deleted(volume))
         .map(|(name, _)| name.as_str())
         .collect();
-    if !kept.is_empty() && !desired.begins_empty && !is_given_up {
+    if !kept.is_empty() && !desired.begins_empty && !is_discarded {
         let uids: Vec<&str> = candidate_uids(inputs).into_iter().map(String::as_str).collect();
         let name = &desired.name;
         let volumes = kept.join(", ");
@@ -75,32 +75,37 @@ pub(crate) fn ask_about_volumes(inputs: Inputs) -> Option<Finding> {
     (!pods.is_empty()).then(|| Question::Pods { desired, pods }.into())
 }
 
-const CHOOSE: &str =
+const ADOPT_OR_IGNORE_ADVICE: &str =
     "set spec.storage.existingVolumes to Adopt to use their data, or to Ignore to start without them";
-const IGNORE: &str = "set spec.storage.existingVolumes to Ignore to start without them";
+const IGNORE_ADVICE: &str = "set spec.storage.existingVolumes to Ignore to start without them";
 
+/// A decision about earlier volumes or Pods that only the user can make.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Question<'a> {
     #[error(
-        "The volumes {volumes} have old data of members that had left an earlier EtcdCluster {name}: delete them, or {IGNORE}."
+        "The volumes {volumes} have old data of members that had left an earlier EtcdCluster {name}: delete them, or {IGNORE_ADVICE}."
     )]
     OldVolumes { name: &'a str, volumes: String },
-    #[error("The volumes {volumes} have the data of an earlier EtcdCluster {name}: {CHOOSE}.")]
+    #[error(
+        "The volumes {volumes} have the data of an earlier EtcdCluster {name}: {ADOPT_OR_IGNORE_ADVICE}."
+    )]
     Volumes { name: &'a str, volumes: String },
-    #[error("The volumes {volumes} have the data of several earlier EtcdClusters {name}: set the annotation quorate.dev/adopt to one of {}, or {IGNORE}.", .uids.join(", "))]
+    #[error("The volumes {volumes} have the data of several earlier EtcdClusters {name}: set the annotation quorate.dev/adopt to one of {}, or {IGNORE_ADVICE}.", .uids.join(", "))]
     VolumesOfSeveral { name: &'a str, volumes: String, uids: Vec<&'a str> },
     #[error("Pods of an earlier EtcdCluster {} still exist, and clients must not reach two clusters: kubectl -n {} delete pod {}.", .desired.name, .desired.namespace, .pods.join(" "))]
     Pods { desired: &'a Desired, pods: Vec<&'a str> },
-    #[error("The claims {0} are bound to volumes with the data of an earlier EtcdCluster: {CHOOSE}.")]
+    #[error(
+        "The claims {0} are bound to volumes with the data of an earlier EtcdCluster: {ADOPT_OR_IGNORE_ADVICE}."
+    )]
     PreBound(String),
     #[error(
-        "The claims {0} are bound to volumes with the data of an earlier EtcdCluster, but not every member has found its own: restore the earlier claims with their labels and annotations before you create this EtcdCluster, or {IGNORE}."
+        "The claims {0} are bound to volumes with the data of an earlier EtcdCluster, but not every member has found its own: restore the earlier claims with their labels and annotations before you create this EtcdCluster, or {IGNORE_ADVICE}."
     )]
     PreBoundToOthers(String),
 }
 
 impl From<Question<'_>> for Finding {
     fn from(question: Question) -> Self {
-        Self::stalled(Reason::ForeignVolume, format!("{question} No new member serves until then."))
+        Self::stalled(ClusterReason::ForeignVolume, format!("{question} No new member serves until then."))
     }
 }

@@ -7,15 +7,15 @@ use super::roster::Roster;
 use crate::observed::Inputs;
 use crate::observed::record::Record;
 
-/// So many are kept in the status.
+/// The most foreign members that the status lists.
 const MAX_RECORDED_MEMBERS: usize = 16;
-const MAX_URL: usize = 300;
+const MAX_URL_LENGTH: usize = 300;
 
 pub(crate) fn listed_foreign_members(roster: &Roster) -> Vec<ForeignMember> {
     for_status(roster.listed.iter().filter(|entry| roster.unknown_ids.contains(&entry.id)))
 }
 
-/// The foreign members while no member reads with quorum. The addition of one may have ended quorum before it was recorded.
+/// The foreign members while no member reads with quorum. Adding a foreign member may have cost the quorum before it was recorded.
 pub(crate) fn without_quorum(Inputs { desired, observed }: Inputs) -> Vec<ForeignMember> {
     let is_foreign = |entry: &&ListedMember| {
         desired.member_of(&entry.peer_urls).is_none() && !desired.is_guest(&entry.peer_urls)
@@ -32,7 +32,7 @@ fn for_status<'a>(foreign: impl Iterator<Item = &'a ListedMember>) -> Vec<Foreig
             peer_url: entry
                 .peer_urls
                 .first()
-                .map(|url| url.chars().take(MAX_URL).collect())
+                .map(|url| url.chars().take(MAX_URL_LENGTH).collect())
                 .unwrap_or_default(),
             learner: entry.learner,
         })
@@ -43,13 +43,17 @@ pub(crate) fn foreign_voters(record: &Record) -> impl Iterator<Item = &ForeignMe
     record.foreign.iter().filter(|member| !member.learner)
 }
 
-/// Number of all recorded voters: members, guests and foreign ones. If `spec.handover` is removed too early, guests are both.
+/// Number of all recorded voters: members, guests and foreign ones. If `spec.handover` is removed too early, a guest is also recorded
+/// as foreign, and counts once.
 pub(crate) fn all_voters(record: &Record, cluster: &str) -> usize {
-    let is_guest = |id: &&_| record.foreign.iter().all(|member| member.member_id.parse().as_ref() != Ok(*id));
-    record.voters(cluster) + record.guests.keys().filter(is_guest).count() + foreign_voters(record).count()
+    let is_only_guest =
+        |id: &&_| record.foreign.iter().all(|member| member.member_id.parse().as_ref() != Ok(*id));
+    record.voters(cluster)
+        + record.guests.keys().filter(is_only_guest).count()
+        + foreign_voters(record).count()
 }
 
-/// Their IDs and peer URLs, for a message.
+/// The IDs and peer URLs of foreign members, for a message.
 pub(crate) fn describe_foreign_members<'a>(members: impl IntoIterator<Item = &'a ForeignMember>) -> String {
     let name = |member: &ForeignMember| format!("{} ({})", member.member_id, member.peer_url);
     members.into_iter().map(name).collect::<Vec<_>>().join(", ")

@@ -8,6 +8,7 @@ use super::roster::{Member, Roster};
 use super::safety;
 use super::safety::Disruption;
 use crate::observed::Inputs;
+use crate::observed::member_pod::MemberPod;
 
 /// Whether the cluster is to begin by joining guests.
 pub fn has_not_begun(Inputs { desired, observed }: Inputs) -> bool {
@@ -30,19 +31,20 @@ pub(crate) fn guests_keep_quorum(roster: &Roster) -> bool {
     roster.healthy_guests() > roster.voters.len() + 1
 }
 
-/// The voter that leaves next: one that has lost its data, or with Give any.
+/// The voter that leaves next: one that has lost its data, or any voter if the goal is `Give`.
 pub(crate) fn next_leaving_voter<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
     let Inputs { desired, observed } = roster.inputs;
     let handover = desired.spec.handover.as_ref()?;
-    let gives = desired.goal() == Some(Goal::Give) && roster.healthy_guests() >= usize::from(handover.voters);
+    let can_give =
+        desired.goal() == Some(Goal::Give) && roster.healthy_guests() >= usize::from(handover.voters);
     let leaves = |member: &&Member| {
-        // The guard's report of a defect goes with the Pod, which is deleted before the removal.
+        // The guard's report of a defect is lost with the Pod, which is deleted before the member is removed.
         let is_stopped =
             observed.record.leaving == Some(member.id) && member.pod.is_none_or(|pod| pod.deleting);
         let is_lost = member.is_down() && (is_stopped || member.why_it_never_votes().is_some());
         // A healthy member that is needed for quorum runs until it is removed, as beside a single guest.
         let list = roster.voter_count().saturating_sub(usize::from(member.healthy));
-        (gives || is_lost) && safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok()
+        (can_give || is_lost) && safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok()
     };
     let order = |member: &&Member| {
         (member.healthy, Some(member.id) != observed.record.leaving, Some(member.id) == roster.leader)
@@ -59,15 +61,14 @@ pub(crate) fn removed_by_others<'a>(roster: &Roster<'a>) -> Option<&'a str> {
     }
     let is_removed = |(name, id): &(&String, &MemberId)| {
         let is_kept = observed.volumes.get(*name).is_some_and(|volume| !volume.deleting);
-        let is_welcome = desired.goal() == Some(Goal::Give)
+        let is_expected = desired.goal() == Some(Goal::Give)
             && (knows_of_removal(roster.inputs, name) || record.joining.contains(*name));
-        !roster.lists(**id) && record.leaving != Some(**id) && is_kept && !is_welcome
+        !roster.lists(**id) && record.leaving != Some(**id) && is_kept && !is_expected
     };
     record.members.iter().find(is_removed).map(|(name, _)| name.as_str())
 }
 
-/// Whether etcd has told a member of its removal. Guests that have lost their data do not know the member at all.
+/// Whether a member has exited because etcd told it of its removal. Guests that have lost their data do not know the member at all.
 pub(crate) fn knows_of_removal(inputs: Inputs, name: &str) -> bool {
-    inputs.observed.pods.get(name).and_then(crate::observed::member_pod::MemberPod::failure)
-        == Some(Failure::MemberRemoved)
+    inputs.observed.pods.get(name).and_then(MemberPod::failure) == Some(Failure::MemberRemoved)
 }

@@ -1,7 +1,7 @@
 //! What a cluster finishes before it hibernates.
 //!
 //! **Invariant:** members stop only when none joins, leaves, is replaced or waits for an edit. So the cluster wakes with the members and
-//! the etcd version that it had. A restore waits for none of this, because without quorum it would never end.
+//! the etcd version that it had. A restore waits for none of this, because without quorum the wait would never end.
 
 use quorate_api::replacement::Phase;
 
@@ -20,20 +20,23 @@ pub(crate) fn unfinished_work(inputs: Inputs) -> Option<&'static str> {
     let edited = |(name, pod): &(&String, &MemberPod)| {
         !pod.deleting && restart_cause::find_restart_cause(inputs, name, pod) == Some(RestartCause::Edited)
     };
-    // Without the member list, as in an election, only its volume shows a learner that was just added. That matters until the
+    // Without the member list, as during an election, a learner that was just added shows only by its volume. That matters until the
     // members have left the Service.
     let is_new = |volume: &Volume| volume.state == VolumeState::Joining && is_usable(desired, volume);
     let may_join = observed.listed().is_none()
         && pods.iter().any(|(_, pod)| pod.voter_label)
         && observed.volumes.values().any(is_new);
     let joins = may_join || !record.joining.is_empty();
-    if observed.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
+    if observed.objects.replacements.iter().any(|replacement| replacement.phase() == Phase::Running) {
         Some("the running replacement has ended")
     } else if joins || record.voters(&desired.name) != desired.replicas {
         Some("the cluster has spec.replicas members")
-    } else if observed.canary_pod.is_some() || desired.release.next.is_some() || pods.iter().any(edited) {
+    } else if observed.objects.canary_pod.is_some()
+        || desired.release.next.is_some()
+        || pods.iter().any(edited)
+    {
         Some("all members run this spec")
-    } else if observed.internal().awaits_backup {
+    } else if observed.inquiries.awaits_backup {
         Some("its schedules have made a backup, or after ten minutes. To do without one, pause the schedules")
     } else {
         None

@@ -1,4 +1,4 @@
-//! Members that run, but are slow or do not serve: what they lack, and which one gets neither clients nor the leadership.
+//! Members that run, but are slow or do not serve: the cause, and which member gets neither clients nor the leadership.
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::illness::{Illness, SlowMemberStatus, SlowMembers};
@@ -9,11 +9,11 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::silence::SilenceNote;
 use crate::observed::{Inputs, Observed};
 
-/// A fault that has ended may return. For this time the member stays out of the Service, and is not stopped again.
+/// How long a recovered member stays out of the Service and is not stopped again, because its fault may return.
 pub(crate) const PROBATION_PERIOD: SignedDuration = SignedDuration::from_mins(10);
-/// For this time an order is renewed, after the time of its check.
+/// How long the operator renews an order to disconnect a member, beyond the order's check time.
 const ORDER_RENEWAL_PERIOD: SignedDuration = SignedDuration::from_mins(1);
-/// A start reads the whole database. From a disk that takes about two minutes for each GiB (docs/contributing/benchmarks.md).
+/// How fast a starting etcd reads its whole database from disk: about two minutes for each GiB (docs/contributing/benchmarks.md).
 const START_BYTES_PER_SECOND: u64 = 8 << 20;
 
 /// The recorded slow member.
@@ -27,26 +27,29 @@ pub(crate) struct SlowMember<'a> {
 /// Whether a restart of the slow member would help its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlowRestart {
-    /// Its etcd has restarted since it was found.
+    /// The member's etcd has restarted since it was found slow.
     Done,
-    /// It was found with a Pod of an earlier release, and an upgrade of Quorate restarts no member.
+    /// The member's Pod is from 0.2.0 or earlier, whose guard takes no orders, and an upgrade of Quorate restarts no member.
     EarlierRelease,
-    /// The last samples have not found it slow. It may have recovered, stalled, or be defragmenting.
+    /// The last samples have not found the member slow. It may have recovered, stalled, or be defragmenting.
     Unconfirmed,
+    /// The member has no clients that a restart would move.
     NoClients,
-    /// The fault has not yet lasted for this time, which a start would take.
+    /// The fault has not yet lasted as long as a start would take, which is this duration.
     TooEarly(SignedDuration),
+    /// The member should restart now.
     Due,
 }
 
 impl<'a> SlowMember<'a> {
-    /// Also one that has recovered lately.
+    /// The slow member in the status, even if it has recently recovered.
     pub(crate) fn recorded(observed: &'a Observed) -> Option<Self> {
         let record = observed.record.slow.as_ref()?;
         let (name, _) = observed.record.members.iter().find(|(_, id)| id.to_string() == record.member_id)?;
         Some(Self { name, cause: Illness::parse(&record.cause)?, record })
     }
 
+    /// The slow member in the status, unless it has recovered.
     pub(crate) fn current(observed: &'a Observed) -> Option<Self> {
         Self::recorded(observed).filter(|slow| slow.record.recovered.is_none())
     }
@@ -55,18 +58,18 @@ impl<'a> SlowMember<'a> {
         self.record.since.parse().ok()
     }
 
-    /// Whether the leadership leaves it. All members have the same limit, so the next leader would reach it, too.
+    /// Whether the leadership should move to another member. Not for a CPU limit: the next leader has the same limit, and would reach it.
     pub(crate) fn should_yield_leadership(self, inputs: Inputs) -> bool {
         self.cause != Illness::CpuLimit
             && inputs.desired.spec.repair.slow_members != Some(SlowMembers::Report)
     }
 
-    /// Whether its clients are better off with another member. Those of a distant one may be near it.
+    /// Whether the member's clients are better off with another member. Not for a slow link: the clients may be on the member's side of it.
     pub(crate) fn loses_clients(self, inputs: Inputs) -> bool {
         self.should_yield_leadership(inputs) && self.cause != Illness::Network
     }
 
-    /// Whether the last samples found it slow. The record may be from before the operator's start.
+    /// Whether the last samples found the member slow. The record alone may be from before the operator started.
     pub(crate) fn is_confirmed(self, observed: &Observed) -> bool {
         measured_slow_voter(observed).is_some_and(|(found, _)| found.member == self.name)
     }
@@ -81,10 +84,10 @@ impl<'a> SlowMember<'a> {
         if !self.is_confirmed(observed) {
             return SlowRestart::Unconfirmed;
         }
-        if observed.internal().vitals.without_clients.contains(self.name) {
+        if observed.members.vitals.without_clients.contains(self.name) {
             return SlowRestart::NoClients;
         }
-        // The cluster lacks a voter during the start, so a fault that ends sooner is the smaller harm.
+        // The cluster lacks a voter during the start, so a fault that ends sooner does less damage than a restart.
         let start = start_time(observed, self.name);
         if !start.is_zero() && self.since().is_some_and(|since| observed.now.duration_since(since) < start) {
             return SlowRestart::TooEarly(start);
@@ -103,9 +106,9 @@ fn start_time(observed: &Observed, name: &str) -> SignedDuration {
     SignedDuration::from_secs(seconds.cast_signed())
 }
 
-/// The voter that the last samples found slow. Members that join or are defragmented are slow for a reason that passes.
+/// The voter that the last samples found slow; `None` while a member joins or is defragmented, which causes temporary slowness.
 pub(crate) fn measured_slow_voter(observed: &Observed) -> Option<(&Slow, Illness)> {
-    let slow = observed.internal().vitals.slow.as_ref()?;
+    let slow = observed.members.vitals.slow.as_ref()?;
     let record = &observed.record;
     let cause = match slow.bottleneck {
         Bottleneck::Disk => Illness::Disk,
@@ -119,23 +122,23 @@ pub(crate) fn measured_slow_voter(observed: &Observed) -> Option<(&Slow, Illness
     is_settled.then_some((slow, cause))
 }
 
-/// A slow member that has to wait until the record of another one is ten minutes old (I-17).
+/// A second slow member, which is not recorded until the first one's record is ten minutes old (I-17).
 pub(crate) fn second_slow(observed: &Observed) -> Option<(&str, Illness)> {
     let (slow, cause) = measured_slow_voter(observed)?;
     (SlowMember::recorded(observed)?.name != slow.member).then_some((&slow.member, cause))
 }
 
-/// Whether the operator has to measure the members until one has recovered.
+/// Whether the recorded slow member has not recovered yet, so that the operator must keep sampling the members.
 pub fn awaits_recovery(record: Option<&SlowMemberStatus>) -> bool {
     record.is_some_and(|record| record.recovered.is_none())
 }
 
-/// When its guard stopped a member, if that was lately.
+/// When the guard stopped a member's etcd, if that was within [`PROBATION_PERIOD`].
 pub(crate) fn disconnected_lately(observed: &Observed, pod: &MemberPod) -> Option<Timestamp> {
     pod.disconnected_at.filter(|at| observed.now.duration_since(*at) < PROBATION_PERIOD)
 }
 
-/// Whether a member is ill or was so lately, so that another one should lead.
+/// Whether a member is ill or was ill recently, so that another member should lead.
 pub(crate) fn is_suspect(observed: &Observed, name: &str) -> bool {
     SlowMember::recorded(observed).is_some_and(|slow| slow.name == name)
         || observed.pods.get(name).is_some_and(|pod| disconnected_lately(observed, pod).is_some())
@@ -159,13 +162,13 @@ pub(crate) fn avoided_member(inputs: Inputs<'_>) -> Option<&str> {
     (record.guests.is_empty() && others().count() > 1 && others().all(stays)).then_some(name)
 }
 
-/// The note about a member's running etcd. That of an earlier container does not count.
+/// The silence note about a member's running etcd. A note about an earlier container does not count.
 pub(crate) fn own_note(pod: &MemberPod) -> Option<SilenceNote> {
     pod.silence.filter(|note| pod.running_since.is_some_and(|started| started <= note.since))
 }
 
-/// Whether the operator asks why a voter does not serve. It does so at once, for as long as an order may be renewed, and then every
-/// ten minutes. A member that has never served has no clients.
+/// Whether the operator examines why a voter does not serve. It does so at once, for as long as an order may be renewed, and then every
+/// ten minutes. A member that has never served has no clients, and is not examined.
 pub fn is_examined(observed: &Observed, name: &str) -> bool {
     let is_due = |note: SilenceNote| {
         let age = observed.now.duration_since(note.since);
@@ -178,21 +181,21 @@ pub fn is_examined(observed: &Observed, name: &str) -> bool {
         && observed.pods.get(name).is_some_and(|pod| runs(pod) && own_note(pod).is_none_or(is_due))
 }
 
-/// Why a member that does not serve has fallen silent, unless it has failed in another way since.
+/// Why a member has stopped serving, unless it has failed in another way since.
 pub(crate) fn cause_of_silence(observed: &Observed, name: &str) -> Option<Illness> {
     let pod = observed.pods.get(name).filter(|pod| !observed.serves(name) && !pod.has_fallen_silent())?;
     let is_disconnected = pod.disconnected_at.is_some() && pod.failure().is_none();
     let silence = if is_disconnected { pod.silence } else { None };
     let note = own_note(pod).or(silence);
-    observed.silences.get(name).copied().or(note.map(|note| note.cause))
+    observed.inquiries.cause_of_silence(name).or(note.map(|note| note.cause))
 }
 
-/// What a member lacks.
+/// A member's illness: why it is silent, why it is slow, or a lack of memory, in this order.
 pub(crate) fn illness_of(observed: &Observed, name: &str) -> Option<Illness> {
     let slow = SlowMember::current(observed).map(|slow| (slow.name, slow.cause));
     let slow = slow.into_iter().chain(second_slow(observed)).find(|(slow, _)| *slow == name);
     let is_killed = observed.pods.get(name).is_some_and(|pod| pod.out_of_memory && pod.ended_recently);
-    let lacks_memory = is_killed || observed.internal().vitals.short_of_memory.contains(name);
+    let lacks_memory = is_killed || observed.members.vitals.short_of_memory.contains(name);
     cause_of_silence(observed, name)
         .or(slow.map(|(_, cause)| cause))
         .or(lacks_memory.then_some(Illness::Memory))

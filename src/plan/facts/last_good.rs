@@ -1,10 +1,9 @@
 //! The settings that new Pods get while the spec has failed in the canary Pod, so that a drain or a repair costs no member then.
 //!
-//! A spec that was not tried yet does reach new Pods: a canary Pod needs healthy members, and the edit may be the remedy for one that
-//! is down.
+//! A spec that was not tested yet does reach new Pods: a canary Pod needs healthy members, and the edit may be the remedy for a member
+//! that is down.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use quorate_api::cluster::{EtcdClusterSpec, ImageSpec, PodTemplateSpec};
@@ -31,14 +30,14 @@ struct LastGood {
 }
 
 /// Whether a member serves with the current spec.
-fn is_served(inputs: Inputs) -> bool {
+fn member_serves_with_spec(inputs: Inputs) -> bool {
     inputs.observed.pods.keys().any(|name| inputs.observed.serves(name) && runs_spec(inputs, name))
 }
 
 /// The verified settings for the status.
 pub(crate) fn settings_to_record(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
-    if !is_served(inputs) {
+    if !member_serves_with_spec(inputs) {
         return observed.record.proven_settings.clone();
     }
     let last_good = LastGood {
@@ -51,23 +50,27 @@ pub(crate) fn settings_to_record(inputs: Inputs) -> Option<String> {
     serde_json::to_string(&last_good).ok()
 }
 
-/// Hash of the current template, if it has failed in the canary Pod, or that waits for a node or image. The status keeps it, because a drain deletes the canary Pod, too.
+/// Hash of the current template, if it has failed in the canary Pod, or that Pod waits for a node or an image. The status keeps the hash,
+/// because a drain deletes the canary Pod, too.
 pub(crate) fn failed_template_hash(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
-    let roll_out = observed.roll_out.as_ref()?;
+    let roll_out = observed.objects.roll_out.as_ref()?;
     let template = template_hash(desired);
     let canary = observed
+        .objects
         .canary_pod
         .as_ref()
         .filter(|pod| !pod.deleting && pod.starts_from.is_none() && tries_spec(desired, pod));
-    if canary.is_some_and(|pod| pod.ready) || is_served(inputs) {
+    if canary.is_some_and(|pod| pod.ready) || member_serves_with_spec(inputs) {
         return None;
     }
-    let before = roll_out.target == settings::hash(desired) && roll_out.failed.as_ref() == Some(&template);
-    (before || canary.is_some_and(|pod| failure(pod).or_else(|| pod.awaited()).is_some())).then_some(template)
+    let has_failed_before =
+        roll_out.target == settings::hash(desired) && roll_out.failed.as_ref() == Some(&template);
+    (has_failed_before || canary.is_some_and(|pod| failure(pod).or_else(|| pod.awaited()).is_some()))
+        .then_some(template)
 }
 
-/// The spec with the verified settings, if it has failed in the canary Pod, or waits for a backup or a slot.
+/// The spec with the last verified settings, if the current spec has failed in the canary Pod, or waits for a backup or a slot.
 pub(crate) fn spec_with_verified_settings(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
@@ -78,10 +81,10 @@ pub(crate) fn spec_with_verified_settings(inputs: Inputs) -> Option<Desired> {
     }
     let last_good: LastGood = serde_json::from_str(record.proven_settings.as_deref()?).ok()?;
     let version: Version = last_good.version.parse().ok()?;
-    // I-13: another minor version than that of the spec only while no member has left it.
-    let is_present =
+    // I-13: a minor version other than the spec's is used only while every member still runs it.
+    let all_still_run_it =
         record.versions.values().all(|ran| ran.minor == version.minor) && can_open(observed, version.minor);
-    if version.minor != desired.version.minor && !is_present {
+    if version.minor != desired.version.minor && !all_still_run_it {
         return None;
     }
     let mut spec =
@@ -91,14 +94,7 @@ pub(crate) fn spec_with_verified_settings(inputs: Inputs) -> Option<Desired> {
         spec.pod_template = last_good.pod_template;
     }
     let image = etcd_image(&spec, &desired.installation, version);
-    let former = Desired {
-        spec,
-        version,
-        image,
-        template: OnceLock::new(),
-        settings: OnceLock::new(),
-        ..desired.clone()
-    };
-    // What restarts no member, such as a pull secret, never gets a slot.
+    let former = Desired { spec, version, image, ..desired.clone() }.without_cached_hashes();
+    // An edit that restarts no member, such as a pull secret, never gets a slot, so it must not wait for one.
     (has_failed || awaits_backup || settings::hash(&former) != settings::hash(desired)).then_some(former)
 }

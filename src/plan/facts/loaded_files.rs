@@ -15,27 +15,27 @@ use crate::tls::credentials::CLOCK_SKEW;
 use crate::tls::loaded_files::Files;
 use crate::tls::user_certificates::{Use, are_usable};
 
-/// So long before a loaded CA expires, its restarts wait for neither window nor slot. A window opens at least once a week.
+/// Within this time before a loaded CA expires, restarts wait for neither a window nor a slot. A window opens at least once a week.
 const URGENT_RESTART_PERIOD: SignedDuration = SignedDuration::from_hours(8 * 24);
 
-/// A running member with a note of what it has loaded.
-struct Loaded<'a> {
+/// A running member whose Pod records the files that its etcd has loaded.
+struct RunningMember<'a> {
     name: &'a str,
     pod: &'a MemberPod,
     files: &'a Files,
 }
 
-fn list_loaded(Inputs { desired, observed }: Inputs<'_>) -> impl Iterator<Item = Loaded<'_>> {
-    let files = &observed.internal().files;
+fn running_members(Inputs { desired, observed }: Inputs<'_>) -> impl Iterator<Item = RunningMember<'_>> {
+    let files = &observed.objects.files;
     let running =
         observed.pods.iter().filter(move |(_, pod)| owns_pod(desired, pod) && pod.running && !pod.deleting);
     running.filter_map(move |(name, pod)| {
-        let files = files.loaded.get(name)?.files(files.in_secrets.as_ref(), pod.running_since);
-        Some(Loaded { name, pod, files })
+        let files = pod.loaded_files.as_ref()?.files(files.in_secrets.as_ref(), pod.running_since);
+        Some(RunningMember { name, pod, files })
     })
 }
 
-impl Loaded<'_> {
+impl RunningMember<'_> {
     /// When the member's CAs stop accepting this certificate, if they are known to accept it.
     fn accepts_until(&self, chain: &Chain) -> Option<Timestamp> {
         chain.accepted_until(self.files.bundle_for(chain)?)
@@ -44,31 +44,31 @@ impl Loaded<'_> {
 
 /// When the first certificate in the chains of each use expires. The CAs that members have loaded count, too.
 pub fn chain_ends(inputs: Inputs<'_>) -> impl Iterator<Item = (Use, Timestamp)> {
-    inputs.observed.internal().files.chains.iter().map(move |chain| {
-        let loaded = list_loaded(inputs).filter_map(|member| member.accepts_until(chain));
+    inputs.observed.objects.files.chains.iter().map(move |chain| {
+        let loaded = running_members(inputs).filter_map(|member| member.accepts_until(chain));
         let in_secret = chain.best_anchor().map(|anchor| anchor.valid_until().min(chain.leaf_expires));
         (chain.use_, loaded.fold(in_secret.unwrap_or(chain.leaf_expires), Timestamp::min))
     })
 }
 
-/// The members with a CA that expires within `renewBefore` although the Secrets have a later one, and when it expires. Until then a
-/// restart for another cause may bring the new CA. A member that has loaded the Secrets' CAs is never among them, so there is no loop.
+/// The members whose loaded CA expires within `renewBefore` although the Secrets have a later one, with the time of expiry. Before that
+/// period a restart for another cause may load the new CA. A member that has loaded the Secrets' CAs is never listed, so restarts end.
 pub(crate) fn awaiting_renewed_ca(inputs: Inputs<'_>) -> BTreeMap<&str, Timestamp> {
-    let files = &inputs.observed.internal().files;
+    let files = &inputs.observed.objects.files;
     let soon = inputs.observed.now + inputs.desired.lifetimes.renew_before;
-    let outdated_end = |member: &Loaded, chain: &Chain| {
+    let outdated_end = |member: &RunningMember, chain: &Chain| {
         let loaded = member.files.bundle_for(chain)?;
         let offered = files.in_secrets.as_ref()?.bundle_for(chain)?;
         let end = chain.accepted_until(loaded)?;
-        // It may also be a successor with another key, which signs nothing yet.
+        // The later CA may also be a successor with another key, which signs nothing yet.
         let has_later_ca = offered
             .iter()
             .any(|(id, expires)| *expires > end && loaded.get(id).is_none_or(|known| known < expires));
         (end <= soon && has_later_ca).then_some(end)
     };
     let first_end =
-        |member: &Loaded| files.chains.iter().filter_map(|chain| outdated_end(member, chain)).min();
-    list_loaded(inputs).filter_map(|member| Some((member.name, first_end(&member)?))).collect()
+        |member: &RunningMember| files.chains.iter().filter_map(|chain| outdated_end(member, chain)).min();
+    running_members(inputs).filter_map(|member| Some((member.name, first_end(&member)?))).collect()
 }
 
 /// Whether the member is restarted for a renewed CA. Both the loaded and the new CAs must accept the present certificates.
@@ -81,20 +81,20 @@ pub(crate) fn restarts_for_renewed_ca(inputs: Inputs<'_>, name: &str, pod: &Memb
     is_notified
         && awaiting_renewed_ca(inputs)
             .get(name)
-            .is_some_and(|end| is_near(inputs, *end) || !awaits_window(inputs))
+            .is_some_and(|end| expires_soon(inputs, *end) || !awaits_window(inputs))
         && are_usable(desired, &credentials.problems, observed.now)
         && refused_after_restart(inputs).is_none()
         && with_expired_peer_ca(inputs).is_empty()
         && with_other_peer_ca(inputs).is_empty()
 }
 
-/// Whether that restart cannot wait any longer.
+/// Whether a member's restart for a renewed CA cannot wait any longer.
 pub(crate) fn needs_renewed_ca_now(inputs: Inputs<'_>, name: &str, pod: &MemberPod) -> bool {
     restarts_for_renewed_ca(inputs, name, pod)
-        && awaiting_renewed_ca(inputs).get(name).is_some_and(|end| is_near(inputs, *end))
+        && awaiting_renewed_ca(inputs).get(name).is_some_and(|end| expires_soon(inputs, *end))
 }
 
-fn is_near(inputs: Inputs<'_>, end: Timestamp) -> bool {
+fn expires_soon(inputs: Inputs<'_>, end: Timestamp) -> bool {
     end.duration_since(inputs.observed.now) <= URGENT_RESTART_PERIOD
 }
 
@@ -109,20 +109,20 @@ pub(crate) fn cuts_off_after_restart(inputs: Inputs<'_>) -> Option<&Chain> {
                 .best_anchor()
                 .is_none_or(|anchor| anchor.begins.duration_since(observed.now) > CLOCK_SKEW)
     };
-    let chain = observed.internal().files.chains.iter().find(is_refused)?;
+    let chain = observed.objects.files.chains.iter().find(is_refused)?;
     are_usable(desired, &observed.credentials.problems, observed.now).then_some(chain)
 }
 
 /// A certificate that a member would refuse with the CAs in the Secrets.
 pub(crate) fn refused_after_restart(Inputs { observed, .. }: Inputs<'_>) -> Option<&Chain> {
     let is_checked_by_members = |chain: &Chain| matches!(chain.verifier, Use::Server | Use::Peer);
-    let mut chains = observed.internal().files.chains.iter();
+    let mut chains = observed.objects.files.chains.iter();
     chains.find(|chain| is_checked_by_members(chain) && !chain.is_accepted_at(observed.now))
 }
 
 /// The chain of the peer certificate, if members that start now accept it.
 fn valid_peer_chain(Inputs { observed, .. }: Inputs<'_>) -> Option<&Chain> {
-    let mut chains = observed.internal().files.chains.iter();
+    let mut chains = observed.objects.files.chains.iter();
     chains.find(|chain| chain.use_ == Use::Peer && chain.is_accepted_at(observed.now))
 }
 
@@ -131,49 +131,50 @@ fn valid_peer_chain(Inputs { observed, .. }: Inputs<'_>) -> Option<&Chain> {
 pub(crate) fn with_expired_peer_ca(inputs: Inputs<'_>) -> Vec<&str> {
     let Some(chain) = valid_peer_chain(inputs) else { return Vec::new() };
     let has_expired =
-        |member: &Loaded| member.accepts_until(chain).is_some_and(|end| end <= inputs.observed.now);
-    list_loaded(inputs).filter(has_expired).map(|member| member.name).collect()
+        |member: &RunningMember| member.accepts_until(chain).is_some_and(|end| end <= inputs.observed.now);
+    running_members(inputs).filter(has_expired).map(|member| member.name).collect()
 }
 
-/// The same for members that have not loaded the CA of the peer certificate at all.
+/// Members that refuse new connections of their peers, because they have not loaded the CA of the peer certificate at all.
 pub(crate) fn with_other_peer_ca(inputs: Inputs<'_>) -> Vec<&str> {
     let Some(chain) = valid_peer_chain(inputs).filter(|chain| !chain.has_unknown_issuer) else {
         return Vec::new();
     };
-    let lacks_ca = |member: &Loaded| {
+    let lacks_ca = |member: &RunningMember| {
         member.files.bundle_for(chain).is_some_and(|loaded| chain.accepted_until(loaded).is_none())
     };
-    list_loaded(inputs).filter(lacks_ca).map(|member| member.name).collect()
+    running_members(inputs).filter(lacks_ca).map(|member| member.name).collect()
 }
 
-/// Members whose note names a CA that did not exist at their start, because an earlier release of Quorate made no notes.
+/// Members whose recorded files name a CA that did not exist when they started. Pods of 0.3.0 and earlier (formats 1 to 3) have no
+/// [`crate::names::LOADED_FILES`], so the operator recorded for them what the Secrets held at the upgrade.
 pub(crate) fn started_before_their_ca(inputs: Inputs<'_>) -> Vec<&str> {
-    let is_older = |member: &Loaded, chain: &Chain| {
+    let is_older = |member: &RunningMember, chain: &Chain| {
         let Some((anchor, started)) = chain.best_anchor().zip(member.pod.running_since) else { return false };
         member.accepts_until(chain) == Some(anchor.expires)
             && anchor.begins.duration_since(started) > CLOCK_SKEW
     };
-    let chains = &inputs.observed.internal().files.chains;
-    let older = list_loaded(inputs).filter(|member| chains.iter().any(|chain| is_older(member, chain)));
+    let chains = &inputs.observed.objects.files.chains;
+    let older = running_members(inputs).filter(|member| chains.iter().any(|chain| is_older(member, chain)));
     older.map(|member| member.name).collect()
 }
 
-/// Members that sign tokens with another key than that in the Secret. They are not restarted for it: the key never expires, and a
-/// chart that generates one at each sync would restart them all the time.
+/// Members that sign tokens with a key other than the Secret's. They are not restarted for that: the key never expires, and a chart
+/// that generates a key at each sync would restart them all the time.
 pub(crate) fn with_former_token_key(inputs: Inputs<'_>) -> Vec<&str> {
-    let in_secrets = inputs.observed.internal().files.in_secrets.as_ref();
+    let in_secrets = inputs.observed.objects.files.in_secrets.as_ref();
     let Some(key) = in_secrets.and_then(|files| files.token_key.as_ref()) else { return Vec::new() };
-    let has_other_key = |member: &Loaded| {
+    let has_other_key = |member: &RunningMember| {
         member.files.token_key.as_ref().is_some_and(|loaded| loaded != key)
             // After an edit the Pod may mount another Secret, and its restart is planned anyway.
             && Drift::of(inputs.desired, member.pod) != Some(Drift::Edited)
     };
-    list_loaded(inputs).filter(has_other_key).map(|member| member.name).collect()
+    running_members(inputs).filter(has_other_key).map(|member| member.name).collect()
 }
 
 /// Describes the members that the operator reaches, but with which it cannot complete a TLS handshake.
 pub(crate) fn describe_tls_failures(Inputs { desired, observed }: Inputs<'_>) -> Option<String> {
-    let failures = &observed.internal().tls_failures;
+    let failures = &observed.members.tls_failures;
     let first = failures.values().next()?;
     let members: Vec<&str> =
         failures.iter().filter(|(_, failure)| *failure == first).map(|(name, _)| name.as_str()).collect();

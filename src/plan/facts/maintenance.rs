@@ -1,6 +1,6 @@
 //! What waits for `spec.maintenance.window`, or for a slot of the fleet.
 //!
-//! **Invariant:** no repair waits for it, and nothing that keeps a database below its quota.
+//! **Invariant:** neither a repair nor work that keeps a database below its quota waits for the window or a slot.
 
 use quorate_api::cluster::RepairMode;
 use quorate_etcd::survey::Alarm;
@@ -19,13 +19,13 @@ pub(crate) fn delays_roll_outs(inputs: Inputs) -> bool {
     awaits_window(inputs) || lacks_slot(inputs)
 }
 
-/// Whether they need a slot, and the cluster has none ([`super::slot`]).
+/// Whether roll-outs need a slot, and the cluster has none ([`super::slot`]).
 pub(crate) fn lacks_slot(Inputs { desired, .. }: Inputs) -> bool {
     let has_slot = desired.slot.as_ref().is_some_and(|slot| slot.since.is_some());
     desired.installation.roll_outs.is_some() && !has_slot && !desired.stops_members()
 }
 
-/// Members whose volumes are replaced because of an edit. With `spec.repair.mode: Manual` the rule for repairs says so.
+/// Members whose volumes are replaced because of an edit. Empty with `spec.repair.mode: Manual`, where the repair rule reports them.
 pub(crate) fn outdated_volumes(inputs: Inputs<'_>) -> Vec<&str> {
     let Inputs { desired, observed } = inputs;
     let outdated = |name: &&String| {
@@ -38,13 +38,15 @@ pub(crate) fn outdated_volumes(inputs: Inputs<'_>) -> Vec<&str> {
     observed.record.members.keys().filter(outdated).map(String::as_str).collect()
 }
 
-/// Whether they wait for the window. The edit may be a larger quota, and hibernation waits for a roll-out.
+/// Whether roll-outs wait for the window. They do not near the quota, because the edit may raise it, nor before a hibernation, which
+/// waits for the roll-out.
 pub(crate) fn awaits_window(inputs: Inputs) -> bool {
     let spec = &inputs.desired.spec;
-    let is_asked = spec.maintenance.window.as_ref().is_some_and(|window| window.roll_outs);
-    is_asked && !inputs.desired.stops_members() && is_closed(inputs) && !nears_quota(inputs)
+    let covers_roll_outs = spec.maintenance.window.as_ref().is_some_and(|window| window.roll_outs);
+    covers_roll_outs && !inputs.desired.stops_members() && is_closed(inputs) && !nears_quota(inputs)
 }
 
+/// Whether a database has reached four fifths of its quota, or is full.
 pub(crate) fn nears_quota(inputs: Inputs) -> bool {
     is_full(inputs.observed)
         || largest_database(inputs.observed).is_some_and(|bytes| bytes >= in_force(inputs) / 10 * 8)

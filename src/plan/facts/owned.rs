@@ -14,7 +14,7 @@ pub(crate) fn is_usable(desired: &Desired, volume: &Volume) -> bool {
     is_ours(desired, volume) && !volume.deleting
 }
 
-/// Whether a volume has the UID of this EtcdCluster. One that is being adopted does not have it yet.
+/// Whether a volume has the UID of this EtcdCluster. A volume that is being adopted does not have it yet.
 pub(crate) fn is_labelled(desired: &Desired, volume: &Volume) -> bool {
     volume.cluster_uid.as_deref() == Some(desired.uid.as_str())
 }

@@ -1,28 +1,28 @@
 //! Raises the quota of a database that needs more space than it has, up to `spec.maintenance.growQuotaTo`.
 //!
-//! Only space that is used counts: free pages are given back by restarts (`restart`). First the volumes grow, if they are
-//! too small for the next quota; then the quota is recorded, and the members take it over like an edit of the spec.
+//! Only used space counts, because free pages are reclaimed by defragmentation (the rule `defragmentation`). First the volumes
+//! grow, if they are too small for the next quota; then the quota is recorded, and it is rolled out like an edit of the spec.
 
 use quorate_api::quantity::parse_bytes;
 
 use crate::desired::volume_for;
 use crate::observed::Inputs;
 
-/// The quota that the database needs next, as far as it may grow: by a half each time, until a fifth of it is free.
+/// The quota that the database needs next, up to `growQuotaTo`. It grows by a half each time, until a fifth of it is free.
 pub(crate) fn next_quota(inputs: Inputs) -> Option<u64> {
     let Inputs { desired, observed } = inputs;
-    let most = parse_bytes(desired.spec.maintenance.grow_quota_to.as_ref()?).ok()?;
+    let limit = parse_bytes(desired.spec.maintenance.grow_quota_to.as_ref()?).ok()?;
     let used = observed.known_answers().map(|(_, answer)| answer.db_used_bytes).max()?;
     let used = u64::try_from(used).unwrap_or_default();
     let mut quota = desired.quota_bytes;
-    while quota < most && used >= quota / 10 * 8 {
-        quota = (quota / 2 * 3).clamp(quota + 1, most);
+    while quota < limit && used >= quota / 10 * 8 {
+        quota = (quota / 2 * 3).clamp(quota + 1, limit);
     }
     (quota > desired.quota_bytes).then_some(quota)
 }
 
-/// The grown quota to record: the next one as soon as every volume is large enough for it. One that the spec has reached
-/// is forgotten.
+/// The grown quota to record: the next quota, as soon as every volume is large enough for it. A grown quota is dropped once the spec's
+/// quota has reached it.
 pub(crate) fn quota_to_record(inputs: Inputs) -> Option<u64> {
     let Inputs { desired, observed } = inputs;
     let fits = |quota: &u64| {

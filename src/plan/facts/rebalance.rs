@@ -1,9 +1,8 @@
-//! Members that share a node or zone whose failure would stop writes: one of them is replaced, if another place has
-//! room.
+//! Members that share a node or zone whose failure would stop writes. One of them is replaced if another node or zone has capacity.
 //!
-//! Such a replacement is one of the operator's repairs (`repair`): one at a time, the new member joins first, and only
-//! while all voters are healthy. When its Pod is scheduled for the first time, it avoids the places that would be no
-//! better ([`full`]). Later Pods of the member avoid none, so that a drain may move it anywhere.
+//! The replacement is one of the operator's repairs (`repair`): one at a time, the new member joins first, and only while all voters
+//! are healthy. The new member's first Pod avoids the places that would be no better ([`full`]). Its later Pods avoid none, so that a
+//! drain may move the member anywhere.
 //!
 //! **Invariant:** these replacements come to an end. Each one leaves fewer members in the shared place, it starts only
 //! if a node exists that can take the new member or `minZones` promises one, and after a failure the next one comes a day later.
@@ -20,26 +19,28 @@ use super::roster::{Member, Roster};
 use super::unfit_node::why_node_is_unfit;
 use crate::desired::Desired;
 use crate::observed::member_volume::Volume;
+use crate::observed::node::NodeState;
 use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::topology::{Places, full, shared_by_all};
-use crate::observed::{Inputs, Inquiry, NodeState, Observed};
+use crate::observed::{Inputs, Observed};
 
 /// Pause after a failure, because free capacity seldom appears sooner.
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 
-/// Whether one of the members may be replaced now. Only then are nodes searched.
+/// Whether a member may be replaced now in order to spread the members. Only then does the operator search for nodes.
 pub fn is_wanted(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let settled =
         observed.record.voters(&desired.name) == desired.replicas && observed.record.joining.is_empty();
-    let busy =
-        |replacement: &Replacement| was_in_vain(observed, replacement) || !replacement.phase().is_over();
+    let busy = |replacement: &Replacement| {
+        has_failed_recently(observed, replacement) || !replacement.phase().is_over()
+    };
     let names = observed.record.member_names(&desired.name);
     is_automatic(desired)
         && names.iter().all(|name| observed.serves(name))
         && settled
         && !maintenance::is_closed(inputs)
-        && !observed.replacements.iter().any(busy)
+        && !observed.objects.replacements.iter().any(busy)
         && shared_by_all(inputs).is_some()
 }
 
@@ -47,20 +48,20 @@ fn is_automatic(desired: &Desired) -> bool {
     desired.spec.repair.mode != RepairMode::Manual && desired.spec.placement.spread != Spread::None
 }
 
-fn was_in_vain(observed: &Observed, replacement: &Replacement) -> bool {
+fn has_failed_recently(observed: &Observed, replacement: &Replacement) -> bool {
     replacement.cause == ReplacementCause::SharesPlace
         && observed.now.duration_since(replacement.created) < RETRY_INTERVAL
         && matches!(replacement.phase(), Phase::Failed | Phase::Rejected)
 }
 
-/// What happens to members that share a node or zone (`what`), as a sentence. `member` is one of them.
+/// A sentence about what happens to members that share a place. `what` is "node" or "zone", and `member` is one of the members.
 pub(crate) fn describe_outlook(inputs: Inputs, what: &str, member: &str) -> String {
     let Inputs { desired, observed } = inputs;
     let command = format!("kubectl quorate replace {} {member}", desired.name);
     if !is_automatic(desired) {
         return format!("When another {what} has capacity, replace one of them: {command}.");
     }
-    let when = match observed.replacements.iter().rfind(|one| was_in_vain(observed, one)) {
+    let when = match observed.objects.replacements.iter().rfind(|one| has_failed_recently(observed, one)) {
         Some(last) => format!("a day after the unsuccessful EtcdMemberReplacement {}", last.name),
         None if maintenance::is_closed(inputs) => "when spec.maintenance.window opens".to_owned(),
         None => return format!("One of them is replaced when another {what} has capacity."),
@@ -71,22 +72,23 @@ pub(crate) fn describe_outlook(inputs: Inputs, what: &str, member: &str) -> Stri
 /// The healthy member to replace, if another place has capacity, and the reason.
 pub(crate) fn member_to_move<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Crowded)> {
     let Inputs { desired, observed } = roster.inputs;
-    if !observed.has_asked(Inquiry::Capacity) || observed.room.is_empty() || !is_wanted(roster.inputs) {
+    let candidates = observed.inquiries.candidate_nodes.as_ref()?;
+    if candidates.is_empty() || !is_wanted(roster.inputs) {
         return None;
     }
     let shared = shared_by_all(roster.inputs)?;
     let mut members = shared.members.iter().rev().filter_map(|name| roster.member(name));
     let leaver = members.find(|member| Some(member.id) != roster.leader)?;
     // A user has chosen the size of the volume or the node, so the member stays.
-    let own_place = |volume: &Volume| volume.own_size || !volume.node_selector.is_empty();
+    let is_pinned = |volume: &Volume| volume.own_size || !volume.node_selector.is_empty();
     let full = full(roster.inputs, &leaver.name);
-    let takes = |(name, node): (&String, &NodeState)| {
+    let can_take_member = |(name, node): (&String, &NodeState)| {
         !full.nodes.contains(name) && node_fits(desired, &full, name, node)
     };
     // An autoscaler adds a node to an empty zone only for a Pod that waits.
     let zones = desired.spec.placement.min_zones.and_then(|zones| usize::try_from(zones).ok());
     let has_free_zone = zones.is_some_and(|zones| (1..zones).contains(&full.zones.len()));
-    if leaver.volume.is_none_or(own_place) || !(has_free_zone || observed.room.iter().any(takes)) {
+    if leaver.volume.is_none_or(is_pinned) || !(has_free_zone || candidates.iter().any(can_take_member)) {
         return None;
     }
     let others = shared.members.iter().copied().filter(|name| *name != leaver.name);
@@ -100,19 +102,19 @@ fn node_fits(desired: &Desired, full: &Places, name: &str, node: &NodeState) -> 
     !is_full && !node.cordoned && !node.unreachable && unfit.is_none()
 }
 
-/// Whether the members still share a node or zone, and this one is among them.
+/// Whether this member still shares a node or zone with others.
 pub(crate) fn is_needed(inputs: Inputs, member: &Member) -> bool {
     shared_by_all(inputs).is_some_and(|shared| shared.members.contains(&member.name.as_str()))
 }
 
-/// Nodes and zones that the Pod must avoid, if its volume was created for such a replacement.
+/// Nodes and zones that a Pod must avoid, if its volume was created for a replacement that spreads the members.
 pub(crate) fn places_to_avoid(inputs: Inputs, volume: &Volume) -> Places {
     let leaver = Running::waiting_for(inputs.observed, volume)
         .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace);
     leaver.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
 }
 
-/// A member shares a node or zone with these others.
+/// The place that a member shares, and the other members there.
 #[derive(Debug, thiserror::Error)]
 #[error("it runs {place} with {}, and a failure there would stop writes", .others.join(", "))]
 pub(crate) struct Crowded {

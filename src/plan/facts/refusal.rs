@@ -1,14 +1,14 @@
-//! Why no member may join a running etcd. The operator and `kubectl quorate adopt` ask the same functions.
+//! Why no member may join a running etcd. The operator and `kubectl quorate adopt` use the same checks.
 
 use std::collections::BTreeSet;
 
 use quorate_api::handover::Goal;
 use quorate_api::quantity::format_bytes;
-use quorate_api::reason::Reason;
 use quorate_etcd::ClusterId;
 use quorate_etcd::survey::{Inspection, ListedMember, Tokens};
 
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::desired::Desired;
 use crate::observed::Inputs;
 use crate::observed::guests::{Guests, KeyHashes, host};
@@ -79,13 +79,14 @@ pub enum Refusal {
     Undialled { guest: String, url: String },
 }
 
+/// The message for a guest whose answer has another member's ID.
 pub const ANOTHER_MEMBER: &str = "its client URL leads to another member";
 const AUTH_ON: &str = "Auth is on in etcd. Set spec.auth.enabled, and name root's Secret in spec.handover.";
 const AUTH_OFF: &str = "Auth is off in etcd. Set spec.auth.enabled to false, and turn it on afterwards.";
 const SIGNED_TOKENS: &str = "The guests sign their tokens. Name their key in spec.auth.jwt.";
 const SIMPLE_TOKENS: &str = "The guests use simple tokens. Remove spec.auth.jwt, and add it afterwards.";
 
-/// Everything that stands against the first member.
+/// All reasons why the first member may not join.
 pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
     if desired.goal() == Some(Goal::Give) {
         return vec![Refusal::NothingToGive];
@@ -113,35 +114,36 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
     let foreign = quorum.members.iter().filter(|member| !desired.is_guest(&member.peer_urls));
     found.extend(foreign.map(|member| Refusal::NotAGuest(member.peer_urls.join(", "))));
     found.extend(guests.distrust.clone().map(Refusal::Distrust));
-    found.extend(each_guest(desired, guests, &quorum.members));
+    found.extend(check_guests(desired, guests, &quorum.members));
     found.extend(guests.keys.as_ref().and_then(refusal_for_differing_keys));
     found
 }
 
-/// What stands against every change once the cluster is recorded.
+/// The reason that blocks every change of a recorded cluster, if there is one.
 pub(crate) fn find_for_recorded_cluster(Inputs { desired, observed }: Inputs) -> Option<Refusal> {
     let secret = if observed.record.guests.is_empty() { None } else { observed.guests.bad_secret.clone() };
     let Some(id) = observed.record.cluster_id else { return Some(Refusal::Bootstraps) };
     wrong_id(desired, id).or(secret.map(Refusal::Secret))
 }
 
-/// What stands against the next member.
+/// The guests' problems that keep the next member from joining.
 pub(crate) fn of_guests(Inputs { desired, observed }: Inputs, listed: &[ListedMember]) -> Vec<Refusal> {
-    each_guest(desired, &observed.guests, listed)
+    check_guests(desired, &observed.guests, listed)
 }
 
+/// The error of the first guest that does not answer.
 pub(crate) fn first_silence(inputs: Inputs<'_>) -> Option<&str> {
     inputs.observed.guests.asked.values().find_map(|guest| guest.answer.as_ref().err()).map(String::as_str)
 }
 
 pub(crate) fn refusal_for_differing_keys(keys: &KeyHashes) -> Option<Refusal> {
     let hashes: BTreeSet<_> = keys.values().collect();
-    let side = |hash: &&Option<u32>| {
+    let describe_group = |hash: &&Option<u32>| {
         let ids: Vec<_> = keys.iter().filter(|(_, own)| own == hash).map(|(id, _)| id.to_string()).collect();
         ids.join(", ") + if hash.is_none() { " (without the latest revisions)" } else { "" }
     };
     (hashes.len() > 1)
-        .then(|| Refusal::KeysDiffer(hashes.iter().map(side).collect::<Vec<_>>().join(" against ")))
+        .then(|| Refusal::KeysDiffer(hashes.iter().map(describe_group).collect::<Vec<_>>().join(" against ")))
 }
 
 fn wrong_id(desired: &Desired, found: ClusterId) -> Option<Refusal> {
@@ -149,7 +151,8 @@ fn wrong_id(desired: &Desired, found: ClusterId) -> Option<Refusal> {
     (wanted.parse() != Ok(found)).then_some(Refusal::WrongId { found, wanted })
 }
 
-/// A member with simple tokens makes a guessable one of a login at a member with signed tokens, so the kinds must not mix.
+/// Checks the guests' auth, tokens and data. The kinds of tokens must not mix: a member with simple tokens derives a guessable token
+/// from a login at a member with signed tokens.
 fn refusals_from_inspection(desired: &Desired, guests: &Guests, inspection: Inspection) -> Vec<Refusal> {
     let signs = desired.spec.auth.jwt.is_some()
         || desired.spec.extra_args.get("auth-token").is_some_and(|flag| flag.starts_with("jwt"));
@@ -166,16 +169,16 @@ fn refusals_from_inspection(desired: &Desired, guests: &Guests, inspection: Insp
     found.into_iter().flatten().collect()
 }
 
-fn each_guest(desired: &Desired, guests: &Guests, listed: &[ListedMember]) -> Vec<Refusal> {
+fn check_guests(desired: &Desired, guests: &Guests, listed: &[ListedMember]) -> Vec<Refusal> {
     let mut found = Vec::new();
     for member in listed.iter().filter(|member| desired.is_guest(&member.peer_urls)) {
-        let refusal = one_guest(desired, guests, member).err();
+        let refusal = check_guest(desired, guests, member).err();
         found.extend(refusal.filter(|refusal| !found.contains(refusal)));
     }
     found
 }
 
-fn one_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Result<(), Refusal> {
+fn check_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Result<(), Refusal> {
     let host = host(member);
     let is_local = host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
     if is_local || host == "localhost" {
@@ -211,7 +214,7 @@ fn one_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Resul
     if let Some(quota) = metrics.quota_bytes.filter(|quota| *quota > desired.quota_bytes) {
         return Err(Refusal::Quota(quota));
     }
-    // Such a learner votes from the log alone, but never gets a snapshot.
+    // Beside guests without TLS, a learner with TLS can catch up from the log and vote, but never receives a snapshot.
     let is_plain = member.peer_urls.iter().any(|url| url.starts_with("http://"));
     if is_plain && desired.wanted_plain_port().is_none() {
         return Err(Refusal::PlainPeers);
@@ -223,7 +226,7 @@ fn one_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Resul
 }
 
 impl From<Refusal> for Finding {
-    fn from(state: Refusal) -> Self {
-        Self::stalled(Reason::HandoverRefused, state)
+    fn from(refusal: Refusal) -> Self {
+        Self::stalled(ClusterReason::HandoverRefused, refusal)
     }
 }

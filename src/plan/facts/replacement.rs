@@ -45,17 +45,17 @@ pub(crate) struct Running<'a> {
 /// How a member is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum How {
-    /// It leaves first. Its data are put aside, and the new member uses its volume and name.
+    /// The old member leaves first. Its data are put aside, and the new member uses its volume and name.
     SameVolume,
-    /// It leaves first. Then another member joins with a new volume.
+    /// The old member leaves first. Then a new member joins with a new volume.
     NewVolume,
-    /// Another member joins with a new volume, and then it leaves.
+    /// A new member joins with a new volume, and then the old member leaves.
     AddFirst,
 }
 
 impl<'a> Running<'a> {
     pub(crate) fn of(observed: &'a Observed) -> Option<Self> {
-        observed.replacements.iter().find_map(Self::accepted)
+        observed.objects.replacements.iter().find_map(Self::accepted)
     }
 
     /// The running replacement, if this volume was created for it and etcd has not run on it yet.
@@ -86,8 +86,7 @@ impl<'a> Running<'a> {
         roster.voters.iter().find(|member| member.id == self.id)
     }
 
-    /// The planned change that is recorded on its volume, so that the replacement continues without the
-    /// EtcdMemberReplacement if it must.
+    /// The planned change to record on the old member's volume, so that the replacement can continue without the EtcdMemberReplacement.
     pub(crate) fn intent(&self) -> Option<Intent> {
         match self.how {
             How::SameVolume => Some(Intent::Wipe(self.id)),
@@ -101,7 +100,7 @@ impl<'a> Running<'a> {
         observed.volumes.values().any(|volume| self.is_for_new_member(observed, volume) && !volume.deleting)
     }
 
-    /// Whether a volume was created for the new member. One whose learner was removed cannot be used again.
+    /// Whether a volume was created for the new member. A volume whose learner was removed cannot be used again.
     fn is_for_new_member(&self, observed: &Observed, volume: &Volume) -> bool {
         let was_removed =
             |(cluster, id)| Some(cluster) == observed.record.cluster_id && !observed.record.has(id);
@@ -136,9 +135,8 @@ pub(crate) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>>
     (voters > desired.replicas && safety::check_disruption(roster, leave).is_ok()).then_some(replaced)
 }
 
-/// Whether the running replacement is a repair of bad data that must stop, because another member has bad data, too.
-/// The cause may be a common one, which only a user can find (`repair`). It stops only as long as the member has not
-/// been removed.
+/// Whether the running replacement is a repair of bad data that must stop, because another member has bad data, too. The failures may
+/// have a common cause, which only a user can find (`repair`). The repair stops only if its member has not been removed yet.
 pub(crate) fn is_one_of_several(roster: &Roster) -> bool {
     let observed = roster.inputs.observed;
     let Some(replacement) = Running::of(observed) else { return false };
@@ -158,12 +156,12 @@ pub(crate) fn is_another_bad(roster: &Roster, one: &Member) -> bool {
     roster.voters.iter().any(|member| member.id != one.id && member.has_bad_data())
 }
 
-/// The planned change to record on a member's volume. It comes from the running replacement. If that was cancelled too
-/// late, the recorded change stays.
+/// The planned change to record on a member's volume, which normally comes from the running replacement. If the replacement was
+/// cancelled too late, the recorded change stays.
 pub(crate) fn intent_to_record(roster: &Roster, name: &str, volume: &Volume) -> Option<Intent> {
     let Inputs { desired, observed } = roster.inputs;
     let replacement = Running::of(observed).and_then(|replacement| replacement.intent());
-    let of_it = |intent: &Intent| match intent {
+    let is_for_this_volume = |intent: &Intent| match intent {
         Intent::Wipe(id) | Intent::Leave(id) | Intent::Compare(id) => {
             volume.identity.is_some_and(|(_, own)| own == *id)
         }
@@ -173,9 +171,13 @@ pub(crate) fn intent_to_record(roster: &Roster, name: &str, volume: &Volume) -> 
         Intent::Leave(_) => roster.voters.len() > desired.replicas,
         Intent::Compare(id) => !is_compared(roster, *id),
     };
-    let kept = || volume.intent.filter(of_it).filter(stays);
-    let discarded = || wipe_of_discarded(roster).filter(of_it);
-    replacement.filter(of_it).or_else(discarded).or_else(kept).or_else(|| to_be_compared(roster, name))
+    let kept = || volume.intent.filter(is_for_this_volume).filter(stays);
+    let discarded = || wipe_of_discarded(roster).filter(is_for_this_volume);
+    replacement
+        .filter(is_for_this_volume)
+        .or_else(discarded)
+        .or_else(kept)
+        .or_else(|| comparison_intent(roster, name))
 }
 
 /// The planned change of a voter that leaves because its data are discarded: a new member uses its volume, if that is known to work.
@@ -199,16 +201,15 @@ fn is_compared(roster: &Roster, id: MemberId) -> bool {
         && (is_disputed || roster.all_healthy() && roster.has_equal_voters())
 }
 
-/// Marks a member for a comparison if etcd has ended because some member's data differ. Only hashes show which
-/// member's, and to compute them etcd must run. Only one member is marked at a time, because nothing is known about the
-/// data of the stopped ones.
-fn to_be_compared(roster: &Roster, name: &str) -> Option<Intent> {
+/// Marks a member for a comparison if its etcd has exited because some member's data differ. Only hashes show whose data are wrong,
+/// and etcd must run to compute them. One member is marked at a time, because nothing is known about the data of stopped members.
+fn comparison_intent(roster: &Roster, name: &str) -> Option<Intent> {
     let member = roster.member(name)?;
     let stopped = member.pod?.failure() == Some(Failure::PeersDiffer);
     let compares = |member: &Member| matches!(member.intent(), Some(Intent::Compare(_)));
-    let alone = safety::check_disruption(roster, Disruption::Absence(member)).is_ok()
+    let can_be_marked = safety::check_disruption(roster, Disruption::Absence(member)).is_ok()
         && !roster.voters.iter().any(compares);
-    (stopped && alone).then_some(Intent::Compare(member.id))
+    (stopped && can_be_marked).then_some(Intent::Compare(member.id))
 }
 
 /// Whether a volume waits for its next incarnation: its member has left the list, and no new volume was created
@@ -220,8 +221,8 @@ pub(crate) fn is_given_up(roster: &Roster, volume: &Volume) -> bool {
     !roster.lists(id) && !replaced && is_usable(desired, volume)
 }
 
-/// Whether a volume has settings of a replacement that is over, and etcd has never run on it. Then it is no longer
-/// needed. One that was wiped has had a member, and the next one keeps its settings.
+/// Whether a volume is no longer needed: it has the settings of a replacement that is over, and etcd has never run on it. A wiped
+/// volume does not count, because it has had a member, and the next member keeps its settings.
 pub(crate) fn is_left_over(observed: &Observed, volume: &Volume) -> bool {
     let special = volume.own_size || !volume.node_selector.is_empty() || volume.replaces.is_some();
     special && !volume.started && volume.incarnation == 0 && !is_asked_for(observed, volume)
@@ -233,7 +234,7 @@ pub(crate) fn is_asked_for(observed: &Observed, volume: &Volume) -> bool {
     replacement.is_some_and(|replacement| replacement.is_for_new_member(observed, volume))
 }
 
-/// Whether the volume of the replaced member already shows that it leaves when the new member votes.
+/// Whether the replaced member's volume already records that the member leaves when the new one votes. True if nothing needs recording.
 pub(crate) fn is_marked(roster: &Roster) -> bool {
     let observed = roster.inputs.observed;
     let replacement = Running::of(observed).filter(|replacement| replacement.how == How::AddFirst);
@@ -253,8 +254,8 @@ pub(crate) fn find_named_member<'r>(
         (Some(id), _, _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
         (_, Some(name), _) => roster.members().filter(|member| member.name == *name).collect(),
         (_, _, Some(node)) => {
-            let on_it = |member: &&Member| member.pod.and_then(|pod| pod.node.as_ref()) == Some(node);
-            roster.members().filter(on_it).collect()
+            let is_on_node = |member: &&Member| member.pod.and_then(|pod| pod.node.as_ref()) == Some(node);
+            roster.members().filter(is_on_node).collect()
         }
         (None, None, None) => Vec::new(),
     };
@@ -276,6 +277,7 @@ pub(crate) fn find_named_member<'r>(
     }
 }
 
+/// Why a replacement does not name exactly one voter.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotNamed {
     #[error("{0} is still joining and does not vote yet.")]

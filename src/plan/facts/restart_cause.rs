@@ -1,4 +1,4 @@
-//! Why a member must be restarted. When it is restarted is in the rule `restart`.
+//! Why a member must be restarted. The rule `restart` decides when.
 
 use jiff::SignedDuration;
 use quorate_api::cluster::RepairMode;
@@ -39,7 +39,7 @@ pub(crate) enum RestartCause {
 }
 
 impl RestartCause {
-    /// Whether it often arises in many clusters at once, and can wait.
+    /// Whether a restart for this cause needs a slot: the cause often arises in many clusters at once, and can wait.
     pub(crate) fn needs_slot(self) -> bool {
         match self {
             Self::Edited | Self::Authorities | Self::RenewedCa => true,
@@ -51,10 +51,10 @@ impl RestartCause {
 /// Why the member with this name and Pod must be restarted, if it must.
 pub(crate) fn find_restart_cause(inputs: Inputs, name: &str, pod: &MemberPod) -> Option<RestartCause> {
     let Inputs { desired, observed } = inputs;
-    let difference = Drift::of(desired, pod);
-    // With a lower version the members wait until their data are ready for it (`downgrade`).
-    let waits = desired.release.next.is_some() && !desired.release.must_be_updated(observed, name);
-    match difference {
+    let drift = Drift::of(desired, pod);
+    // During a downgrade the members wait until their data are ready for the lower version (the rule `downgrade`).
+    let waits = desired.release.next.is_some() && !desired.release.needs_patch_for_downgrade(observed, name);
+    match drift {
         Some(Drift::Requested) => return Some(RestartCause::Requested),
         Some(Drift::Edited) if !waits => return Some(RestartCause::Edited),
         Some(Drift::Edited | Drift::Resources | Drift::EditedBefore | Drift::AtNextRestart) | None => {}
@@ -62,26 +62,26 @@ pub(crate) fn find_restart_cause(inputs: Inputs, name: &str, pod: &MemberPod) ->
     if restarts_for_renewed_ca(inputs, name, pod) {
         return Some(RestartCause::RenewedCa);
     }
-    let free = || must_restart(observed, name, pod).then_some(RestartCause::Defragmentation);
+    let defragmentation_cause = || must_restart(observed, name, pod).then_some(RestartCause::Defragmentation);
     let expansion = || awaits_expansion(inputs, name, pod).then_some(RestartCause::Expansion);
-    let resources = || (difference == Some(Drift::Resources) && !waits).then_some(RestartCause::Resources);
+    let resources = || (drift == Some(Drift::Resources) && !waits).then_some(RestartCause::Resources);
     trusts_old_cas(inputs, name)
         .then_some(RestartCause::Authorities)
-        .or_else(free)
+        .or_else(defragmentation_cause)
         .or_else(expansion)
         .or_else(resources)
 }
 
-/// Whether a member is not restarted, because it is being replaced or must leave its node. Its Pod might not return to that node,
-/// and its replacement needs it to serve until the data are compared and the new member votes.
+/// Whether a member is not restarted, because it is being replaced or must leave its node. A new Pod might not return to that node,
+/// and the replacement needs the member to serve until the data are compared and the new member votes.
 pub(crate) fn is_replaced_instead(inputs: Inputs, name: &str) -> bool {
     let Inputs { desired, observed } = inputs;
     let is_replaced =
-        Running::of(observed).is_some_and(|it| observed.record.members.get(name) == Some(&it.id));
+        Running::of(observed).is_some_and(|running| observed.record.members.get(name) == Some(&running.id));
     is_replaced || desired.spec.repair.mode == RepairMode::Auto && must_move(inputs, name).is_some()
 }
 
-/// Whether a member is replaced instead, also if only this plan starts that, which the observation does not show yet.
+/// Like [`is_replaced_instead`], but also true if this plan starts the replacement, which the observation does not show yet.
 pub(crate) fn is_leaving(inputs: Inputs, plan: &Plan, name: &str) -> bool {
     let id = inputs.observed.record.members.get(name).map(ToString::to_string);
     let begins =
@@ -90,19 +90,20 @@ pub(crate) fn is_leaving(inputs: Inputs, plan: &Plan, name: &str) -> bool {
 }
 
 /// A kubelet enlarges a mounted file system within this time, if the storage driver can do that.
-const ONLINE_EXPANSION: SignedDuration = SignedDuration::from_mins(5);
+const ONLINE_EXPANSION_TIME: SignedDuration = SignedDuration::from_mins(5);
 
-/// Pods of earlier releases are left out, because an upgrade of Quorate restarts no member.
+/// Whether a member must restart so that its file system is enlarged. Pods of 0.1.0 (format 1), whose guard does not drain clients, are
+/// left out, because an upgrade of Quorate restarts no member.
 fn awaits_expansion(Inputs { observed, .. }: Inputs, name: &str, pod: &MemberPod) -> bool {
     let since = observed.volumes.get(name).and_then(|volume| volume.resize_pending);
     pod.drains
         && since.is_some_and(|since| {
-            pod.created < Some(since) && observed.now.duration_since(since) >= ONLINE_EXPANSION
+            pod.created < Some(since) && observed.now.duration_since(since) >= ONLINE_EXPANSION_TIME
         })
 }
 
-/// The member serves the certificate that is in its Secret, so the kubelet has updated the trusted CAs, too,
-/// and the next start will read them.
+/// Whether a member still trusts retired CAs, and a restart would end that. The member must already serve the certificate in its
+/// Secret: then the kubelet has updated the trusted CAs, too, and the next start reads them.
 fn trusts_old_cas(inputs: Inputs, name: &str) -> bool {
     let credentials = &inputs.observed.credentials;
     let retiring = matches!(&credentials.authority, SecretState::Usable(authority) if authority.stage == RotationStage::Retiring);

@@ -1,4 +1,4 @@
-//! Which backup replaces the present data, and who has asked for that.
+//! Which backup replaces the current data, and who has requested that.
 
 use quorate_api::backup::StartFrom;
 
@@ -9,13 +9,13 @@ use crate::manifests::backup_store::mark;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::{Inputs, Observed};
 
-/// The backup for which the present data are discarded.
+/// The backup for which the current data are discarded.
 pub(crate) fn requested_backup<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
     let id = observed.record.cluster_id?.to_string();
     desired.spec.start_from.as_ref().filter(|from| from.gives_up.as_ref() == Some(&id))
 }
 
-/// The same, once the cluster should run.
+/// The [`requested_backup`], once the cluster should run.
 pub fn wanted<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a StartFrom> {
     if desired.stops_members() {
         return None;
@@ -28,7 +28,7 @@ pub(crate) fn ordered_by(desired: &Desired) -> Option<&str> {
     desired.restore.as_ref().map(|restore| restore.name.as_str())
 }
 
-/// Whether members run although their data should be replaced. A running cluster does not stop by itself for that.
+/// Whether members run although their data should be replaced. A running cluster does not stop by itself for a restore.
 pub(crate) fn finds_members_running(Inputs { desired, observed }: Inputs) -> bool {
     wanted(desired, observed).is_some() && observed.pods.values().any(|pod| owns_pod(desired, pod))
 }
@@ -42,6 +42,7 @@ pub(crate) fn is_tested_by(Inputs { desired, observed }: Inputs, pod: &MemberPod
 pub(crate) fn test_failure(inputs: Inputs) -> Option<String> {
     inputs
         .observed
+        .objects
         .canary_pod
         .as_ref()
         .filter(|pod| !pod.deleting && !pod.ready && is_tested_by(inputs, pod))

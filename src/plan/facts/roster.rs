@@ -26,10 +26,10 @@ const MAX_LEARNER_LAG: u64 = 1_000;
 /// Maximum length of etcd's error in a message.
 const MAX_ERROR_LENGTH: usize = 300;
 
-/// The members of the list.
+/// The members in etcd's member list, grouped by their role.
 pub(crate) struct Roster<'a> {
     pub(crate) inputs: Inputs<'a>,
-    /// The list by a linearizable read.
+    /// The member list, from a linearizable read.
     pub(crate) listed: &'a [ListedMember],
     pub(crate) cluster_id: ClusterId,
     /// The leader, if the healthy voters agree.
@@ -38,7 +38,7 @@ pub(crate) struct Roster<'a> {
     pub(crate) voters: Vec<Member<'a>>,
     /// Learners, by number.
     pub(crate) learners: Vec<Member<'a>>,
-    /// The other side of a handover, in the order of a StatefulSet.
+    /// The guests of a handover, in the order of a StatefulSet.
     pub(crate) guests: Vec<Guest<'a>>,
     /// IDs of unknown members, whose peer URLs are not those of this cluster's Pods.
     pub(crate) unknown_ids: Vec<MemberId>,
@@ -50,13 +50,13 @@ pub(crate) struct Member<'a> {
     pub(crate) serial: i32,
     pub(crate) id: MemberId,
     pub(crate) answer: Option<&'a Answer>,
-    /// Whether it has answered a linearizable read in this observation, and its Pod is not being deleted.
+    /// Whether the member has answered a linearizable read in this observation, and its Pod is not being deleted.
     pub(crate) healthy: bool,
     pub(crate) volume: Option<&'a Volume>,
     pub(crate) pod: Option<&'a MemberPod>,
-    /// Whether the status has it under this ID.
+    /// Whether the status has the member under this ID.
     pub(crate) recorded: bool,
-    /// Whether it is decided that its data are wrong.
+    /// Whether a dispute has decided that the member's data are wrong.
     pub(crate) discarded: bool,
     pub(crate) unhealthy_since: Option<Timestamp>,
 }
@@ -168,7 +168,7 @@ impl<'a> Roster<'a> {
         healthy().find(|member| Some(member.id) == self.leader).or_else(|| healthy().next())
     }
 
-    /// The voter that gets the leadership: the first healthy candidate whose data count, but an ill one only if there is no other.
+    /// The voter that gets the leadership: the first healthy candidate whose data are not discarded. An ill voter is the last choice.
     pub(crate) fn next_leader(&self, is_candidate: impl Fn(&Member) -> bool) -> Option<&Member<'a>> {
         let fit =
             self.voters.iter().filter(|member| member.healthy && !member.discarded && is_candidate(member));
@@ -190,13 +190,13 @@ impl<'a> Roster<'a> {
     /// Then every later start treats it as one, and the guard never starts it without its data (I-4).
     pub(crate) fn is_level(&self, learner: &Member) -> bool {
         let own = Some((self.cluster_id, learner.id));
-        let noted = learner.volume.is_some_and(|volume| {
+        let is_volume_marked = learner.volume.is_some_and(|volume| {
             volume.state == VolumeState::Member && volume.started && volume.identity == own
         });
-        noted && self.has_caught_up(learner)
+        is_volume_marked && self.has_caught_up(learner)
     }
 
-    /// Whether a learner has copied the data, is recorded in the status, and its Pod stays.
+    /// Whether a learner has copied the data, is recorded in the status, and its Pod is not being deleted.
     pub(crate) fn has_caught_up(&self, learner: &Member) -> bool {
         let stays = learner.pod.is_some_and(|pod| !pod.deleting);
         stays && learner.recorded && self.lag(learner).is_some_and(|lag| lag < MAX_LEARNER_LAG)
@@ -252,7 +252,7 @@ impl<'a> Member<'a> {
         !self.healthy && self.pod.is_none_or(|pod| !pod.ready || pod.deleting)
     }
 
-    /// The failure that the guard or etcd has proven, and whether the volume can be used again.
+    /// The failure that the guard or etcd has reported, if a replacement remedies it: whether the volume can be kept, and a message.
     pub(crate) fn replaceable_failure(&self) -> Option<(ReplacementVolume, String)> {
         let pod = self.pod?;
         let failure = pod.failure()?;
@@ -266,13 +266,13 @@ impl<'a> Member<'a> {
         Some((volume, format!("{}: {short}", failure.name())))
     }
 
-    /// Whether the member's data are proven to be useless, while its volume works.
+    /// Whether the member's data are known to be unusable, while its volume works.
     pub(crate) fn has_bad_data(&self) -> bool {
         let keeps_volume = |(volume, _)| volume == ReplacementVolume::Keep;
         !self.healthy && self.replaceable_failure().is_some_and(keeps_volume)
     }
 
-    /// The same, or its volume is gone.
+    /// Whether the member has bad data, or is unhealthy and its volume is gone or being deleted.
     pub(crate) fn has_lost_data(&self) -> bool {
         self.has_bad_data() || !self.healthy && self.volume.is_none_or(|volume| volume.deleting)
     }

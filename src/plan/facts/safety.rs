@@ -5,8 +5,8 @@
 //! - A voter that only the operator cannot reach stays, because it may still vote.
 //! - A voter that may have the right data stays while data may differ (W-3).
 //!
-//! Rules ask [`check_disruption`]. Directly before the step `apply` observes once more, and asks here whether the answer still holds.
-//! The numbers are compared in `etcd/quorum.rs`, which the command line uses, too.
+//! Rules call [`check_disruption`]. Directly before a step, `apply` observes once more, and checks here that the answer still holds.
+//! The quorum arithmetic is in `etcd/quorum.rs`, which the command line uses, too.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ pub(crate) enum Disruption<'a> {
     Restart,
     /// A healthy voter that clients do not reach stops answering.
     Defragmentation(&'a Member<'a>),
-    /// The restart of a slow member. It may serve at one moment and not at the next.
+    /// A slow member restarts. It may serve only intermittently, so it need not be healthy.
     RestartOfSlow(&'a Member<'a>),
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Resul
 pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), DisruptionBlocker> {
     let record = &roster.inputs.observed.record;
 
-    // It must always be possible to call a handover off.
+    // It must always be possible to cancel a handover.
     if member.discarded || member.has_lost_data() || !roster.guests.is_empty() {
         return Ok(());
     }
@@ -84,8 +84,8 @@ pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), Disrup
     require(record.is_removal_checked(), DisruptionBlocker::NotCompared)
 }
 
-/// A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays while a voter that is to
-/// remain does not answer.
+/// Checks that voters can be removed together. A member that answers also votes, whatever Kubernetes reports about its Pod. So it stays
+/// while a voter that is to remain does not answer.
 fn check_removal(roster: &Roster, leaving: &[&Member]) -> Result<(), DisruptionBlocker> {
     let votes = |member: &Member| member.answer.is_some_and(|answer| answer.quorum.is_some());
     let stays = |member: &&Member| !leaving.iter().any(|left| left.id == member.id);
@@ -97,8 +97,8 @@ fn check_removal(roster: &Roster, leaving: &[&Member]) -> Result<(), DisruptionB
     )
 }
 
-/// Whether every member but `except` has been ready for `spec.disruption.minReadySeconds`. One that returns from a defragmentation
-/// was ready before it was in the Service.
+/// Whether every member but `except` has been ready for `spec.disruption.minReadySeconds`. After a defragmentation the time starts
+/// again, because the member was ready while it was out of the Service.
 pub(crate) fn have_settled(roster: &Roster, except: Option<&Member>) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let Some(seconds) = desired.spec.disruption.min_ready_seconds else { return true };
@@ -117,6 +117,7 @@ pub(crate) fn awaits_edit(desired: &Desired, pod: &MemberPod) -> bool {
     pod.awaits_sidecar && Drift::of(desired, pod) == Some(Drift::Edited)
 }
 
+/// Checks that a member may restart. The voters for which `must_serve` is true must be healthy and in the Service, except that
 /// `withdrawn` may be out of the Service.
 fn check_restart(
     roster: &Roster,
@@ -151,20 +152,21 @@ fn check_restart(
     require(needed.all(|member| member.healthy && serves(member)), DisruptionBlocker::NotServing)?;
     require(have_settled(roster, withdrawn), DisruptionBlocker::NotServing)?;
     require(roster.leader.is_some(), DisruptionBlocker::NoLeader)?;
-    // etcd compares the data when it starts, and may end on a member whose data are right. The alarm of a full database
-    // does not count: it needs a restart to get a larger quota.
+    // etcd compares the data when it starts, and may exit on a member whose data are right. The alarm of a full database does not
+    // block a restart, because a larger quota needs one.
     let differ = observed.record.dispute.is_some();
     let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
     require(!differ && !corrupt, DisruptionBlocker::DataDiffer)?;
-    // One after another, all could copy a damaged leader. Nothing is compared during a defragmentation.
-    let cannot_wait = observed.is_not_compared || observed.record.defragmentation.is_some();
+    // If members restart without a comparison, one after another could copy a damaged leader. But no restart waits for a
+    // comparison that cannot happen, as during a defragmentation.
+    let cannot_compare = observed.comparison.is_not_compared || observed.record.defragmentation.is_some();
     // A restarting voter is down, so it would leave without the comparison that the removal waits for (W-3).
     // While a slow voter does not serve, no comparison can begin.
     let removal_waits = observed.record.removal_state() == Some(RemovalCheckState::Waiting)
         && !roster.has_equal_voters()
         && voters.iter().all(|member| member.healthy);
     require(
-        observed.record.unverified.is_empty() && !removal_waits || cannot_wait,
+        observed.record.unverified.is_empty() && !removal_waits || cannot_compare,
         DisruptionBlocker::NotCompared,
     )
 }
@@ -190,14 +192,15 @@ pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Resu
     require(observed.pods.iter().filter(|(_, pod)| !pod.deleting).all(stays), DisruptionBlocker::PodDeleted)
 }
 
-/// Checks that members answer as in the observation, learners included: a change of the member list depends on each. Those
-/// with quorum must name the same leader, or else the step may hit the new one (I-8).
+/// Checks that members answer as in the observation, learners included, because a change of the member list depends on each of them.
+/// Members with quorum must name the same leader, or else the step may hit the new leader (I-8).
 pub fn same_answers(observed: &Observed, now: &Survey) -> Result<(), DisruptionBlocker> {
-    let what = |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
+    let identity_and_leader =
+        |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
     let same = now.iter().all(|(name, answer)| {
         let of_guest = || Some(&observed.guests.asked.get(&name.parse().ok()?)?.answer);
         let before = observed.survey.get(name).or_else(of_guest).and_then(|answer| answer.as_ref().ok());
-        before.map(what) == answer.as_ref().ok().map(what)
+        before.map(identity_and_leader) == answer.as_ref().ok().map(identity_and_leader)
     });
     require(same, DisruptionBlocker::AnswerChanged)
 }

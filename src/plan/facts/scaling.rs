@@ -1,4 +1,4 @@
-//! Which members join and which leave next. How they do so step by step is in the rule `membership`.
+//! Which members join and which leave next. The rule `membership` carries out the steps.
 
 use quorate_etcd::MemberId;
 use quorate_etcd::survey::Answer;
@@ -30,7 +30,7 @@ pub(crate) fn next_size(voters: usize, wanted: usize) -> usize {
 
 /// The members that join: learners in the list first, then volumes that wait for a member.
 pub(crate) struct Joiners<'a> {
-    /// Their names, by number, as far as they exist.
+    /// The names of the joining members that exist already, by number.
     pub(crate) names: Vec<String>,
     /// How many more members must be created.
     pub(crate) lacking: usize,
@@ -42,26 +42,26 @@ impl<'a> Joiners<'a> {
     pub(crate) fn of(roster: &'a Roster<'a>) -> Self {
         let Inputs { desired, observed } = roster.inputs;
         let voters = roster.voters.len();
-        let room = if roster.guests.is_empty() {
+        let wanted_joiners = if roster.guests.is_empty() {
             next_size(voters, wanted_voters(roster)).saturating_sub(voters)
         } else {
             usize::from(handover::wants_another(roster))
         };
-        let given_up = given_up(observed);
-        let is_given_up = |name: &str| given_up == Some(name);
+        let replaced_for_good = replaced_for_good(observed);
+        let is_replaced = |name: &str| replaced_for_good == Some(name);
         let mut names = Vec::new();
         let mut unwanted = Vec::new();
         for learner in &roster.learners {
             match learner.why_it_never_votes() {
                 Some(why) => unwanted.push((learner, why)),
-                None if is_given_up(&learner.name) => {
+                None if is_replaced(&learner.name) => {
                     unwanted.push((learner, Unwanted::TooSlow));
                 }
                 None if learner.volume.is_some_and(|volume| is_left_over(observed, volume)) => {
                     unwanted.push((learner, Unwanted::ReplacementOver));
                 }
-                None if names.len() < room => names.push(learner.name.clone()),
-                // The member that it replaces has failed meanwhile, and leaves first.
+                None if names.len() < wanted_joiners => names.push(learner.name.clone()),
+                // The member that this learner replaces has failed meanwhile, and leaves first.
                 None if learner.volume.is_some_and(|volume| is_asked_for(observed, volume)) => {}
                 None => unwanted.push((learner, Unwanted::NotNeeded)),
             }
@@ -72,17 +72,17 @@ impl<'a> Joiners<'a> {
             .filter(|(name, volume)| {
                 roster.member(name).is_none() && waits_for_a_member(roster, name, volume)
             })
-            .filter(|(name, _)| !is_given_up(name))
+            .filter(|(name, _)| !is_replaced(name))
             .filter_map(|(name, _)| Some((names::serial(&desired.name, name)?, name)))
             .collect();
         waiting.sort_unstable();
-        names.extend(waiting.into_iter().take(room - names.len()).map(|(_, name)| name.clone()));
-        Self { lacking: room - names.len(), names, unwanted }
+        names.extend(waiting.into_iter().take(wanted_joiners - names.len()).map(|(_, name)| name.clone()));
+        Self { lacking: wanted_joiners - names.len(), names, unwanted }
     }
 }
 
-/// The member that leaves for good. No other member starts on its volume.
-fn given_up(observed: &Observed) -> Option<&str> {
+/// The member that leaves for good, so that no other member starts on its volume.
+fn replaced_for_good(observed: &Observed) -> Option<&str> {
     let replacement = Running::of(observed).filter(|replacement| replacement.how == How::NewVolume);
     replacement.map(|replacement| replacement.name)
 }
@@ -102,13 +102,13 @@ fn waits_for_a_member(roster: &Roster, name: &str, volume: &Volume) -> bool {
 /// How many learners etcd allows at the same time: two since 3.6, if all members run it.
 pub(crate) fn learners_at_once(roster: &Roster) -> usize {
     let desired = roster.inputs.desired;
-    let old =
+    let has_old_etcd =
         roster.members().filter_map(|member| member.answer).any(|answer| answer.version.starts_with("3.5."));
-    if old || !roster.guests.is_empty() || desired.release.lowest() == Minor::V3_5 { 1 } else { 2 }
+    if has_old_etcd || !roster.guests.is_empty() || desired.release.lowest() == Minor::V3_5 { 1 } else { 2 }
 }
 
-/// Whether another learner gets its snapshot before this one. Two large snapshots at once share the leader's disk and network, so
-/// each learner must keep the writes of twice the time in memory.
+/// Whether this learner waits until another one has received its snapshot. Two large snapshots at once share the leader's disk and
+/// network, so each learner would have to keep twice as many writes in memory.
 pub(crate) fn waits_for_its_turn(roster: &Roster, name: &str) -> bool {
     let is_large = roster.voters.iter().any(|voter| voter.answer.is_some_and(Answer::is_large));
     let Some(learner) = roster.learners.iter().find(|learner| learner.name == name) else { return false };
@@ -127,14 +127,14 @@ pub(crate) fn is_promotion_next(roster: &Roster) -> bool {
 /// has been connected for this time when it is promoted, the next member does not have to wait.
 const MIN_CONNECTED_TIME: jiff::SignedDuration = jiff::SignedDuration::from_secs(6);
 
-/// The learners that are promoted next: all joining members. If etcd allows one learner at a time, it is the first one,
-/// as soon as the second one's Pod has a node and a bound volume, and etcd would add the second one at once.
+/// The learners that are promoted next: all joining members. If etcd allows one learner at a time, only the first is promoted, as soon
+/// as the second one's Pod has a node and a bound volume, and etcd would add the second one at once.
 pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId> {
     let observed = roster.inputs.observed;
     if adds_first(roster) && !observed.record.is_removal_checked() {
         return Vec::new();
     }
-    let level = |name: &String| {
+    let promotable = |name: &String| {
         let learner = roster.learners.iter().find(|member| member.name == *name)?;
         roster.is_level(learner).then_some(learner.id)
     };
@@ -152,10 +152,10 @@ pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
     let ready: Option<Vec<MemberId>> = match joiners.names.as_slice() {
         _ if joiners.lacking > 0 => None,
         [first, second] if one_at_a_time && settled(second) && connected(first) => {
-            level(first).map(|id| vec![id])
+            promotable(first).map(|id| vec![id])
         }
         [_, _] if one_at_a_time => None,
-        names => names.iter().map(level).collect(),
+        names => names.iter().map(promotable).collect(),
     };
     ready.unwrap_or_default()
 }
@@ -168,8 +168,8 @@ pub(crate) fn adds_first(roster: &Roster) -> bool {
 /// Whether a voter is to leave, and how soon.
 pub(crate) fn pending_removal(roster: &Roster) -> Option<Removal> {
     let Inputs { desired, observed } = roster.inputs;
-    let leaves_first =
-        Running::of(observed).is_some_and(|it| it.how != How::AddFirst && it.member(roster).is_some());
+    let leaves_first = Running::of(observed)
+        .is_some_and(|running| running.how != How::AddFirst && running.member(roster).is_some());
     let (removal, is_next) = if leaves_first || roster.voters.len() > desired.replicas {
         (Removal::Next, true)
     } else {
@@ -208,7 +208,7 @@ pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<
     // A member that is replaced, or that the operator is about to replace, leaves before those that stay otherwise, and the
     // leader last.
     let replaced = Running::of(observed).map(|replacement| replacement.id);
-    let repaired = observed.replacements.iter().filter(|replacement| {
+    let repaired = observed.objects.replacements.iter().filter(|replacement| {
         replacement.cause.is_repair() && !replacement.deleting && !replacement.phase().is_over()
     });
     let repaired: Vec<MemberId> =
@@ -218,13 +218,14 @@ pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<
         let stays = Some(member.id) != replaced && !repaired.contains(&member.id);
         (stays, Some(member.id) == roster.leader)
     });
-    let is_free = replaced.is_none() && repaired.is_empty();
-    let spread = if is_free { keeping_the_spread(observed, &order, count) } else { None };
+    let is_choice_free = replaced.is_none() && repaired.is_empty();
+    let spread = if is_choice_free { choose_keeping_spread(observed, &order, count) } else { None };
     spread.unwrap_or_else(|| order.into_iter().take(count).collect())
 }
 
-/// The first one or two voters without which no node or zone has a quorum. The last in the order is among them only if it must be.
-fn keeping_the_spread<'a>(
+/// The first `count` voters in `order` (one or two) whose removal leaves no node or zone with a quorum. The last voter in `order` is
+/// chosen only if there is no other way.
+fn choose_keeping_spread<'a>(
     observed: &Observed,
     order: &[&'a Member<'a>],
     count: usize,

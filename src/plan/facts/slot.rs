@@ -5,7 +5,8 @@
 //! **Invariants:**
 //! - The status has the slot before a member is restarted for the edit, or a recreated Pod takes the edit.
 //! - No repair, requested restart or revert waits for a slot, nor does a database that nears its quota.
-//! - A healthy cluster that cannot roll out, because of its window, a pause, its canary Pod, a member that waits for the next attempt to move, or one whose next Pod would not run, holds no slot.
+//! - A healthy cluster that cannot roll out holds no slot. The causes are its window, a pause, its canary Pod, a member that waits for
+//!   the next attempt to move, and a member whose next Pod would not run.
 
 use quorate_api::cluster::RollOutSlot;
 
@@ -23,21 +24,23 @@ use crate::observed::member_volume::{Volume, VolumeState};
 /// The next value of `status.rollOutSlot`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SlotChange {
-    /// If fewer clusters than this have one.
+    /// Take a slot if fewer clusters than this number have one.
     Request(RollOutSlot, usize),
-    /// However many have one.
+    /// Take a slot however many clusters have one.
     Take(RollOutSlot),
+    /// Give the slot back.
     Release(RollOutSlot),
 }
 
-/// A member that has ended, and is not ready again after this time, is in a restart loop.
+/// A member that has exited, and is not ready again after this time, is in a restart loop.
 const RESTART_LOOP_THRESHOLD: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 
+/// The change of the cluster's stored slot that is due, if any.
 pub fn change(inputs: Inputs) -> Option<SlotChange> {
     let Inputs { desired, observed } = inputs;
     let limit = desired.installation.roll_outs;
     if let Some(held) = desired.slot.as_ref().filter(|slot| slot.since.is_some()) {
-        let is_needed = rolls_out(inputs) || cannot_wait(inputs);
+        let is_needed = is_ready_to_roll_out(inputs) || cannot_wait(inputs);
         let is_done = limit.is_none_or(|limit| !is_needed && is_healthy_for(inputs, limit.soak));
         return (is_done || desired.stops_members())
             .then(|| SlotChange::Release(RollOutSlot { since: None, ..held.clone() }));
@@ -49,24 +52,24 @@ pub fn change(inputs: Inputs) -> Option<SlotChange> {
     let former = outdated_pods(inputs).find_map(|(_, pod)| pod.settings.clone());
     let slot = RollOutSlot { since: Some(observed.now.to_string()), former };
     let is_revert = desired.slot.as_ref().is_some_and(|last| last.former == Some(settings::hash(desired)));
-    if cannot_wait(inputs) || (rolls_out(inputs) && (is_revert || nears_quota(inputs))) {
+    if cannot_wait(inputs) || (is_ready_to_roll_out(inputs) && (is_revert || nears_quota(inputs))) {
         return Some(SlotChange::Take(slot));
     }
     let is_verified = !needs_restarts(inputs)
         || has_passed(inputs)
-        || owned_pods(inputs).any(|(name, _)| runs_spec(inputs, name));
-    (rolls_out(inputs) && is_verified && is_healthy_for(inputs, jiff::SignedDuration::ZERO))
+        || member_pods(inputs).any(|(name, _)| runs_spec(inputs, name));
+    (is_ready_to_roll_out(inputs) && is_verified && is_healthy_for(inputs, jiff::SignedDuration::ZERO))
         .then_some(SlotChange::Request(slot, limit.at_once))
 }
 
-/// Whether this plan tries or rolls out an edit or a new CA that can wait, in a cluster without a stored slot.
+/// Whether this plan tests or rolls out an edit or a new CA that can wait, in a cluster without a stored slot.
 pub fn needs_temporary_slot(inputs: Inputs, plan: &Plan) -> bool {
     let Inputs { desired, observed } = inputs;
     let has_slot = desired.slot.as_ref().is_some_and(|slot| slot.since.is_some());
     let restarts = matches!(plan.step, Some(Step::Restart(_)));
     let prepares =
         plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::CreateCanary { .. } | Ensure::Move { .. }));
-    // No member serves while a backup is tried.
+    // No member serves while a backup is tested.
     let is_urgent =
         || restore::wanted(desired, observed).is_some() || nears_quota(inputs) || cannot_wait(inputs);
     (restarts || prepares) && !has_slot && has_work_for_slot(inputs) && !is_urgent()
@@ -76,14 +79,15 @@ pub fn needs_temporary_slot(inputs: Inputs, plan: &Plan) -> bool {
 pub fn frees_temporary_slot(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let is_moving = |volume: &Volume| volume.state != VolumeState::Retired && volume.is_outdated(desired);
-    let is_over = observed.roll_out.is_none() && !observed.volumes.values().any(is_moving);
+    let is_over = observed.objects.roll_out.is_none() && !observed.volumes.values().any(is_moving);
     let awaits_stored_slot = desired.installation.roll_outs.is_some()
-        && observed.canary_pod.is_none()
-        && observed.roll_out.as_ref().is_some_and(|roll_out| roll_out.passed.is_some());
-    is_over || awaits_stored_slot || observed.canary_pod.as_ref().and_then(failure).is_some()
+        && observed.objects.canary_pod.is_none()
+        && observed.objects.roll_out.as_ref().is_some_and(|roll_out| roll_out.passed.is_some());
+    is_over || awaits_stored_slot || observed.objects.canary_pod.as_ref().and_then(failure).is_some()
 }
 
-/// Whether a user restarts a member that lacks the edit, or the edit may be the remedy for one. A drain or a short outage is no reason.
+/// Whether the roll-out cannot wait for a slot: a user restarts a member that lacks the edit, or the edit may be the remedy for a
+/// failing member. A drain or a short outage is no reason.
 fn cannot_wait(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let fails = |pod: &MemberPod| {
@@ -101,10 +105,10 @@ fn cannot_wait(inputs: Inputs) -> bool {
 /// The Pods with other settings than those of the spec.
 fn outdated_pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
     let wanted = Some(settings::hash(inputs.desired));
-    owned_pods(inputs).filter(move |(_, pod)| pod.settings != wanted)
+    member_pods(inputs).filter(move |(_, pod)| pod.settings != wanted)
 }
 
-fn owned_pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
+fn member_pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)> {
     let observed = inputs.observed;
     observed.record.members.keys().filter_map(|name| observed.pods.get_key_value(name))
 }
@@ -112,29 +116,29 @@ fn owned_pods(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, &MemberPod)>
 /// Whether a member waits for the next attempt to move it, or its next Pod would not run. During an attempt the cluster needs its slot,
 /// because the successor gets the edit.
 fn is_stuck(inputs: Inputs, name: &str) -> bool {
-    let is_held = is_replaced_instead(inputs, name)
-        || inputs.observed.internal().next_pods.obstacles.contains_key(name);
+    let is_held =
+        is_replaced_instead(inputs, name) || inputs.observed.checks.next_pods.obstacles.contains_key(name);
     is_held && Running::of(inputs.observed).is_none()
 }
 
 fn needs_restarts(inputs: Inputs) -> bool {
-    owned_pods(inputs).any(|(name, pod)| {
+    member_pods(inputs).any(|(name, pod)| {
         find_restart_cause(inputs, name, pod) == Some(RestartCause::Edited) && !is_stuck(inputs, name)
     })
 }
 
 fn has_work_for_slot(inputs: Inputs) -> bool {
-    owned_pods(inputs)
+    member_pods(inputs)
         .any(|(name, pod)| find_restart_cause(inputs, name, pod).is_some_and(RestartCause::needs_slot))
         || !outdated_volumes(inputs).is_empty()
 }
 
 /// Whether members wait for an edit that nothing but a slot holds back.
-fn rolls_out(inputs: Inputs) -> bool {
+fn is_ready_to_roll_out(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let is_due =
         needs_restarts(inputs) || desired.release.next.is_some() || !outdated_volumes(inputs).is_empty();
-    let has_failed = observed.canary_pod.as_ref().and_then(failure).is_some();
+    let has_failed = observed.objects.canary_pod.as_ref().and_then(failure).is_some();
     is_due
         && !has_failed
         && !desired.spec.paused

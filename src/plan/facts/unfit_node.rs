@@ -1,7 +1,7 @@
 //! Members that must be replaced because of their node: it is being drained, or it no longer matches `spec.placement`.
 //!
 //! This needs `spec.disruption.surge`. The PodDisruptionBudget then allows no eviction, so `kubectl drain` waits until
-//! the operator has replaced the member; the new member joins first. Such a replacement is one of the operator's
+//! the operator has replaced the member; the new member joins first. The replacement is one of the operator's
 //! repairs (`repair`): one at a time, and only while all voters are healthy.
 //!
 //! **Invariant:** a replacement never leads to the next one. Every reason to leave a node also keeps the scheduler from
@@ -14,12 +14,13 @@ use quorate_api::cluster::PlacementSpec;
 
 use super::owned::is_ours;
 use crate::manifests::affinity;
+use crate::observed::Inputs;
 use crate::observed::next_pod::Unfit;
-use crate::observed::{Inputs, NodeState};
+use crate::observed::node::NodeState;
 
 /// Prefix of taints that Kubernetes sets and removes by itself, such as `not-ready` and `disk-pressure`. They are
 /// temporary.
-const OF_KUBERNETES: &str = "node.kubernetes.io/";
+const TEMPORARY_TAINT_PREFIX: &str = "node.kubernetes.io/";
 
 /// The reason to replace a healthy member by one on another node.
 pub(crate) fn must_move(inputs: Inputs, member: &str) -> Option<UnfitNode> {
@@ -29,15 +30,15 @@ pub(crate) fn must_move(inputs: Inputs, member: &str) -> Option<UnfitNode> {
     }
     let pod = observed.pods.get(member)?;
     let name = pod.node.as_ref()?;
-    let node = observed.nodes.as_ref().ok()?.get(name)?;
+    let node = observed.objects.nodes.as_ref().ok()?.get(name)?;
     if node.cordoned {
         return Some(UnfitNode { name: name.clone(), why: Unfit::Cordoned });
     }
     let volume = observed.volumes.get(member).filter(|volume| is_ours(desired, volume));
-    let own = volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
+    let member_selector = volume.map(|volume| volume.node_selector.clone()).unwrap_or_default();
     // Admission may add tolerations, so that the new Pod could be scheduled to the same node again.
     let tolerations = [desired.spec.placement.tolerations.as_slice(), &pod.tolerations].concat();
-    let why = why_node_is_unfit(name, node, &desired.spec.placement, own, &tolerations)?;
+    let why = why_node_is_unfit(name, node, &desired.spec.placement, member_selector, &tolerations)?;
     Some(UnfitNode { name: name.clone(), why })
 }
 
@@ -46,11 +47,11 @@ pub(crate) fn why_node_is_unfit(
     name: &str,
     node: &NodeState,
     placement: &PlacementSpec,
-    own: BTreeMap<String, String>,
+    member_selector: BTreeMap<String, String>,
     tolerations: &[Toleration],
 ) -> Option<Unfit> {
     let mut wanted = placement.node_selector.clone();
-    wanted.extend(own);
+    wanted.extend(member_selector);
     if !affinity::admits(placement.affinity.as_ref(), name, &node.labels) {
         return Some(Unfit::Affinity);
     }
@@ -58,9 +59,9 @@ pub(crate) fn why_node_is_unfit(
         return Some(Unfit::Label { key: key.clone(), value: value.clone() });
     }
     let repels = |taint: &&Taint| {
-        let lasts = !taint.key.starts_with(OF_KUBERNETES);
+        let is_permanent = !taint.key.starts_with(TEMPORARY_TAINT_PREFIX);
         let forbids = taint.effect == "NoSchedule" || taint.effect == "NoExecute";
-        lasts && forbids && !tolerations.iter().any(|toleration| tolerates_taint(toleration, taint))
+        is_permanent && forbids && !tolerations.iter().any(|toleration| tolerates_taint(toleration, taint))
     };
     let taint = node.taints.iter().find(repels)?;
     Some(Unfit::Taint { key: taint.key.clone(), effect: taint.effect.clone() })
@@ -68,14 +69,14 @@ pub(crate) fn why_node_is_unfit(
 
 /// Whether a toleration matches a taint, by the scheduler's rules (k8s.io/api/core/v1/toleration.go, `ToleratesTaint`).
 pub(super) fn tolerates_taint(toleration: &Toleration, taint: &Taint) -> bool {
-    let is = |wanted: &Option<String>, found: &str| {
+    let matches = |wanted: &Option<String>, found: &str| {
         wanted.as_deref().is_none_or(|wanted| wanted.is_empty() || wanted == found)
     };
     let value = match toleration.operator.as_deref() {
         Some("Exists") => true,
         _ => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
     };
-    is(&toleration.effect, &taint.effect) && is(&toleration.key, &taint.key) && value
+    matches(&toleration.effect, &taint.effect) && matches(&toleration.key, &taint.key) && value
 }
 
 /// A node that its member must leave.

@@ -1,5 +1,5 @@
-//! A minor upgrade waits for a backup, if the cluster has a schedule that is not paused. The roll-out's status asks for it, and the
-//! schedule's reconcile makes it.
+//! A minor upgrade waits for a backup, if the cluster has a schedule that is not paused. The roll-out's status requests the backup, and
+//! the schedule's reconcile makes it.
 
 use quorate_api::cluster::AwaitedBackup;
 use quorate_etcd::version::Minor;
@@ -7,9 +7,9 @@ use quorate_etcd::version::Minor;
 use super::loaded_files::needs_renewed_ca_now;
 use super::maintenance;
 use crate::desired::{Desired, settings};
+use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::record::Record;
-use crate::observed::{Inputs, Inquiry};
 
 /// Whether the spec has a higher minor version than every member.
 pub fn is_pending(desired: &Desired, record: &Record) -> bool {
@@ -17,27 +17,28 @@ pub fn is_pending(desired: &Desired, record: &Record) -> bool {
     minors.max().is_some_and(|highest: Minor| highest < desired.version.minor)
 }
 
-/// The backup that the upgrade needs. It has all that was written before the upgrade was asked for.
+/// The backup that the upgrade needs. It must contain every write from before the upgrade was requested.
 pub(crate) fn awaited_backup(inputs: Inputs) -> Option<AwaitedBackup> {
     let Inputs { desired, observed } = inputs;
-    // It would be days old when the window opens. But a restart that cannot wait for that must not wait for the backup for ever.
+    // A backup made now could be days old when the window opens. But an urgent restart must not wait for the backup for ever.
     let is_urgent =
         |(name, pod): (&String, &MemberPod)| pod.restart_requested || needs_renewed_ca_now(inputs, name, pod);
     if maintenance::delays_roll_outs(inputs) && !observed.pods.iter().any(is_urgent) {
         return None;
     }
-    let begun = observed.roll_out.as_ref().filter(|before| before.target == settings::hash(desired));
+    let begun = observed.objects.roll_out.as_ref().filter(|before| before.target == settings::hash(desired));
     let asked = begun.and_then(|begun| Some(begun.backup.as_ref()?.revision));
     let revision = asked.or_else(|| observed.known_answers().map(|(_, answer)| answer.revision).max())?;
-    let (schedule, last) = observed.schedules.iter().max_by_key(|(_, last)| **last)?;
+    let (schedule, last) = observed.inquiries.schedules.as_ref()?.iter().max_by_key(|(_, last)| **last)?;
     Some(AwaitedBackup { schedule: schedule.clone(), revision, done: *last >= Some(revision) })
 }
 
-/// Whether new Pods must keep the present version: after a drain, a repair or hibernation one would begin the upgrade.
+/// Whether new Pods must keep the current version. Otherwise a Pod that is recreated after a drain, a repair or a hibernation would
+/// begin the upgrade.
 pub(crate) fn holds_back(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
-    if !observed.has_asked(Inquiry::Schedules) {
+    let Some(schedules) = &observed.inquiries.schedules else {
         return is_pending(desired, &observed.record);
-    }
-    !observed.schedules.is_empty() && !awaited_backup(inputs).is_some_and(|backup| backup.done)
+    };
+    !schedules.is_empty() && !awaited_backup(inputs).is_some_and(|backup| backup.done)
 }

@@ -15,23 +15,23 @@ use quorate_etcd::quorum::quorum;
 use crate::desired::Desired;
 use crate::installation::has_rules;
 use crate::names;
-use crate::observed::ZONE;
+use crate::observed::node::ZONE;
 use crate::observed::topology::Places;
 
 /// The only field of a node that a selector may name.
-const NAME: &str = "metadata.name";
-const HOST: &str = "kubernetes.io/hostname";
+const NODE_NAME_FIELD: &str = "metadata.name";
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const HARD: &str = "DoNotSchedule";
 const SOFT: &str = "ScheduleAnyway";
 
-/// What distinguishes one member's Pod for the scheduler.
+/// The scheduling inputs that differ between members.
 #[derive(Clone, Copy)]
 pub(super) struct Scheduling<'a> {
-    /// Nodes and zones whose failure would stop writes if it ran there.
+    /// Nodes and zones whose failure would stop writes if this member ran there.
     pub(super) avoids: &'a Places,
-    /// The member that leaves for it.
+    /// The member that this one replaces.
     pub(super) replaces: Option<&'a str>,
-    /// Whether its volume is bound, and so determines where it runs.
+    /// Whether the member's volume is bound, and so determines where the Pod runs.
     pub(super) is_placed: bool,
     /// Whether a user has chosen nodes for this member.
     pub(super) has_own_nodes: bool,
@@ -61,7 +61,7 @@ pub(super) fn member_affinity(
     affinity
 }
 
-/// The node must match one of the terms, so each of them excludes the zones.
+/// Adds the exclusion of the avoided zones to each term, because a node needs to match only one of the terms.
 fn terms_excluding_places(own: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm> {
     let exclude = |mut term: NodeSelectorTerm| {
         term.match_expressions.get_or_insert_default().push(NodeSelectorRequirement {
@@ -103,7 +103,7 @@ pub(crate) fn selects_node(selector: &NodeSelector, node: &str, labels: &BTreeMa
             "DoesNotExist" => found.is_none(),
             "Gt" => numbers().is_some_and(|(found, limit)| found > limit),
             "Lt" => numbers().is_some_and(|(found, limit)| found < limit),
-            // The apiserver refuses a Pod with any other one.
+            // The apiserver refuses a Pod with any other operator.
             _ => false,
         }
     };
@@ -111,13 +111,13 @@ pub(crate) fn selects_node(selector: &NodeSelector, node: &str, labels: &BTreeMa
         let mut fields = term.match_fields.iter().flatten();
         let mut labelled = term.match_expressions.iter().flatten();
         has_rules(term)
-            && fields.all(|rule| meets(rule, (rule.key == NAME).then_some(node)))
+            && fields.all(|rule| meets(rule, (rule.key == NODE_NAME_FIELD).then_some(node)))
             && labelled.all(|rule| meets(rule, labels.get(&rule.key).map(String::as_str)))
     };
     selector.node_selector_terms.iter().any(matches)
 }
 
-/// Whether the spec has rules of its own that decide about nodes.
+/// Whether the user's affinity has required rules for nodes.
 pub fn chooses_nodes(affinity: Option<&Affinity>) -> bool {
     affinity.and_then(required_node_selector).is_some()
 }
@@ -133,25 +133,26 @@ struct Spreading {
 /// spread constraints of a Pod (kubernetes/pkg/scheduler/framework/plugins/podtopologyspread/scoring.go,
 /// `IgnoredNodes`), so members on bare metal would share nodes. And with a skew of 1 four members may share three
 /// nodes.
-fn spread_rules(desired: &Desired, leaver: Option<&str>) -> Spreading {
-    let anti_affinity = |key: &str, leaver| PodAffinityTerm {
+fn spread_rules(desired: &Desired, replaced: Option<&str>) -> Spreading {
+    let anti_affinity = |key: &str, replaced| PodAffinityTerm {
         topology_key: key.to_owned(),
-        label_selector: Some(selector_without_member(member_selector(desired), leaver)),
+        label_selector: Some(selector_without_member(member_selector(desired), replaced)),
         ..PodAffinityTerm::default()
     };
     let weighted = |key: &str, weight: i32| WeightedPodAffinityTerm {
         weight,
-        pod_affinity_term: anti_affinity(key, leaver),
+        pod_affinity_term: anti_affinity(key, replaced),
     };
     match desired.spec.placement.spread {
         Spread::None => Spreading::default(),
         Spread::Preferred => {
-            Spreading { required: vec![], preferred: vec![weighted(HOST, 100), weighted(ZONE, 50)] }
+            Spreading { required: vec![], preferred: vec![weighted(HOSTNAME_LABEL, 100), weighted(ZONE, 50)] }
         }
         // Two members never share a node, not even until one of them has left.
-        Spread::Required => {
-            Spreading { required: vec![anti_affinity(HOST, None)], preferred: vec![weighted(ZONE, 50)] }
-        }
+        Spread::Required => Spreading {
+            required: vec![anti_affinity(HOSTNAME_LABEL, None)],
+            preferred: vec![weighted(ZONE, 50)],
+        },
     }
 }
 
@@ -162,29 +163,31 @@ fn member_selector(desired: &Desired) -> LabelSelector {
     }
 }
 
-fn selector_without_member(mut selector: LabelSelector, leaver: Option<&str>) -> LabelSelector {
-    if let Some(leaver) = leaver {
+fn selector_without_member(mut selector: LabelSelector, replaced: Option<&str>) -> LabelSelector {
+    if let Some(replaced) = replaced {
         selector.match_expressions.get_or_insert_default().push(LabelSelectorRequirement {
             key: names::MEMBER.to_owned(),
             operator: "NotIn".to_owned(),
-            values: Some(vec![leaver.to_owned()]),
+            values: Some(vec![replaced.to_owned()]),
         });
     }
     selector
 }
 
-/// Quorate's constraints and the user's. The member that leaves counts in none of them.
+/// Quorate's topology spread constraints and the user's. None of them counts the member that is being replaced.
 pub(super) fn spread_constraints(desired: &Desired, pod: Scheduling) -> Vec<TopologySpreadConstraint> {
     let own = &desired.spec.placement.topology_spread_constraints;
     // The apiserver refuses two constraints with the same key and action.
-    let is_free = |ours: &TopologySpreadConstraint| {
+    let is_not_duplicate = |ours: &TopologySpreadConstraint| {
         !own.iter().any(|own| {
             own.topology_key == ours.topology_key && own.when_unsatisfiable == ours.when_unsatisfiable
         })
     };
-    let for_a_replacement =
-        [preferred_zones(desired, pod), limit_for_nodes(desired, pod)].into_iter().flatten().filter(is_free);
-    let all = required_zones(desired, pod).into_iter().chain(for_a_replacement).chain(own.iter().cloned());
+    let optional = [preferred_zones(desired, pod), limit_for_nodes(desired, pod)]
+        .into_iter()
+        .flatten()
+        .filter(is_not_duplicate);
+    let all = required_zones(desired, pod).into_iter().chain(optional).chain(own.iter().cloned());
     all.map(|mut constraint| {
         constraint.label_selector =
             constraint.label_selector.map(|selector| selector_without_member(selector, pod.replaces));
@@ -203,8 +206,8 @@ fn even_spread_constraint(desired: &Desired, key: &str, action: &str) -> Topolog
     }
 }
 
-/// Only for a member that is scheduled for the first time: if its volume is bound to a zone, it must start there, whatever the
-/// distribution is.
+/// The constraint for `zones: Required`. It applies only to a member that is scheduled for the first time: once its volume is bound
+/// to a zone, the member must start there, whatever the distribution is.
 fn required_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadConstraint> {
     let placement = &desired.spec.placement;
     // The scheduler counts only the zones that this Pod may use.
@@ -214,12 +217,12 @@ fn required_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadCo
         .then(|| TopologySpreadConstraint { min_domains, ..even_spread_constraint(desired, ZONE, HARD) })
 }
 
-/// Anti-affinity works in both directions, so that of the leaving member pushes the new one out of the zone that it frees. This
-/// constraint pulls it back.
+/// The constraint that draws a new member into the zone of the member that it replaces. Anti-affinity works in both directions, so
+/// the leaving member's rules would push the new one out of that zone.
 fn preferred_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadConstraint> {
     let placement = &desired.spec.placement;
     let prefers = placement.zones == Zones::Preferred && placement.spread != Spread::None;
-    // On nodes without a zone it would make the scheduler ignore the user's soft constraints.
+    // On nodes without a zone this constraint would make the scheduler ignore the user's soft constraints.
     let has_own = placement.topology_spread_constraints.iter().any(|own| own.when_unsatisfiable == SOFT);
     (prefers && !has_own && pod.replaces.is_some()).then(|| even_spread_constraint(desired, ZONE, SOFT))
 }
@@ -233,7 +236,7 @@ fn limit_for_nodes(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadC
     (!pod.avoids.nodes.is_empty()).then(|| TopologySpreadConstraint {
         max_skew,
         min_domains,
-        ..even_spread_constraint(desired, HOST, HARD)
+        ..even_spread_constraint(desired, HOSTNAME_LABEL, HARD)
     })
 }
 
@@ -290,8 +293,8 @@ mod tests {
                 .into_iter()
                 .map(|rule| rule.topology_key)
         };
-        assert_eq!(of(false).collect::<Vec<_>>(), [ZONE, HOST, "rack"]);
-        assert_eq!(of(true).collect::<Vec<_>>(), [HOST, "rack"]);
+        assert_eq!(of(false).collect::<Vec<_>>(), [ZONE, HOSTNAME_LABEL, "rack"]);
+        assert_eq!(of(true).collect::<Vec<_>>(), [HOSTNAME_LABEL, "rack"]);
     }
 
     #[test]
@@ -314,7 +317,7 @@ mod tests {
         assert!(!labelled("disk", "DoesNotExist", &[]) && labelled("rack", "DoesNotExist", &[]));
         assert!(labelled("cores", "Gt", &["7"]) && !labelled("cores", "Gt", &["8"]));
         assert!(labelled("cores", "Lt", &["9"]) && !labelled("disk", "Lt", &["9"]));
-        let name = |operator: &str| json!({"key": NAME, "operator": operator, "values": ["n1"]});
+        let name = |operator: &str| json!({"key": NODE_NAME_FIELD, "operator": operator, "values": ["n1"]});
         assert!(admits(json!([{"matchFields": [name("In")]}])));
         assert!(!admits(json!([{"matchFields": [name("NotIn")]}])));
         assert!(admits(json!([{"matchFields": [name("NotIn")]}, {"matchFields": [name("In")]}])));

@@ -1,4 +1,4 @@
-//! How a container reaches the place where backups are kept.
+//! What a container needs in order to reach a backup store.
 
 use k8s_openapi::api::core::v1::{EnvVar, PodAffinityTerm, Volume, VolumeMount, WeightedPodAffinityTerm};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -10,30 +10,30 @@ use super::base::{PodManifest, claim_volume, read_only_mount, secret_volume, var
 use super::common::{digest, string_map};
 use crate::names;
 
-/// Folders in the container.
-const CREDENTIALS: &str = "/credentials";
-const VOLUME: &str = "/backups";
+/// Directories in the container.
+const CREDENTIALS_DIR: &str = "/credentials";
+const BACKUPS_DIR: &str = "/backups";
 
-/// What the container needs.
+/// The parts that a Pod needs in order to reach a store.
 pub struct StoreAccess {
-    /// The place, and the options for it, as `quorate backup` takes them.
+    /// The store's location and options, as arguments of `quorate backup`.
     pub arguments: Vec<String>,
     /// Volumes of the Pod.
     pub volumes: Vec<Volume>,
     /// Mounts of the container.
     pub mounts: Vec<VolumeMount>,
-    /// Its environment variables.
+    /// Environment variables of the container.
     pub variables: Vec<EnvVar>,
 }
 
 /// Access to a store, or to one `file` in it.
 pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> StoreAccess {
-    let place = |folder: &str| match file {
-        Some(file) => format!("{}/{file}", folder.trim_end_matches('/')),
-        None => folder.to_owned(),
+    let location = |directory: &str| match file {
+        Some(file) => format!("{}/{file}", directory.trim_end_matches('/')),
+        None => directory.to_owned(),
     };
     let mut access = StoreAccess {
-        arguments: vec![place(store.url.as_deref().unwrap_or(VOLUME))],
+        arguments: vec![location(store.url.as_deref().unwrap_or(BACKUPS_DIR))],
         volumes: Vec::new(),
         mounts: Vec::new(),
         variables: store
@@ -43,18 +43,18 @@ pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> StoreAcc
             .collect(),
     };
     if let Some(secret) = &store.secret_ref {
-        access.arguments.push(format!("--credentials={CREDENTIALS}"));
+        access.arguments.push(format!("--credentials={CREDENTIALS_DIR}"));
         access.volumes.push(secret_volume("credentials", &secret.name));
-        access.mounts.push(read_only_mount("credentials", CREDENTIALS));
+        access.mounts.push(read_only_mount("credentials", CREDENTIALS_DIR));
     }
     if let Some(claim) = &store.claim_name {
         access.volumes.push(claim_volume("backups", claim, None));
-        access.mounts.push(VolumeMount { read_only: Some(!writes), ..volume_mount("backups", VOLUME) });
+        access.mounts.push(VolumeMount { read_only: Some(!writes), ..volume_mount("backups", BACKUPS_DIR) });
     }
     access
 }
 
-/// Gives a Pod the service account, labels and annotations of the store, by which a cloud knows it.
+/// Gives a Pod the store's service account, labels and annotations, by which a cloud identifies the Pod.
 pub fn identify(pod: &mut PodManifest, store: &BackupStore) {
     let Some(template) = &store.pod_template else { return };
     let PodMetadata { labels, annotations } = template.metadata.clone().unwrap_or_default();
@@ -65,13 +65,14 @@ pub fn identify(pod: &mut PodManifest, store: &BackupStore) {
     }
 }
 
-/// Shows from which backup a Pod starts.
+/// A hash that identifies the backup from which a Pod starts; the value of [`names::START_FROM`].
 pub fn mark(from: &StartFrom) -> String {
     digest(&json!(from).to_string())
 }
 
-/// Many volumes can be used on one node only, and the scheduler does not know that. The Pod that keeps changes holds the store's
-/// volume as long as it runs, and so does a member that has started from it. So all Pods with that volume prefer the same node.
+/// Makes all Pods that mount the store's volume prefer the same node. Many volumes can be used on one node only, and the scheduler
+/// does not know that. The Pod that stores continuous changes holds the volume as long as it runs, and so does a member that has
+/// started from the store.
 pub fn gather(pod: &mut PodManifest, store: &BackupStore) {
     let Some(claim) = store.claim_name.as_deref().map(digest) else { return };
     let label = string_map([(names::STORE, claim.as_str())]);
@@ -88,7 +89,7 @@ pub fn gather(pod: &mut PodManifest, store: &BackupStore) {
     rules.push(rule);
 }
 
-/// The message of a container that has run `quorate backup`, in one line. Of a log it takes the last error.
+/// The termination message of a container that has run `quorate backup`, as one line. If it is a log, only the last error is kept.
 pub fn words(message: &str) -> String {
     let message = message.rsplit_once("\nError: ").map_or(message, |(_, last)| last);
     let words = message.split_whitespace().collect::<Vec<_>>().join(" ").replace(". because: ", ": ");

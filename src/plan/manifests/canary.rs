@@ -1,5 +1,5 @@
-//! The canary Pod, in which an edited spec is tried before any member is restarted for it: a member's Pod with an empty volume,
-//! whose etcd is a cluster of its own and listens only to itself.
+//! The canary Pod, in which an edited spec is tested before any member is restarted for it. It is a member's Pod with an empty
+//! volume, whose etcd forms a cluster of its own and listens only on localhost.
 
 use k8s_openapi::api::core::v1::{Affinity, Container, Probe, ResourceRequirements, TCPSocketAction};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -19,19 +19,20 @@ use crate::desired::Desired;
 use crate::names;
 
 /// The Pod ends after this time, even if no operator runs.
-const MAX_SECONDS: i64 = 600;
-/// The same time if it restores a backup.
-const MAX_RESTORE_SECONDS: i64 = 3 * 3600;
+const DEADLINE_SECONDS: i64 = 600;
+/// The deadline of a canary Pod that restores a backup.
+const RESTORE_DEADLINE_SECONDS: i64 = 3 * 3600;
 
-/// The fetched snapshot, and the database that etcd gets from it.
+/// The copies of the database on a canary Pod's disk: the fetched snapshot, and the database that is restored from it.
 const DATABASE_COPIES: u64 = 2;
 
-/// The guard opens this port when a backup has passed its check, for which it has the operator's certificate in this directory.
+/// The guard opens this port when a backup has passed its check.
 const CHECK_PORT: u16 = 2382;
-const ROOT_TLS: &str = "/root-tls";
+/// Mount path of the operator's client certificate, which the guard uses for that check.
+const ROOT_TLS_DIR: &str = "/root-tls";
 
-/// The Pod. It uses the certificates of `member`, and differs from that member's Pod in nothing that can be wrong. With `from` it
-/// tries a backup.
+/// The canary Pod. It uses the certificates of `member`, and shares every setting that can be wrong with that member's Pod. With
+/// `from` it tests a backup.
 pub fn canary_manifest(desired: &Desired, member: &str, from: Option<&StartFrom>) -> Value {
     canary_pod(desired, member, from).into_json()
 }
@@ -39,7 +40,7 @@ pub fn canary_manifest(desired: &Desired, member: &str, from: Option<&StartFrom>
 pub(crate) fn canary_pod(desired: &Desired, member: &str, from: Option<&StartFrom>) -> PodManifest {
     let mut pod = typed_pod(desired, &PodIdentity { starts_from: from, ..PodIdentity::any(member) });
     pod.metadata.name = Some(names::canary_pod(&desired.name));
-    // By these labels members keep apart from each other, serve clients and are counted.
+    // Anti-affinity, the Services and the PodDisruptionBudget select members by these labels.
     for label in [names::CLUSTER, names::MEMBER, names::IN_BUDGET] {
         pod.metadata.labels.get_or_insert_default().remove(label);
     }
@@ -48,11 +49,11 @@ pub(crate) fn canary_pod(desired: &Desired, member: &str, from: Option<&StartFro
     spec.hostname = None;
     spec.subdomain = None;
     spec.topology_spread_constraints = None;
-    // Rules about other Pods could keep it off the nodes of all members; those about nodes can be wrong.
+    // Rules about other Pods could keep the canary Pod off all members' nodes, so they go. Node affinity can be wrong, so it is tested.
     let nodes = spec.affinity.take().and_then(|affinity| affinity.node_affinity);
     spec.affinity = nodes.map(|nodes| Affinity { node_affinity: Some(nodes), ..Affinity::default() });
     spec.restart_policy = Some("Never".to_owned());
-    spec.active_deadline_seconds = Some(from.map_or(MAX_SECONDS, |_| MAX_RESTORE_SECONDS));
+    spec.active_deadline_seconds = Some(from.map_or(DEADLINE_SECONDS, |_| RESTORE_DEADLINE_SECONDS));
     if let Some(data) = spec.volumes.iter_mut().flatten().find(|volume| volume.name == "data") {
         *data = empty_dir("data", None);
     }
@@ -84,8 +85,8 @@ fn add_check(pod: &mut PodManifest, desired: &Desired) {
             .secrets()
             .map_or_else(|| names::operator_certificate(&desired.name), |own| own.operator.clone());
         let volume = secret_volume("root-tls", &secret);
-        let mount = read_only_mount("root-tls", ROOT_TLS);
-        pod.add(vec![volume], vec![mount], vec![variable("QUORATE_CHECK_TLS", ROOT_TLS)]);
+        let mount = read_only_mount("root-tls", ROOT_TLS_DIR);
+        pod.add(vec![volume], vec![mount], vec![variable("QUORATE_CHECK_TLS", ROOT_TLS_DIR)]);
     }
     if let Some(etcd) = pod.spec.containers.first_mut() {
         let tcp_socket = Some(TCPSocketAction { port: IntOrString::Int(CHECK_PORT.into()), host: None });
@@ -93,8 +94,8 @@ fn add_check(pod: &mut PodManifest, desired: &Desired) {
     }
 }
 
-/// The same Pod with the resources of a member: for an edit that needs more of them than members have, and where Kubernetes
-/// refuses less.
+/// The canary Pod with a member's full resources. Used for an edit that needs more resources than members have, and where
+/// Kubernetes refuses smaller requests.
 pub fn with_resources_of_member(desired: &Desired, canary: &Value) -> Value {
     PodManifest::edited(canary, |pod| {
         if let Some(etcd) = pod.spec.containers.first_mut() {
@@ -108,18 +109,18 @@ pub fn with_resources_of_member(desired: &Desired, canary: &Value) -> Value {
 }
 
 fn isolate_etcd(desired: &Desired, member: &str, etcd: &mut Container) {
-    // Of a flag that is given twice, etcd takes the last value.
+    // If a flag is given twice, etcd takes the last value.
     etcd.command.get_or_insert_default().extend(with_gateway(desired, alone(desired.tls(), member)));
     let environment = etcd.env.get_or_insert_default();
     // The guard would wait until DNS knows the Pod.
     environment.retain(|variable| variable.name != "QUORATE_ADDRESS" && variable.name != "QUORATE_POD_IP");
-    // It has no clients, and the guard gives etcdctl other credentials.
+    // The canary Pod has no clients to drain, and the guard gives etcdctl other credentials.
     environment.retain(|variable| variable.name != DRAIN && !variable.name.starts_with("ETCDCTL_"));
     // etcd of another minor version would start on the empty volume, too.
     environment.push(variable("QUORATE_EXPECT_VERSION", desired.version.minor.text()));
 }
 
-/// Without requests, Kubernetes would take the limits for them.
+/// Sets small requests. They are not removed, because Kubernetes would then use the limits as requests.
 fn lower_requests(container: &mut Container) {
     if let Some(own) = container.resources.as_mut().filter(|own| **own != ResourceRequirements::default()) {
         own.requests
@@ -160,13 +161,13 @@ mod tests {
 
     /// Kubernetes reserves the largest request of an init container for the whole Pod.
     #[test]
-    fn nor_does_the_one_that_brings_a_backup() {
+    fn the_container_that_fetches_a_backup_does_not_request_the_resources_of_a_member() {
         let desired = desired(&json!({"resources": {"requests": {"memory": "8Gi"}}}), "quorate:v0.1.0");
         let from = serde_json::from_value(json!({"store": {"claimName": "backups"}, "file": "main.db"}));
-        let little = canary_manifest(&desired, "main-0", Some(&from.unwrap()));
-        let larger = with_resources_of_member(&desired, &little);
+        let small = canary_manifest(&desired, "main-0", Some(&from.unwrap()));
+        let larger = with_resources_of_member(&desired, &small);
         assert_eq!(larger["spec"]["initContainers"][1]["resources"]["requests"], json!({"memory": "8Gi"}));
-        let spec = little["spec"].to_string();
+        let spec = small["spec"].to_string();
         assert!(spec.contains("/backups/main.db") && !spec.contains("8Gi"), "{spec}");
     }
 
@@ -175,10 +176,10 @@ mod tests {
         let much = json!({"cpu": "4", "memory": "8Gi"});
         for resources in [json!({"requests": much, "limits": much}), json!({"limits": much})] {
             let desired = desired(&json!({"resources": resources}), "quorate:v0.1.0");
-            let little = canary_manifest(&desired, "main-0", None);
-            let own = with_resources_of_member(&desired, &little);
+            let small = canary_manifest(&desired, "main-0", None);
+            let own = with_resources_of_member(&desired, &small);
             for container in ["/spec/containers/0/resources", "/spec/initContainers/0/resources"] {
-                let requests = little.pointer(container).unwrap()["requests"].clone();
+                let requests = small.pointer(container).unwrap()["requests"].clone();
                 assert_eq!(requests, json!({"cpu": "10m", "memory": "64Mi"}), "{container}");
                 assert_eq!(own.pointer(container), Some(&resources), "{container}");
             }
@@ -196,7 +197,7 @@ mod tests {
         assert_eq!(canary_pod(&desired, "main-0", None).spec.affinity, wanted.affinity);
     }
 
-    /// A member's Pod is told no version, so that it stays as it is.
+    /// A member's Pod gets no expected version, so that its template stays unchanged.
     #[test]
     fn only_a_canary_pod_demands_a_version_of_the_image() {
         let desired = desired(&json!({"version": "3.7"}), "quorate:v0.1.0");

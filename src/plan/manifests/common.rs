@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use crate::names;
 
 /// A resourceVersion that no object has: the control plane's etcd is at revision 1 before its first write.
-const NO_VERSION: &str = "1";
+const UNUSED_RESOURCE_VERSION: &str = "1";
 
 /// Labels that prevent the sidecars of Istio and Kuma.
 pub const NO_MESH: [(&str, &str); 2] =
@@ -21,9 +21,9 @@ pub const NO_LINKERD: [(&str, &str); 1] = [("linkerd.io/inject", "disabled")];
 /// Default user ID and group ID of Pods: "nonroot" in the usual distroless images.
 pub const USER: i64 = 65532;
 
-/// Labels of all objects of a custom resource: `name` and `uid` are the labels of its kind with their values.
-/// `app.kubernetes.io/instance` is not among them, because Argo CD may track its own objects by it. A volume, for example,
-/// has no owner, so an Argo CD application with the name of the cluster would take it for its own, and delete it.
+/// Labels of all objects of a custom resource. `name` and `uid` are the kind's labels for its name and UID, as (key, value).
+/// `app.kubernetes.io/instance` is left out, because Argo CD may track its objects by that label. A volume, for example, has no
+/// owner, so an Argo CD application with the cluster's name would claim it and delete it.
 pub fn labels(application: &str, name: (&str, &str), uid: (&str, &str)) -> BTreeMap<String, String> {
     string_map([(names::APPLICATION, application), (names::MANAGED_BY, names::MANAGER), name, uid])
 }
@@ -60,8 +60,8 @@ pub fn fingerprint(manifest: &Value) -> u64 {
 }
 
 /// A hash of settings, to be stored on the object that was made from them.
-pub fn digest(asked: &str) -> String {
-    let hash = Sha256::digest(asked);
+pub fn digest(settings: &str) -> String {
+    let hash = Sha256::digest(settings);
     hash.iter().take(8).fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }
 
@@ -80,18 +80,18 @@ pub fn controller(object: &Value) -> Option<&Value> {
     owners?.iter().find(|owner| owner["controller"] == true)
 }
 
-/// Whether the controller of an object is the one with this UID: a namesake's objects are not its own.
+/// Whether the object's controller has this UID. The name would not do: an earlier resource may have had the same one.
 pub fn is_controlled_by(uid: &str, object: &Value) -> bool {
     controller(object).is_some_and(|owner| owner["uid"] == uid)
 }
 
-/// Adds a condition to a manifest: the write is refused if the object is no longer as it was `found`. If there was no
-/// object, the manifest gets a resourceVersion that no object has. The apiserver checks it only if an object exists by
-/// then.
+/// Adds a precondition to a manifest: the write is refused if the object has changed since it was `found`. If there was no object,
+/// the manifest gets a resourceVersion that no object has, which the apiserver checks only if an object exists by then.
 pub fn with_resource_version(mut manifest: Value, found: Option<&Value>) -> Value {
     let version = found.and_then(|found| found.pointer("/metadata/resourceVersion")).cloned();
     if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.insert("resourceVersion".to_owned(), version.unwrap_or_else(|| NO_VERSION.into()));
+        metadata
+            .insert("resourceVersion".to_owned(), version.unwrap_or_else(|| UNUSED_RESOURCE_VERSION.into()));
     }
     manifest
 }
@@ -111,8 +111,8 @@ pub fn says_all(wanted: &Value, observed: &Value) -> bool {
     }
 }
 
-/// The resources of the container in a Deployment, Job and CronJob.
-const RESOURCES: [&str; 2] = [
+/// JSON pointers to the first container's resources in a Deployment or Job, and in a CronJob.
+const RESOURCES_POINTERS: [&str; 2] = [
     "/spec/template/spec/containers/0/resources",
     "/spec/jobTemplate/spec/template/spec/containers/0/resources",
 ];
@@ -121,8 +121,8 @@ const RESOURCES: [&str; 2] = [
 /// only compared by the hash.
 pub fn is_as_sealed(wanted: &Value, found: &Value) -> bool {
     let mut wanted = wanted.clone();
-    for place in RESOURCES {
-        if let Some(resources) = wanted.pointer_mut(place) {
+    for pointer in RESOURCES_POINTERS {
+        if let Some(resources) = wanted.pointer_mut(pointer) {
             *resources = json!({});
         }
     }
@@ -152,8 +152,8 @@ mod tests {
             json!({"metadata": {"name": "a"}, "spec": {"jobTemplate": {"spec": {"template": {"spec": {"containers": [container]}}}}}})
         };
         let mut found = sealed(job("1000m"));
-        let place = "/spec/jobTemplate/spec/template/spec/containers/0/resources/limits/cpu";
-        *found.pointer_mut(place).unwrap() = "1".into();
+        let pointer = "/spec/jobTemplate/spec/template/spec/containers/0/resources/limits/cpu";
+        *found.pointer_mut(pointer).unwrap() = "1".into();
         assert!(is_as_sealed(&sealed(job("1000m")), &found));
         assert!(!is_as_sealed(&sealed(job("2")), &found));
     }

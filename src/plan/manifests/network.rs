@@ -19,10 +19,10 @@ use crate::tls::pem::only_certificates;
 
 const MEMBER_ENDPOINTS: &str = "memberEndpoints";
 
-/// All manifests of this file, as (kind, manifest).
+/// The manifests of both Services, the PodDisruptionBudget and the connection ConfigMap, with their kinds.
 pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
     let Inputs { desired, observed } = inputs;
-    let found = observed.children.get(&(ObjectKind::Service, desired.name.clone()));
+    let found = observed.objects.children.get(&(ObjectKind::Service, desired.name.clone()));
     vec![
         (
             ObjectKind::Service,
@@ -34,16 +34,17 @@ pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(Obj
     ]
 }
 
-/// The merge patch that removes the annotations and data which the operator has set on an object, and which its manifest lacks.
+/// The merge patch that removes annotations and data which the operator once set on an object, and which its manifest no longer has.
 pub(crate) fn without_former_keys(observed: &Observed, kind: ObjectKind, manifest: &Value) -> Option<Value> {
     let name = name_of(manifest);
-    let found = observed.children.get(&(kind, name.clone()))?;
+    let found = observed.objects.children.get(&(kind, name.clone()))?;
     let metadata = ObjectMeta::deserialize(found.get("metadata")?).ok()?;
     let has = |object: &Value, section: Section, key: &str| {
         object.pointer(section.pointer()).is_some_and(|map| map.get(key).is_some())
     };
     let mut former = own_keys(&metadata);
-    // No label comes from the spec. The members are unknown during a restore, while Pods that refer to their key must still start.
+    // No label comes from the spec. `memberEndpoints` stays because the members are unknown during a restore, and Pods that refer to
+    // that key must still start.
     former.retain(|(section, key)| {
         *section != Section::Labels
             && key != MEMBER_ENDPOINTS
@@ -53,7 +54,7 @@ pub(crate) fn without_former_keys(observed: &Observed, kind: ObjectKind, manifes
     removal_patch(&name, found.pointer("/metadata/resourceVersion")?.as_str()?, &former)
 }
 
-/// While Pods are adopted, some have the earlier UID and some the new one, so none is named.
+/// The labels that select the members' Pods. The UID is left out during an adoption, when some Pods have the earlier one.
 fn pod_selector(Inputs { desired, observed }: Inputs, label: Option<(&str, &str)>) -> Value {
     let is_adopted = |name: &String| {
         observed.pods.get(name).is_some_and(|pod| {
@@ -77,16 +78,16 @@ pub(crate) fn selected_uid(object: &Value) -> Option<&str> {
 
 /// Whether the Services and the PodDisruptionBudget select Pods with this EtcdCluster's UID.
 pub(crate) fn would_select(Inputs { desired, observed }: Inputs) -> bool {
-    observed.children.values().filter_map(selected_uid).all(|uid| uid == desired.uid)
+    observed.objects.children.values().filter_map(selected_uid).all(|uid| uid == desired.uid)
 }
 
 /// The Service for clients. It selects only voters whose identity is recorded.
 fn client_service(desired: &Desired, selector: &Value, found: Option<&Value>) -> Value {
     let access = desired.spec.access.clone().and_then(|access| access.service).unwrap_or_default();
     // Only this hash shows that an annotation was removed from the spec.
-    let asked = digest(&json!(access).to_string());
+    let access_hash = digest(&json!(access).to_string());
     let mut annotations = access.annotations;
-    annotations.insert(names::TEMPLATE.to_owned(), asked);
+    annotations.insert(names::TEMPLATE.to_owned(), access_hash);
     // An apply does not remove a field that was set when the Service was created. Ranges that a user has set on it stay.
     let had_ranges = found.is_some_and(|found| {
         found.pointer("/metadata/annotations").is_some_and(|all| all.get(names::SOURCE_RANGES).is_some())
@@ -98,10 +99,12 @@ fn client_service(desired: &Desired, selector: &Value, found: Option<&Value>) ->
     }
     let mut port =
         json!({"name": "client", "port": CLIENT_PORT, "targetPort": CLIENT_PORT, "protocol": "TCP"});
-    if let (Some(port), Some(number)) = (port.as_object_mut(), access.node_port) {
+    if let Some(number) = access.node_port
+        && let Some(port) = port.as_object_mut()
+    {
         port.insert("nodePort".to_owned(), number.into());
     }
-    // By its name the port leads only to Pods that have it. It is added after the creation, so that an apply can remove it.
+    // A named target port leads only to Pods that have it. The port is added after the Service is created, so that an apply can remove it.
     let gateway = desired.gateway().and(found).map(|_| {
         json!({"name": names::GATEWAY_PORT_NAME, "port": GATEWAY_PORT, "targetPort": names::GATEWAY_PORT_NAME, "protocol": "TCP"})
     });
@@ -111,12 +114,14 @@ fn client_service(desired: &Desired, selector: &Value, found: Option<&Value>) ->
         "selector": selector,
         "ports": std::iter::once(port).chain(gateway).collect::<Value>(),
     });
-    if let (Some(metadata), Some(spec)) = (metadata.as_object_mut(), spec.as_object_mut()) {
+    if let Some(metadata) = metadata.as_object_mut() {
         metadata.insert("annotations".to_owned(), json!(annotations));
+    }
+    if let Some(spec) = spec.as_object_mut() {
         if has_ranges || had_ranges {
             spec.insert("loadBalancerSourceRanges".to_owned(), json!(access.source_ranges));
         }
-        // After the creation, too.
+        // Also added after the Service is created, so that an apply can remove it.
         let distribution = found.and(access.traffic_distribution);
         spec.extend(distribution.map(|value| ("trafficDistribution".to_owned(), json!(value))));
         spec.extend(access.class.map(|class| ("loadBalancerClass".to_owned(), class.into())));
@@ -130,7 +135,8 @@ pub(crate) fn address_name(desired: &Desired, service: &str, hostname: &str) -> 
     format!("{}-alias-{hash}", desired.name)
 }
 
-/// That Service. No Pod has the target of its peer port, so that a former peer is refused at once.
+/// The Service that provides the address of an alias's hostname. No Pod has the target of its peer port, so a former peer is refused
+/// at once.
 pub(crate) fn addressed_service(inputs: Inputs, service: &str, hostname: &str) -> Value {
     let port = |name: &str, port: u16, target: Value| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
     let mut metadata = metadata(inputs.desired, &address_name(inputs.desired, service, hostname));
@@ -153,18 +159,19 @@ pub(crate) fn addressed_service(inputs: Inputs, service: &str, hostname: &str) -
     })
 }
 
-/// A Service cannot list a port twice. No client uses this number, because a headless Service resolves to the Pods.
-const SRV_OFFSET: u16 = 10_000;
+/// Added to the ports for SRV records, because a Service cannot list a port twice. No client uses the resulting numbers, because a
+/// headless Service resolves to the Pods.
+const SRV_PORT_OFFSET: u16 = 10_000;
 
 /// The headless Service for peers. It also has the addresses of Pods that are not ready, because members must find each
 /// other before any of them can become ready. Two of its ports have the names by which etcd's clients look up SRV
 /// records (etcd/client/pkg/srv/srv.go).
 fn peer_service(inputs: Inputs) -> Value {
     let desired = inputs.desired;
-    let of = |name: &str, port: u16, target: u16| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
-    let port = |name: &str, port: u16| of(name, port, port);
+    let mapped_port = |name: &str, port: u16, target: u16| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
+    let port = |name: &str, port: u16| mapped_port(name, port, port);
     let tls = if desired.tls() { "-ssl" } else { "" };
-    let found = |name: &str, port: u16| of(&format!("{name}{tls}"), port + SRV_OFFSET, port);
+    let srv_port = |name: &str, port: u16| mapped_port(&format!("{name}{tls}"), port + SRV_PORT_OFFSET, port);
     json!({
         "apiVersion": "v1",
         "kind": "Service",
@@ -175,7 +182,7 @@ fn peer_service(inputs: Inputs) -> Value {
             "selector": pod_selector(inputs, None),
             "ports": [
                 port("client", CLIENT_PORT), port("peer", PEER_PORT), port("metrics", METRICS_PORT),
-                found("etcd-client", CLIENT_PORT), found("etcd-server", PEER_PORT),
+                srv_port("etcd-client", CLIENT_PORT), srv_port("etcd-server", PEER_PORT),
             ],
         },
     })
@@ -186,8 +193,7 @@ fn peer_service(inputs: Inputs) -> Value {
 pub struct Budget {
     /// How many of the selected Pods must stay available.
     pub min_available: usize,
-    /// Whether the Pods of all members have the label `quorate.dev/in-budget`. Pods that the first release has created
-    /// get it one after the other.
+    /// Whether the Pods of all members have the label `quorate.dev/in-budget`. Pods of 0.1.0 (format 1) lack it, and get it one at a time.
     pub labelled: bool,
 }
 
@@ -220,7 +226,7 @@ fn connection_config_map(Inputs { desired, observed }: Inputs, authority: Option
     let endpoint = url(tls, &service, CLIENT_PORT);
     let mut data = serde_json::Map::new();
     // The key stays when the gateway returns to the client port, so that Pods which refer to it still start.
-    let found = observed.children.get(&(ObjectKind::ConfigMap, names::connection(&desired.name)));
+    let found = observed.objects.children.get(&(ObjectKind::ConfigMap, names::connection(&desired.name)));
     let earlier = found.and_then(|found| found.pointer("/data/gatewayEndpoints")).map(|_| CLIENT_PORT);
     if let Some(port) = desired.gateway().map(|_| GATEWAY_PORT).or(earlier) {
         data.insert("gatewayEndpoints".to_owned(), url(tls, &service, port).into());
@@ -234,7 +240,7 @@ fn connection_config_map(Inputs { desired, observed }: Inputs, authority: Option
             voters.iter().map(|name| url(tls, &desired.address(name), CLIENT_PORT)).collect();
         data.insert(MEMBER_ENDPOINTS.to_owned(), urls.join(",").into());
     }
-    // Members go on serving while the Secret with their CA is missing or damaged, so their clients keep that CA.
+    // Members keep serving while the Secret with their CA is missing or damaged, so the published CA stays.
     let published = || Some(only_certificates(found?.pointer("/data/ca.crt")?.as_str()?));
     if desired.tls()
         && let Some(authority) = authority.map(str::to_owned).or_else(published)
@@ -263,10 +269,10 @@ mod tests {
 
     #[test]
     fn clients_outside_reach_a_load_balancer_and_what_is_not_asked_for_any_more_is_a_difference() {
-        let asked =
+        let access_hash =
             json!({"service": {"type": "LoadBalancer", "class": "a/b", "annotations": {"zone": "a"}}});
         let plain = service(&json!({}));
-        let outside = service(&asked);
+        let outside = service(&access_hash);
         assert_eq!(plain["spec"]["type"], "ClusterIP");
         assert_eq!(
             [&outside["spec"]["type"], &outside["spec"]["loadBalancerClass"]],

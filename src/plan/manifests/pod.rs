@@ -31,10 +31,10 @@ use crate::observed::member_pod::MemberPod;
 use crate::observed::topology::Places;
 use crate::tls::revocation::CRL_FILE;
 
-/// etcd moves leadership and ends within seconds; the guard needs five more to write its report.
+/// etcd moves the leadership and exits within seconds; the guard needs five more to write its report.
 const DEFAULT_GRACE_SECONDS: i64 = 60;
 
-/// The guard's variable for the seconds by which it delays etcd's end.
+/// The guard's variable for the seconds by which it delays stopping etcd, so that clients can move first.
 pub(crate) const DRAIN: &str = "QUORATE_DRAIN_SECONDS";
 /// kube-proxy updates its rules at most once a second.
 const DRAIN_SECONDS: u32 = 2;
@@ -55,42 +55,43 @@ pub struct PodIdentity<'a> {
     pub state: InitialState,
     /// Value of `--initial-cluster-token`.
     pub token: &'a str,
-    /// Incarnation of its data.
+    /// Incarnation of the member's data.
     pub incarnation: u32,
     /// Cluster ID and member ID, if they are known.
     pub identity: Option<(ClusterId, MemberId)>,
-    /// Whether etcd has run on its volume, so that it must find its data there.
+    /// Whether etcd has run on the volume, so that the data must be there.
     pub has_data: bool,
     /// High-water mark (term, index): if the log ends below it, the guard reports a rollback.
     pub high_water: Option<(u64, u64)>,
     /// Whether etcd compares its data with the other members' when it starts.
     pub checked: bool,
-    /// Node labels that it needs in addition to those of the spec.
+    /// Node labels that the member needs in addition to those of the spec.
     pub node_selector: &'a BTreeMap<String, String>,
-    /// Nodes and zones where it must not be scheduled this time.
+    /// Nodes and zones on which this Pod must not be scheduled.
     pub avoids: &'a Places,
-    /// The member that leaves for it, and so does not count when it is scheduled.
+    /// The member that this one replaces. Scheduling rules do not count it.
     pub replaces: Option<&'a str>,
-    /// Size of the largest voter's database. The guard needs it to decide whether there is room to keep old data.
+    /// Size of the largest voter's database. The guard needs it to decide whether the volume has space to keep old data.
     pub database_bytes: Option<i64>,
     /// Whether the member votes, or belongs to the first members. Then the Pod gets the label of the
     /// PodDisruptionBudget at once.
     pub votes: bool,
-    /// Whether it gets the label of the client Service at once. Load balancers add their readiness gates only to new Pods.
+    /// Whether the Pod gets the label of the client Service at once. Load balancers add their readiness gates only to new Pods.
     pub serves: bool,
     /// Whether etcd refuses the certificates in the cluster's revocation list.
     pub checks_revocations: bool,
-    /// Whether it is the member from which the hash of the template is made, which must stay that of earlier releases.
+    /// Whether this is the placeholder member from which the template's hash is computed. Running Pods store that hash since 0.1.0
+    /// (format 1), so whatever later releases add to every Pod is left out when this is true.
     pub is_template: bool,
-    /// Size of its volume.
+    /// Size of the member's volume.
     pub volume_bytes: Option<u64>,
-    /// Whether its volume is bound, and so determines where it runs.
+    /// Whether the member's volume is bound, and so determines where the Pod runs.
     pub placed: bool,
-    /// The backup from which it founds the cluster.
+    /// The backup from which the member bootstraps the cluster.
     pub starts_from: Option<&'a StartFrom>,
 }
 
-/// Shows annotations to the guard. Unlike a variable, they can change while the Pod runs.
+/// The downward API volume that shows annotations to the guard. Unlike a variable, its files can change while the Pod runs.
 const ORDERS_VOLUME: &str = "quorate-orders";
 const ORDERS_DIR: &str = "/etc/quorate/orders";
 /// The guard's variable for the file with [`names::DISCONNECT`].
@@ -127,8 +128,8 @@ impl<'a> PodIdentity<'a> {
     }
 }
 
-/// Hash of the Pod template that results from the spec. It shows whether a Pod is up to date. So it does not include
-/// properties of single members, starts or nodes, nor settings that later releases of Quorate add by themselves.
+/// Hash of the Pod template that results from the spec, which shows whether a Pod is up to date. It excludes properties of single
+/// members, starts or nodes, and settings that later releases of Quorate add by themselves.
 pub fn template_hash(desired: &Desired) -> String {
     desired.template.get_or_init(|| hash_of_template(desired)).clone()
 }
@@ -143,7 +144,7 @@ pub fn pod(desired: &Desired, member: &PodIdentity) -> Value {
     typed_pod(desired, member).into_json()
 }
 
-/// The same Pod with a log that fits into this memory limit, which admission sets in the place of that of the spec.
+/// The Pod of `member`, with etcd's log sized for `memory_bytes`: the memory limit that admission sets instead of the spec's.
 pub(crate) fn pod_for_memory_limit(
     desired: &Desired,
     member: &PodIdentity,
@@ -186,12 +187,12 @@ pub(crate) fn typed_pod(desired: &Desired, member: &PodIdentity) -> PodManifest 
     pod
 }
 
-/// A merge patch that sets or removes the labels by which the client Service and the PodDisruptionBudget select a Pod. It
-/// applies only to this Pod. If it lets clients in, the Pod must also be unchanged: another operator may have removed the
-/// member and its label meanwhile.
-pub fn role_labels(desired: &Desired, member: &str, pod: &MemberPod, serves: bool, counts: bool) -> Value {
+/// A merge patch that sets or removes the labels by which the client Service and the PodDisruptionBudget select a Pod. The patch
+/// applies only to the Pod with this UID. If it lets clients in, the Pod must also be unchanged: another operator may have removed
+/// the member and its label meanwhile.
+pub fn role_labels(desired: &Desired, member: &str, pod: &MemberPod, serves: bool, in_budget: bool) -> Value {
     let labels =
-        json!({names::ROLE: serves.then_some(names::VOTER), names::IN_BUDGET: counts.then_some("true")});
+        json!({names::ROLE: serves.then_some(names::VOTER), names::IN_BUDGET: in_budget.then_some("true")});
     let mut metadata =
         json!({"name": member, "namespace": desired.namespace, "uid": pod.uid, "labels": labels});
     if serves && let Some(metadata) = metadata.as_object_mut() {
@@ -200,8 +201,8 @@ pub fn role_labels(desired: &Desired, member: &str, pod: &MemberPod, serves: boo
     json!({"metadata": metadata})
 }
 
-/// A merge patch that takes over a Pod which has lost its owner. One of an earlier EtcdCluster restarts in its turn, because only a
-/// new guard writes the new UID on the volume.
+/// A merge patch that takes over a Pod which has lost its owner. A Pod of an earlier EtcdCluster is also marked for a restart, because
+/// only a new guard writes the new UID on the volume.
 pub(crate) fn adoption_patch(desired: &Desired, member: &str, pod: &MemberPod) -> Value {
     let restarts = pod.cluster_uid.as_ref() != Some(&desired.uid) || pod.restart_requested;
     json!({"metadata": {
@@ -224,7 +225,7 @@ fn pod_spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
         security.fs_group_change_policy = Some("OnRootMismatch".to_owned());
     }
     spec.node_selector.get_or_insert_default().extend(member.node_selector.clone());
-    // The hashes of released versions include these empty lists.
+    // The template hashes on running Pods (format 1, since 0.1.0) were computed with these empty lists.
     spec.tolerations.get_or_insert_default();
     if desired.spec.image.is_some() {
         spec.image_pull_secrets.get_or_insert_default();
@@ -265,7 +266,7 @@ fn etcd_command(desired: &Desired, member: &PodIdentity, memory_bytes: Option<u6
 }
 
 fn etcd_container(desired: &Desired, member: &PodIdentity) -> Container {
-    // The limits of the log are no part of the template: they depend on the member's volume, and released versions had fewer.
+    // The limits of the log are not part of the template: they depend on the member's volume, and the hashes on running Pods lack them.
     let memory_bytes = if member.is_template { None } else { desired.limits().memory_bytes };
     let mut mounts = vec![guard::state_mount(), volume_mount("data", "/var/lib/etcd")];
     if desired.tls() {
@@ -335,7 +336,8 @@ fn etcd_arguments(desired: &Desired, member: &PodIdentity, memory: Option<u64>) 
         compaction: desired.compaction(),
         log_level: desired.log_level(),
         checked: member.checked,
-        // A user who has set the interval of that check relies on it.
+        // The template hashes on running Pods (format 1, since 0.1.0) were computed with this check on. A user who has set the check's
+        // interval relies on it.
         compares_compactions: member.is_template
             || desired.spec.extra_args.keys().any(|flag| flag.ends_with("compact-hash-check-time")),
         extra: &desired.spec.extra_args,
@@ -354,7 +356,7 @@ fn etcd_arguments(desired: &Desired, member: &PodIdentity, memory: Option<u64>) 
     with_gateway(desired, flags.arguments()).into_iter().chain(tokens).chain(progress).chain(log).collect()
 }
 
-/// These arguments of etcd, with the listeners of `spec.access.gateway`.
+/// Adds the listeners of `spec.access.gateway` to etcd's arguments.
 pub(super) fn with_gateway(desired: &Desired, mut arguments: Vec<String>) -> Vec<String> {
     if let Some(gateway) = desired.gateway() {
         add_gateway_port(&mut arguments, gateway == Gateway::OwnPort);
@@ -362,7 +364,7 @@ pub(super) fn with_gateway(desired: &Desired, mut arguments: Vec<String>) -> Vec
     arguments
 }
 
-/// The variables that earlier releases did not set, unless the user sets them.
+/// The variables that are not part of the template's hash, because earlier releases did not set them. The user's values take precedence.
 fn unhashed_environment(desired: &Desired, is_set: impl Fn(&str) -> bool) -> Vec<EnvVar> {
     let mut all = vec![
         (DRAIN, DRAIN_SECONDS.to_string()),
@@ -417,7 +419,8 @@ fn guard_environment(desired: &Desired, member: &PodIdentity) -> Vec<EnvVar> {
         environment.push(variable("QUORATE_HIGH_WATER", format!("{term}:{index}")));
     }
     // How long the guard keeps the old data on a volume that was wiped for a new member.
-    if let (true, Ok(kept_for)) = (member.incarnation > 0, parse_duration(&desired.spec.repair.keep_old_data))
+    if member.incarnation > 0
+        && let Ok(kept_for) = parse_duration(&desired.spec.repair.keep_old_data)
     {
         environment.push(variable("QUORATE_KEEP_OLD_DATA_SECONDS", kept_for.as_secs().to_string()));
         environment.push(variable("QUORATE_HOLD_FILE", format!("{ORDERS_DIR}/old-data")));
@@ -437,7 +440,8 @@ fn pod_volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
         volumes.push(secret_volume("quorate-jwt", &jwt.secret_ref.name));
     }
     if member.checks_revocations {
-        // The kubelet keeps the last file if a named key is removed, and has a projected volume in memory, so a full disk cannot lose it (U-7).
+        // The kubelet keeps the last file if a named key is removed. It also keeps a projected volume in memory, so a full disk cannot
+        // lose the list (U-7).
         let items = Some(vec![KeyToPath { key: CRL_FILE.to_owned(), path: CRL_FILE.to_owned(), mode: None }]);
         let list =
             ConfigMapProjection { name: names::revocations_config_map(&desired.name), items, optional: None };
@@ -465,13 +469,13 @@ fn pod_volumes(desired: &Desired, member: &PodIdentity) -> Vec<Volume> {
     volumes
 }
 
-/// Mounts the user's Secrets with the file names of the operator's own ones.
+/// Mounts the user's Secrets with the file names that the operator's Secrets have.
 fn user_secrets_volume(secrets: &TlsSecrets) -> Volume {
-    let source = |secret: &str, use_: &str, trust: &str| {
+    let source = |secret: &str, usage: &str, trust: &str| {
         let item = |key: &str, path: String| KeyToPath { key: key.to_owned(), path, mode: None };
         let items = vec![
-            item("tls.crt", format!("{use_}.crt")),
-            item("tls.key", format!("{use_}.key")),
+            item("tls.crt", format!("{usage}.crt")),
+            item("tls.key", format!("{usage}.key")),
             item("ca.crt", format!("{trust}-ca.crt")),
         ];
         let secret = SecretProjection { name: secret.to_owned(), items: Some(items), optional: None };

@@ -20,7 +20,7 @@ use crate::names;
 /// Name of the init container.
 pub const CONTAINER: &str = "restore";
 /// Path of the backup on the member's volume.
-const FILE: &str = "/var/lib/etcd/restore.db";
+const BACKUP_PATH: &str = "/var/lib/etcd/restore.db";
 /// Where the volume of a survivor is mounted.
 pub const SURVIVOR: &str = "/survivor";
 
@@ -37,7 +37,7 @@ pub(crate) fn fetch_report() -> EnvVar {
 /// Makes `backup fetch` in this Pod wait until the store has a revision.
 pub(crate) fn awaiting_revision(pod: &Value, revision: i64) -> Value {
     PodManifest::edited(pod, |pod| {
-        for fetch in pod.spec.init_containers.iter_mut().flatten().filter(|one| one.name == CONTAINER) {
+        for fetch in pod.spec.init_containers.iter_mut().flatten().filter(|init| init.name == CONTAINER) {
             fetch.env.get_or_insert_default().push(variable(AWAIT_REVISION_VARIABLE, revision.to_string()));
         }
     })
@@ -58,7 +58,7 @@ pub(super) fn add_backup_to_pod(pod: &mut PodManifest, desired: &Desired, from: 
     pod.annotate(string_map([(names::START_FROM, mark(from).as_str())]));
 }
 
-/// The flags of `backup fetch` that name the state, and that describe the member.
+/// The flags of `backup fetch` that select the state to restore, and those that describe the restored cluster.
 fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Vec<String> {
     let text = |number: Option<i64>| number.map(|number| number.to_string());
     // Otherwise the backup of the only other cluster in the store would be taken.
@@ -92,15 +92,15 @@ fn fetch_flags(desired: &Desired, from: &StartFrom, file: Option<&String>) -> Ve
 }
 
 fn add_fetch_container(pod: &mut PodManifest, desired: &Desired, from: &StartFrom, store: &BackupStore) {
-    // In a URL only its ending tells a file from a prefix.
+    // In a URL only the suffix distinguishes a file from a prefix.
     let is_in_path = |file: &&String| file.ends_with(".db");
     let in_path = from.file.as_ref().filter(is_in_path).map(String::as_str);
     let StoreAccess { arguments, volumes, mounts, mut variables } = access(store, in_path, false);
     let mut command = vec!["backup".to_owned(), "fetch".to_owned()];
     command.extend(arguments);
-    command.push(FILE.to_owned());
+    command.push(BACKUP_PATH.to_owned());
     command.extend(fetch_flags(desired, from, from.file.as_ref().filter(|file| !is_in_path(file))));
-    // The snapshot from the store may lie there while the new one is written.
+    // The downloaded snapshot may be kept in TMPDIR while the new one is written, so that must be on the member's volume.
     variables.extend([variable("TMPDIR", "/var/lib/etcd"), fetch_report()]);
     let container = Container {
         args: Some(literal(&command)),
@@ -112,5 +112,5 @@ fn add_fetch_container(pod: &mut PodManifest, desired: &Desired, from: &StartFro
         ..restricted_container(CONTAINER, &desired.installation.image)
     };
     pod.spec.init_containers.get_or_insert_default().push(container);
-    pod.add(volumes, Vec::new(), vec![variable("QUORATE_RESTORE", FILE)]);
+    pod.add(volumes, Vec::new(), vec![variable("QUORATE_RESTORE", BACKUP_PATH)]);
 }

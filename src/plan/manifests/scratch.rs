@@ -1,4 +1,4 @@
-//! What Pods tell Kubernetes that hold a copy of the database on their node's disk for a while.
+//! Disk requests and annotations for Pods that temporarily keep a copy of the database on their node's disk.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
@@ -7,10 +7,10 @@ use super::base::PodManifest;
 const DISK: &str = "ephemeral-storage";
 /// Requests are multiples of this, so that a growing database seldom changes them.
 const REQUEST_STEP_BYTES: u64 = 256 << 20;
-/// Less is not requested: it fits the usual defaults, and a quota or a LimitRange may refuse a request.
+/// Smaller amounts are not requested: they fit the usual defaults, and a quota or a LimitRange may refuse a request.
 const MIN_REQUEST_BYTES: u64 = 512 << 20;
 
-/// Requests disk for so many copies of a database, and a quarter more, unless the user has set an amount.
+/// Requests ephemeral storage for `copies` copies of the database plus a quarter, unless the user has set an amount.
 pub(crate) fn request_disk(pod: &mut PodManifest, database_bytes: u64, copies: u64) {
     let bytes = (database_bytes / 4).saturating_mul(5 * copies);
     if bytes < MIN_REQUEST_BYTES {

@@ -16,7 +16,7 @@ use crate::observed::Inputs;
 use crate::observed::member_volume::{Intent, Volume, VolumeState, access_mode, asked_of};
 use crate::observed::own_keys::{Section, removal_patch};
 
-/// Special properties of a new volume.
+/// The properties that a replacement chooses for a new volume.
 #[derive(Default)]
 pub struct Special<'a> {
     /// ID of the member that the volume's member replaces.
@@ -27,8 +27,8 @@ pub struct Special<'a> {
     pub node_selector: BTreeMap<String, String>,
 }
 
-/// The manifest of a new volume. It is only created, never applied, because an existing volume of that name may contain
-/// data.
+/// The manifest of a new volume. The operator only creates it and never applies it, because an existing volume of that name may
+/// contain data.
 pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Special) -> Value {
     let storage = &desired.spec.storage;
     let mut labels = labels(desired);
@@ -65,8 +65,9 @@ pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Speci
         "accessModes": [access_mode(storage)],
         "resources": {"requests": {"storage": own_size.cloned().unwrap_or_else(|| desired.volume_size())}},
     });
-    let class = own_class.or(storage.storage_class_name.as_ref());
-    if let (Some(class), Some(spec)) = (class, spec.as_object_mut()) {
+    if let Some(class) = own_class.or(storage.storage_class_name.as_ref())
+        && let Some(spec) = spec.as_object_mut()
+    {
         spec.insert("storageClassName".to_owned(), class.as_str().into());
     }
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
@@ -77,10 +78,11 @@ pub(crate) fn metadata_hash(desired: &Desired) -> Option<String> {
     desired.spec.storage.metadata.as_ref().map(|metadata| digest(&json!(metadata).to_string()))
 }
 
-/// The merge patch that removes what a volume has from an earlier `spec.storage.metadata`.
+/// The merge patch that removes the labels and annotations that a volume has from an earlier `spec.storage.metadata`.
 pub(crate) fn without_former_metadata(inputs: Inputs, member: &str, volume: &Volume) -> Option<Value> {
-    let mut former = inputs.observed.internal().volumes.get(member)?.keys_from_spec.clone();
-    let (mut labels, mut annotations) = Default::default();
+    let mut former = volume.keys_from_spec.clone();
+    let mut labels = BTreeMap::new();
+    let mut annotations = BTreeMap::new();
     add_metadata(inputs.desired, &mut labels, &mut annotations);
     former.retain(|(section, key)| match section {
         Section::Labels => !labels.contains_key(key),
@@ -149,7 +151,8 @@ pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRe
     if known.state == VolumeState::Retired {
         labels.insert(names::STATE.to_owned(), known.state.word().into());
     }
-    // An edit that v0.1.0 has left to the user goes on waiting.
+    // Volumes of 0.1.0 (format 1) lack this annotation. They get the current spec, so that an edit of the storage class which 0.1.0
+    // left to the user does not replace them now.
     let asked = volume.asked.clone().unwrap_or_else(|| asked_of(&desired.spec.storage));
     let mut annotations = BTreeMap::from([
         (names::STORAGE, asked),
@@ -176,7 +179,9 @@ pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRe
         "labels": labels,
         "annotations": annotations,
     });
-    if let (true, Some(metadata)) = (is_owned(desired, volume), metadata.as_object_mut()) {
+    if is_owned(desired, volume)
+        && let Some(metadata) = metadata.as_object_mut()
+    {
         metadata.insert("ownerReferences".to_owned(), owner(desired));
     }
     json!({
@@ -188,7 +193,7 @@ pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRe
 }
 
 /// Whether the volume gets an owner reference, so that Kubernetes deletes it together with its EtcdCluster. That needs
-/// `onDelete: Delete`, and a volume that is proven to contain only data of this cluster.
+/// `onDelete: Delete`, and a volume that is known to contain only data of this cluster.
 pub fn is_owned(desired: &Desired, volume: &Volume) -> bool {
     desired.spec.storage.on_delete == OnDelete::Delete && volume.is_known_to_be_ours()
 }

@@ -5,25 +5,25 @@ use quorate_etcd::version::{InvalidVersion, Minor, Version};
 
 use crate::observed::record::Record;
 
-/// A value of `spec.version`, and what it means.
+/// A value of `spec.version`, and the version that it resolves to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionChoice {
     /// The value of `spec.version`.
     pub requested: String,
     /// The version that was chosen for it.
     pub version: Version,
-    /// `spec.image.digest`, which belongs to that version.
+    /// `spec.image.digest`, which belongs to `version`.
     pub digest: Option<String>,
 }
 
 /// The etcd versions of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// What new Pods run.
+    /// The version that new Pods run.
     pub now: VersionChoice,
-    /// What the spec asks for instead, while the members' data may be too new for it.
+    /// The lower version that the spec asks for, while the members' data may be too new for it.
     pub next: Option<VersionChoice>,
-    /// The lower minor version for which etcd was asked, or will be asked, to keep its data.
+    /// The lower minor version in whose format etcd was asked, or will be asked, to store its data.
     pub downgrade: Option<Minor>,
 }
 
@@ -33,17 +33,17 @@ fn recorded_choice(chosen: &VersionStatus) -> Option<VersionChoice> {
 }
 
 impl Release {
-    /// Of an EtcdCluster. A version that was chosen earlier is kept until `spec.version` changes.
+    /// The versions of an EtcdCluster. A version that was chosen earlier is kept until `spec.version` changes.
     pub fn of(object: &EtcdCluster) -> Result<Self, InvalidVersion> {
         let status = object.status.as_ref();
         let chosen = status.and_then(|status| status.version.as_ref());
         let requested = object.spec.version.clone();
         let digest = object.spec.image.as_ref().and_then(|image| image.digest.clone());
         let downgrade = chosen.and_then(|chosen| Minor::named(chosen.downgrade.as_deref()?));
-        let is_same = chosen.is_some_and(|chosen| chosen.requested == requested);
+        let is_same_request = chosen.is_some_and(|chosen| chosen.requested == requested);
         let version = match chosen {
             // The oldest permitted patch applies only to a new choice.
-            Some(chosen) if is_same => {
+            Some(chosen) if is_same_request => {
                 chosen.resolved.parse().or_else(|()| Version::resolve(&chosen.resolved))?
             }
             Some(_) | None => Version::resolve(&requested)?,
@@ -53,9 +53,9 @@ impl Release {
         let has_run = |status: &EtcdClusterStatus| {
             status.cluster_id.is_some() || status.members.iter().any(|member| member.version.is_some())
         };
-        // A restore in place keeps its minor version until it has ended, because the former data may still be taken back.
-        let restores = !is_same && Record::of(status).gives_data_up();
-        let before = if (restores || status.is_some_and(has_run)) && !is_same {
+        // A restore in place keeps its minor version until it has ended, because the cluster may still return to its former data.
+        let restores = !is_same_request && Record::of(status).gives_data_up();
+        let before = if (restores || status.is_some_and(has_run)) && !is_same_request {
             chosen.and_then(recorded_choice)
         } else {
             None
@@ -69,7 +69,7 @@ impl Release {
         })
     }
 
-    /// What the status has recorded, whatever the spec says now.
+    /// The versions that the status has recorded, whatever the spec says now.
     pub(crate) fn of_status(status: &EtcdClusterStatus) -> Option<Self> {
         let chosen = status.version.as_ref()?;
         let downgrade = chosen.downgrade.as_deref().and_then(Minor::named);
@@ -82,7 +82,7 @@ impl Release {
         [next, self.downgrade].into_iter().flatten().fold(self.now.version.minor, Minor::min)
     }
 
-    /// The status with nothing decided anew.
+    /// These versions as `status.version`, without taking any observation into account.
     pub fn recorded(&self) -> VersionStatus {
         let VersionChoice { requested, version, digest } = self.now.clone();
         VersionStatus {

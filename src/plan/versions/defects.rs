@@ -1,4 +1,4 @@
-//! The known defects of the etcd that a cluster runs, and the edit that ends them.
+//! The known defects of the etcd version that a cluster runs, and the edit that fixes them.
 
 use kube::ResourceExt;
 use quorate_api::cluster::{ClusterState, EtcdCluster, EtcdClusterSpec, EtcdClusterStatus};
@@ -9,9 +9,9 @@ use quorate_etcd::version::Version;
 pub struct KnownDefects {
     /// The oldest version with defects that a member runs, or will run.
     pub version: Version,
-    /// The version to set. It does not revert an upgrade or downgrade that is under way.
+    /// The version to set. Setting it does not revert an upgrade or downgrade that is under way.
     pub fixed_in: Version,
-    /// Those that matter with this cluster's settings.
+    /// The defects that matter with this cluster's settings.
     pub defects: Vec<Defect>,
     /// Whether EtcdUsers can exceed their permissions.
     pub affects_users: bool,
@@ -36,21 +36,21 @@ impl KnownDefects {
         all.filter(|known| !known.defects.is_empty()).min_by_key(|known| known.version)
     }
 
-    /// What can happen.
+    /// A message about what the defects can cause.
     pub fn problem(&self) -> String {
         let users = if self.affects_users { "EtcdUsers can read each other's keys. " } else { "" };
         format!("{users}In etcd {}, {}.", self.version, describe(&self.defects))
     }
 
-    /// What to do in the cluster's present state, and the command if one suffices.
+    /// The advice for the cluster's current state, and a command if one command suffices.
     pub fn remedy(&self, cluster: &EtcdCluster) -> (String, Option<String>) {
         let spec = &cluster.spec;
         let newest = self.fixed_in;
-        let first =
+        let opening =
             if spec.state == ClusterState::Hibernated { "After the cluster has woken, set" } else { "Set" };
         if spec.image.as_ref().is_some_and(|image| image.digest.is_some()) {
             return (
-                format!("{first} spec.version to {newest}, and spec.image.digest to that of its image."),
+                format!("{opening} spec.version to {newest}, and spec.image.digest to that of its image."),
                 None,
             );
         }
@@ -68,7 +68,7 @@ impl KnownDefects {
             cluster.name_any(),
             cluster.namespace().unwrap_or_default()
         );
-        (format!("{first} spec.version to {newest}, which restarts {effect}."), Some(command))
+        (format!("{opening} spec.version to {newest}, which restarts {effect}."), Some(command))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Whether the Pod that a member would get next can run. A running Pod does not prove that: a quota, a policy or a taint may have come
 //! since it was created, or a Secret may be gone.
 //!
-//! The operator sends the requests, and these modules judge the answers: admission accepts the Pod in a dry run ([`quota`]), all that it
-//! refers to exists ([`needs`]), and a node fits both the Pod and its volume ([`nodes`]). Free capacity is not checked.
+//! The operator sends the requests, and these modules evaluate the answers: admission accepts the Pod in a dry run ([`quota`]), every
+//! object that it refers to exists ([`needs`]), and a node fits both the Pod and its volume ([`nodes`]). Free capacity is not checked.
 
 pub mod needs;
 pub mod nodes;
@@ -29,19 +29,19 @@ pub fn member_to_check<'a>(Inputs { observed, .. }: Inputs, plan: &'a Plan) -> O
         return Some(&pod.name);
     }
     let Some(Step::Change(change)) = &plan.step else { return None };
-    // A leader that leaves needs no further Pod.
+    // A leader that leaves the cluster needs no next Pod.
     let stays = observed.record.guests.is_empty()
         && Running::of(observed).is_none_or(|running| running.name != change.via);
     let moves_leadership = matches!(change.calls.as_slice(), [Call::MoveLeader(_)]);
     (stays && moves_leadership).then_some(&change.via)
 }
 
-/// Whether a member waits for a restart, whatever holds that back.
+/// Whether a member needs a restart, even if something delays it.
 pub fn awaits_restart(inputs: Inputs, name: &str) -> bool {
     inputs.observed.pods.get(name).is_some_and(|pod| find_restart_cause(inputs, name, pod).is_some())
 }
 
-/// Whether the member's Pod was made from the present spec, so that all else in it has come from admission.
+/// Whether the member's Pod was made from the current spec, so that every other field in it came from admission.
 pub fn has_present_spec(Inputs { desired, observed }: Inputs, name: &str) -> bool {
     observed.pods.get(name).is_some_and(|pod| was_made_from(desired, pod))
 }

@@ -14,7 +14,7 @@ use crate::observed::next_pod::{Missing, NeededKind};
 pub struct Needs(pub BTreeMap<(NeededKind, String), BTreeSet<String>>);
 
 impl Needs {
-    /// What the kubelet needs for this Pod. It can do without pull Secrets, and without references that are `optional`.
+    /// The objects that the kubelet needs for this Pod. Pull Secrets and references that are `optional` are not needed.
     fn of_kubelet(spec: &PodSpec) -> Self {
         let mut needs = Self::default();
         for volume in spec.volumes.iter().flatten() {
@@ -26,7 +26,8 @@ impl Needs {
         needs
     }
 
-    /// What the admitted Pod needs. A webhook may create what it injects only for a real Pod, so that counts only if the present Pod has it.
+    /// The objects that the admitted Pod needs. A webhook may create the objects that it injects only for a real Pod, so an injected
+    /// reference counts only if the current Pod has it, too.
     pub fn of_next(admitted: &PodSpec, written: &PodSpec, present: &PodSpec) -> Self {
         let mut needs = Self::of_kubelet(admitted);
         let known = [written, present].map(Self::of_kubelet);
@@ -34,7 +35,7 @@ impl Needs {
         needs
     }
 
-    /// What the Pods of all members need, also for their admission, except the objects that other rules look after.
+    /// The objects that the Pods of all members need, also for their admission, except those that other rules check.
     pub fn of_user(desired: &Desired) -> Self {
         // This runs for every cluster, and most have no reference of their own.
         if desired.spec.pod_template.is_none() && desired.spec.auth.jwt.is_none() {
@@ -130,7 +131,7 @@ fn projected_keys(items: Option<&[KeyToPath]>) -> impl Iterator<Item = &String> 
     items.into_iter().flatten().map(|item| &item.key)
 }
 
-/// What is missing of a needed object, given the object as JSON.
+/// Checks a needed object, given as JSON, and returns what is missing: the object itself or one of its keys.
 pub fn find_missing(
     kind: NeededKind,
     name: &str,

@@ -12,10 +12,11 @@ use serde_json::Value;
 use crate::facts::unfit_node::tolerates_taint;
 use crate::json;
 use crate::manifests::affinity;
+use crate::observed::Inputs;
 use crate::observed::next_pod::Unfit;
-use crate::observed::{Inputs, NodeState};
+use crate::observed::node::NodeState;
 
-/// Checks that the scheduler may choose this node for the Pod now. Unlike the reasons to move a member, passing ones count, too.
+/// Checks that the scheduler may choose this node for the Pod now. Temporary conditions count here, although they do not move a member.
 pub fn check(node: &Node, pod: &PodSpec) -> Result<(), Unfit> {
     let state = NodeState::of(node);
     if state.unreachable {
@@ -77,7 +78,7 @@ pub fn reach_of(volume: &Value) -> Option<NodeSelector> {
     })
 }
 
-/// A label selector that all nodes for this Pod and volume match, so that few others are read.
+/// A label selector that all suitable nodes for this Pod and volume match, so that the operator reads few other nodes.
 pub fn label_selector(pod: &PodSpec, volume: Option<&NodeSelector>) -> String {
     let mut rules: Vec<String> =
         pod.node_selector.iter().flatten().map(|(key, value)| format!("{key}={value}")).collect();
@@ -118,7 +119,7 @@ mod tests {
     #[test]
     fn a_volume_without_node_affinity_may_still_be_bound_to_a_zone_or_node() {
         let reaches = |volume: Value, zone: &str| {
-            let labels = [(crate::observed::ZONE.to_owned(), zone.to_owned())].into();
+            let labels = [(crate::observed::node::ZONE.to_owned(), zone.to_owned())].into();
             reach_of(&volume).is_none_or(|reach| affinity::selects_node(&reach, "n2", &labels))
         };
         let zonal = || json!({"metadata": {"labels": {"failure-domain.beta.kubernetes.io/zone": "a__b"}}});

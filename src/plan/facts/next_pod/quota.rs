@@ -13,13 +13,13 @@ use crate::observed::next_pod::Obstacle;
 /// Amounts in billionths, by the names that quotas use for resources.
 type Usage = BTreeMap<String, u128>;
 
-const ONE: u128 = 1_000_000_000;
+const ONE_IN_BILLIONTHS: u128 = 1_000_000_000;
 
-/// What the apiserver says about the first quota that a Pod exceeds.
+/// The apiserver's report about the first quota that a Pod exceeds.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Exceeded {
     pub quota: String,
-    /// What the admitted Pod requests of the exceeded resources.
+    /// The admitted Pod's requests for the exceeded resources.
     requested: Usage,
 }
 
@@ -35,8 +35,8 @@ impl Exceeded {
     }
 }
 
-/// The next Pod with what admission has added to the present one. A refused dry run does not return the admitted Pod. After an edit,
-/// a toleration or class that only the present Pod has may be one that the user has removed.
+/// The next Pod, with the defaults that admission added to the current one, because a refused dry run does not return the admitted Pod.
+/// Tolerations and the priority class are copied only if the spec is unchanged: after an edit, the user may have removed them.
 pub fn with_defaults_of(present: &PodSpec, mut next: PodSpec, is_same_spec: bool) -> PodSpec {
     for container in next.init_containers.iter_mut().flatten().chain(&mut next.containers) {
         let own = container.resources.get_or_insert_default();
@@ -99,9 +99,10 @@ fn parse_amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Usage {
     quantities.into_iter().flatten().filter_map(parse).collect()
 }
 
-/// What a Pod counts for in a quota (Kubernetes, pkg/quota/v1/evaluator/core/pods.go).
+/// The amounts that a quota charges for a Pod (Kubernetes, pkg/quota/v1/evaluator/core/pods.go).
 fn pod_usage(pod: &PodSpec) -> Usage {
-    let mut usage = Usage::from([("pods".to_owned(), ONE), ("count/pods".to_owned(), ONE)]);
+    let mut usage =
+        Usage::from([("pods".to_owned(), ONE_IN_BILLIONTHS), ("count/pods".to_owned(), ONE_IN_BILLIONTHS)]);
     let mut requests = peak_container_usage(pod, requests_of);
     let mut limits = peak_container_usage(pod, limits_of);
     for (resource, amount) in parse_amounts(pod.overhead.as_ref()) {

@@ -1,4 +1,4 @@
-//! The life of `status.dispute`.
+//! The states of `status.dispute`.
 //!
 //! | state | what happens | next |
 //! |---|---|---|
@@ -21,10 +21,12 @@ use quorate_etcd::survey::Alarm;
 use crate::facts::roster::{Member, Roster};
 use crate::observed::{Inputs, Observed};
 
+/// The value of `status.dispute` after this observation.
 pub(crate) fn next_dispute(roster: &Roster) -> Option<Dispute> {
     let Inputs { desired, observed } = roster.inputs;
     let open = observed.record.dispute.as_ref();
     let hashes = observed
+        .comparison
         .hashes
         .as_ref()
         .filter(|hashes| open.is_none_or(|open| comparison_covers(observed, hashes, open)));
@@ -33,7 +35,7 @@ pub(crate) fn next_dispute(roster: &Roster) -> Option<Dispute> {
     }
     let mut dispute = match hashes {
         Some(hashes) if observed.data_differ() && open.is_none_or(Dispute::is_tie) => {
-            judge_dispute(roster, hashes, open)
+            dispute_from_hashes(roster, hashes, open)
         }
         Some(_) | None => open?.clone(),
     };
@@ -54,13 +56,13 @@ pub(crate) fn next_dispute(roster: &Roster) -> Option<Dispute> {
 }
 
 fn is_witness(observed: &Observed, id: MemberId) -> bool {
-    observed.record.is_witness(id) && !observed.copied.contains(&id)
+    observed.record.is_witness(id) && !observed.comparison.copied.contains(&id)
 }
 
 /// Whether a comparison could have found the difference again.
 fn comparison_covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) -> bool {
     let misses_history =
-        dispute.subject == Subject::History.to_string() && observed.compared_by != Subject::History;
+        dispute.subject == Subject::History.to_string() && observed.comparison.subject != Subject::History;
     if misses_history && !observed.data_differ() {
         return false;
     }
@@ -69,8 +71,8 @@ fn comparison_covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) ->
     dispute.members.iter().filter_map(|member| member.group).all(|group| compared.contains(&group))
 }
 
-/// W-2.
-fn judge_dispute(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
+/// The dispute that follows from differing hashes. It is decided only by a strict majority of two or more witnesses (W-2).
+fn dispute_from_hashes(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
     let observed = roster.inputs.observed;
     let record = &observed.record;
     let count = |ids: &BTreeSet<MemberId>| {
@@ -82,17 +84,18 @@ fn judge_dispute(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Di
     let mut answers = observed.serving().filter_map(|answer| answer.quorum.as_ref());
     let is_unclear = answers.any(|quorum| quorum.alarms.contains(&(MemberId(0), Alarm::Corrupt)));
     let groups = group_by_hash(hashes);
-    let right = groups.iter().find(|group| !is_unclear && count(group) >= 2 && count(group) * 2 > witnesses);
+    let majority =
+        groups.iter().find(|group| !is_unclear && count(group) >= 2 && count(group) * 2 > witnesses);
     let entry = |(name, id): (&String, &MemberId)| {
         let group = (1..).zip(&groups).find(|(_, group)| group.contains(id)).map(|(number, _)| number);
         // A learner that was not compared may have copied any member.
         let is_suspect = group.is_some() || record.joining.contains(name);
-        let discarded = is_suspect && right.is_some_and(|right| !right.contains(id));
+        let discarded = is_suspect && majority.is_some_and(|majority| !majority.contains(id));
         DisputedMember { name: name.clone(), member_id: id.to_string(), group, discarded }
     };
     Dispute {
         since: open.map_or_else(|| observed.now.to_string(), |open| open.since.clone()),
-        subject: observed.compared_by.to_string(),
+        subject: observed.comparison.subject.to_string(),
         witnesses,
         members: record.members.iter().map(entry).collect(),
         chosen: None,

@@ -1,14 +1,14 @@
-//! What users read while data differ, or are being compared.
+//! The messages for users while data differ, or are being compared.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate_api::cluster::RepairMode;
 use quorate_api::consistency::{Dispute, DisputedMember};
-use quorate_api::reason::Reason;
 
 use super::removal::DEADLINE;
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::observed::Inputs;
 
 pub(crate) struct Disputed<'a> {
@@ -17,16 +17,16 @@ pub(crate) struct Disputed<'a> {
 }
 
 impl Disputed<'_> {
-    /// The present members that are discarded, or those that were compared and stay.
+    /// The names of the current members whose data are discarded or, if `discarded` is false, were compared and are kept.
     fn names(&self, discarded: bool) -> Vec<&str> {
         let record = &self.inputs.observed.record;
-        let is_meant = |member: &&DisputedMember| {
+        let is_selected = |member: &&DisputedMember| {
             let is_known = discarded || member.group.is_some() || self.dispute.chosen.is_some();
             member.discarded == discarded
                 && is_known
                 && member.member_id.parse().is_ok_and(|id| record.has(id))
         };
-        self.dispute.members.iter().filter(is_meant).map(|member| member.name.as_str()).collect()
+        self.dispute.members.iter().filter(is_selected).map(|member| member.name.as_str()).collect()
     }
 
     fn groups(&self) -> String {
@@ -44,7 +44,7 @@ impl Disputed<'_> {
         groups.values().map(|names| names.join(" and ")).collect::<Vec<_>>().join(" against ")
     }
 
-    /// Whether the witnesses have decided, but the operator may not act on it.
+    /// Whether the witnesses have decided, but the operator may not act without the user.
     fn needs_consent(&self) -> bool {
         let Inputs { desired, observed } = self.inputs;
         let votes = |name: &&str| !observed.record.joining.contains(*name);
@@ -57,9 +57,9 @@ impl Disputed<'_> {
 impl From<Disputed<'_>> for Finding {
     fn from(state: Disputed) -> Self {
         if state.dispute.is_tie() || state.needs_consent() {
-            Self::stalled(Reason::RepairRefused, state)
+            Self::stalled(ClusterReason::RepairRefused, state)
         } else {
-            Self::waiting(Reason::DataDiffer, state)
+            Self::waiting(ClusterReason::DataDiffer, state)
         }
     }
 }
@@ -100,5 +100,5 @@ pub(crate) fn removal_waits() -> Finding {
         "The members' data are compared before a healthy voter leaves. If that keeps failing for {} minutes, it leaves all the same, and its volume is kept.",
         DEADLINE.as_mins()
     );
-    Finding::waiting(Reason::ComparingData, message)
+    Finding::waiting(ClusterReason::ComparingData, message)
 }

@@ -1,7 +1,7 @@
 //! Which members decide whose data are right, and what waits while data may differ.
 //!
-//! A member that joins, or has been away for long, gets the leader's database. So it is no evidence for the leader, and a majority
-//! that counts it can be wrong. A member whose data are lost is rebuilt without delay; the steps that destroy a copy wait instead.
+//! A member that joins, or has been away for long, gets the leader's database. So it is no evidence that the leader is right, and a
+//! majority that counts it can be wrong. A member whose data are lost is rebuilt without delay; steps that destroy a copy wait instead.
 //!
 //! - **W-1:** a member that may have copied the leader is `unverified` until all voters are found equal. The others are witnesses.
 //! - **W-2:** data are discarded only by a strict majority of two or more witnesses, or by a user ([`dispute`]).
@@ -26,12 +26,12 @@ use crate::observed::Inputs;
 use crate::observed::record::Record;
 use crate::observed::replacement::Replacement;
 
-/// Brings a record that has the current members up to date with the last comparison.
+/// Updates the unverified members, the dispute and the removal check in `new`, which already has the current members.
 pub(crate) fn update_record(roster: &Roster, removal: Option<Removal>, new: &mut Record) {
     let observed = roster.inputs.observed;
     let old = &observed.record;
     new.unverified.retain(|id| roster.lists(*id));
-    // Beside guests no member votes before its keys were compared (H-4).
+    // During a handover no member votes before its keys were compared (H-4).
     if !old.guests.is_empty() || !roster.guests.is_empty() {
         new.removal_check = None;
         return;
@@ -42,8 +42,8 @@ pub(crate) fn update_record(roster: &Roster, removal: Option<Removal>, new: &mut
         new.unverified.retain(|id| roster.learners.iter().any(|learner| learner.id == *id));
     }
     new.unverified
-        .extend(roster.voters.iter().filter(|voter| will_copy(roster, voter)).map(|voter| voter.id));
-    new.unverified.extend(joined.iter().chain(&observed.copied));
+        .extend(roster.voters.iter().filter(|voter| may_copy_leader(roster, voter)).map(|voter| voter.id));
+    new.unverified.extend(joined.iter().chain(&observed.comparison.copied));
     new.removal_check = if joined.is_empty() && new.dispute.is_none() {
         removal::next_removal_check(roster, removal)
     } else {
@@ -53,7 +53,7 @@ pub(crate) fn update_record(roster: &Roster, removal: Option<Removal>, new: &mut
 
 /// Whether a voter lacks so many entries that it may get the leader's database. Half of etcd's limit allows for the writes after the
 /// last observation before it returns.
-fn will_copy(roster: &Roster, voter: &Member) -> bool {
+fn may_copy_leader(roster: &Roster, voter: &Member) -> bool {
     let observed = roster.inputs.observed;
     let Some((_, reached)) = observed.record.high_water.get(&voter.name) else { return false };
     let newest = observed.serving().map(|answer| answer.applied_index).max().unwrap_or_default();
@@ -62,8 +62,8 @@ fn will_copy(roster: &Roster, voter: &Member) -> bool {
     !observed.serves(&voter.name) && newest.saturating_sub(*reached) > kept / 2
 }
 
-/// The discarded voter that leaves now without an EtcdMemberReplacement: by a user's choice, as one too many, or because a voter
-/// is missing, and none may join before (W-4).
+/// The discarded voter that leaves now without an EtcdMemberReplacement: because a user chose other data, because there is one voter
+/// too many, or because a voter is missing and none may join before this one has left (W-4).
 pub(crate) fn discarded_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
@@ -72,15 +72,15 @@ pub(crate) fn discarded_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'
         replacement.phase() == Phase::Running && id.is_some_and(|id| !roster.lists(id))
     };
     let cannot_be_replaced =
-        voters == 2 || voters.is_multiple_of(2) && observed.replacements.iter().any(lacks_its_member);
+        voters == 2 || voters.is_multiple_of(2) && observed.objects.replacements.iter().any(lacks_its_member);
     let blocks_a_repair = cannot_be_replaced && desired.spec.repair.mode == RepairMode::Auto;
     let is_due =
         observed.record.dispute.as_ref()?.chosen.is_some() || voters > desired.replicas || blocks_a_repair;
     if !is_due || !roster.voters.iter().any(|voter| voter.healthy && !voter.discarded) {
         return None;
     }
-    // A healthy voter leaves only while all are healthy. So one that has lost its data goes first, unless the failures may have a
-    // common cause: its own repair would wait for the running one, which waits for the discarded voter.
+    // A healthy voter leaves only while all are healthy. So a voter that has lost its data goes first, unless the failures may have a
+    // common cause. Otherwise its repair would wait for the running one, which waits for the discarded voter.
     let is_failure =
         |voter: &&Member| voter.has_lost_data() || voter.discarded && observed.record.is_witness(voter.id);
     let may_be_lost = blocks_a_repair
@@ -89,7 +89,7 @@ pub(crate) fn discarded_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'
         && roster.voters.iter().any(|voter| voter.discarded);
     let leaves = |voter: &&Member| voter.discarded || may_be_lost && voter.has_lost_data();
     let member = roster.voters.iter().rev().filter(leaves).min_by_key(|voter| voter.healthy)?;
-    // One of two runs until it is removed.
+    // A healthy voter runs until it is removed, which matters if it is one of two.
     let list = voters - usize::from(member.healthy);
     safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok().then_some(member)
 }

@@ -1,7 +1,7 @@
-//! The life of `status.removalCheck` (W-3). When the operator sees a new one that waits, it forgets earlier results.
+//! The states of `status.removalCheck` (W-3). When the operator sees a new check that waits, it forgets earlier comparisons.
 //!
-//! A replacement that adds its member first is checked while that is a learner: the wait then costs no redundancy, and the number
-//! of voters stays odd.
+//! A replacement that adds its member first is checked while the new member is a learner: the wait then costs no redundancy, and the
+//! number of voters stays odd.
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::consistency::{RemovalCheck, RemovalCheckState as State};
@@ -9,7 +9,7 @@ use quorate_api::consistency::{RemovalCheck, RemovalCheckState as State};
 use crate::facts::roster::Roster;
 use crate::observed::member_volume::VolumeState;
 
-/// If the last comparison has failed after this time, the voter leaves all the same, so that no drain waits for ever.
+/// If the last comparison has failed after this time, the voter leaves anyway, so that no drain waits for ever.
 pub(crate) const DEADLINE: SignedDuration = SignedDuration::from_mins(5);
 /// A removal that something else has delayed for this long is checked again.
 const VALID_FOR: SignedDuration = SignedDuration::from_mins(10);
@@ -17,13 +17,15 @@ const VALID_FOR: SignedDuration = SignedDuration::from_mins(10);
 /// How near the removal of a voter is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Removal {
-    /// It waits for something else, or the voter is down.
+    /// The removal waits for something else, or a voter is down.
     Planned,
+    /// The removal is the next step.
     Next,
-    /// It follows the promotion of the learner.
+    /// The removal follows the promotion of the learner.
     AfterPromotion,
 }
 
+/// The value of `status.removalCheck` after this observation.
 pub(crate) fn next_removal_check(roster: &Roster, removal: Option<Removal>) -> Option<RemovalCheck> {
     let observed = roster.inputs.observed;
     let check = observed.record.removal_check.as_ref();
@@ -47,7 +49,7 @@ pub(crate) fn next_removal_check(roster: &Roster, removal: Option<Removal>) -> O
         && (removal == Removal::Next || observed.are_equal(roster.members().map(|member| member.id)));
     match check.state {
         State::Waiting if are_equal => enter(State::Equal),
-        State::Waiting if observed.comparison_error.is_some() && age >= DEADLINE => enter(State::NotCompared),
+        State::Waiting if observed.comparison.error.is_some() && age >= DEADLINE => enter(State::NotCompared),
         State::Equal | State::NotCompared if age >= VALID_FOR => enter(State::Waiting),
         State::Waiting | State::Equal | State::NotCompared => Some(check.clone()),
     }
