@@ -1,7 +1,7 @@
 //! The mirror's settings: which keys, what happens to leases, what a first sync may do, how large a batch is.
 //!
-//! [`Config`] maps the keys. It is stored as text in the checkpoint; a mirror that starts with another configuration
-//! scans both sides again.
+//! [`Config`] maps the keys, and is stored as text in the checkpoint. A mirror that starts with another configuration
+//! scans source and target again.
 
 use quorate_report::mirror::leases::HoldingLeases;
 pub use quorate_report::mirror::leases::LeasePolicy;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::keyspace::{InvalidKeyspace, Keyspace, Mapping, OWN_KEYS, Side};
 
-/// The mirror's ID in etcd. It is never a UID or a hash, so an EtcdMirror that is deleted and created again is the same
+/// The mirror's ID in etcd. The ID is never a UID or a hash, so an EtcdMirror that is deleted and created again is the same
 /// mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorId(String);
@@ -85,7 +85,7 @@ impl Config {
         self
     }
 
-    /// The same keys in the other direction.
+    /// The configuration that mirrors the same keys in the other direction.
     pub(crate) fn reversed(&self) -> Self {
         let back = |Mapping { source, target }: Mapping| Mapping { source: target, target: source };
         let mappings = self.mappings.iter().cloned().map(back).collect();
@@ -113,7 +113,7 @@ pub struct InitialSyncPolicy {
     pub prune: bool,
 }
 
-/// Sizes of transactions. They shrink when the target refuses one, or is late.
+/// Size limits of transactions, which shrink when the target refuses a transaction or answers late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The target's `--max-txn-ops`, as far as it is known: operations of one level.
@@ -160,7 +160,7 @@ impl Limits {
 }
 
 /// Number of revisions without a change of mirrored keys after which the checkpoint is moved anyway. If it moved with
-/// each of them, two mirrors in opposite directions would answer each other's checkpoints for ever.
+/// each such revision, two mirrors in opposite directions would answer each other's checkpoints for ever.
 pub const QUIET_REVISIONS: i64 = 500;
 
 /// Deletes of a scan that never need approval.

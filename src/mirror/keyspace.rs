@@ -1,8 +1,9 @@
 //! Decides which keys are mirrored, under which name, and which are ignored.
 //!
 //! Keys are bytes in byte order, and only their prefix changes. So the keys of a mapping have the same order on both
-//! sides. With the mappings sorted by source prefix, a single source key as cursor tells how far a scan of both sides
+//! sides. With the mappings sorted by source prefix, a single source key as cursor shows how far a scan of both sides
 //! has come.
+//!
 //! **Invariant:** (I7) a key that is [`Fate::Mirrored`] lies inside a mapping, matches no ignore pattern, is not empty,
 //! and is not a mirror's own key on either side.
 
@@ -36,7 +37,7 @@ pub enum Side {
 pub struct Mapping {
     /// Prefix in the source.
     pub source: String,
-    /// Prefix in the target, which replaces it.
+    /// Prefix in the target, which replaces `source`.
     pub target: String,
 }
 
@@ -52,15 +53,15 @@ pub struct Span {
 /// What the mirror does with a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// Mirrors it under this name on the other side.
+    /// The key is mirrored under this name on the other side.
     Mirrored(Vec<u8>),
-    /// Ignores it, because a pattern matches: neither copied nor deleted.
+    /// The key matches an ignore pattern, so it is neither copied nor deleted.
     Ignored,
-    /// Leaves it alone, because it is a mirror's own key.
-    Own,
-    /// Leaves it alone, because no mapping contains it.
+    /// The key is one of a mirror's own keys, and is left alone.
+    OwnKey,
+    /// No mapping contains the key, so it is left alone.
     Outside,
-    /// Cannot copy it: its name on the other side would be empty, which etcd refuses.
+    /// The key cannot be copied: its name on the other side would be empty, which etcd refuses.
     Nameless,
 }
 
@@ -73,11 +74,11 @@ pub enum InvalidKeyspace {
          which none begins with another"
     )]
     Overlap {
-        /// The side on which they overlap.
+        /// `source` or `target`: where the mappings overlap.
         side: &'static str,
         /// The shorter prefix.
         first: String,
-        /// The longer one, which begins with the shorter.
+        /// The longer prefix, which begins with the shorter one.
         second: String,
     },
     /// There is no mapping.
@@ -128,7 +129,7 @@ impl Keyspace {
         self.fate(key, Side::Source)
     }
 
-    /// The source key that a target key corresponds to.
+    /// What the mirror does with a target key. [`Fate::Mirrored`] has the key's name in the source.
     pub fn of_target(&self, key: &[u8]) -> Fate {
         self.fate(key, Side::Target)
     }
@@ -138,13 +139,13 @@ impl Keyspace {
             return Fate::Outside;
         };
         if key.starts_with(OWN_KEYS) || other.starts_with(OWN_KEYS) {
-            return Fate::Own;
+            return Fate::OwnKey;
         }
         if key.is_empty() || other.is_empty() {
             return Fate::Nameless;
         }
-        let judged = if side == self.ignore_at { key } else { &other };
-        if self.patterns.is_match(judged) { Fate::Ignored } else { Fate::Mirrored(other) }
+        let matched_name = if side == self.ignore_at { key } else { &other };
+        if self.patterns.is_match(matched_name) { Fate::Ignored } else { Fate::Mirrored(other) }
     }
 
     /// Indexes of the patterns that match a source key.
@@ -153,8 +154,9 @@ impl Keyspace {
             return Vec::new();
         }
         let renamed = self.mappings.iter().find_map(|mapping| map_key(key, mapping, Side::Source));
-        let judged = if self.ignore_at == Side::Target { renamed.as_deref().unwrap_or(key) } else { key };
-        self.patterns.matches(judged).into_iter().collect()
+        let matched_name =
+            if self.ignore_at == Side::Target { renamed.as_deref().unwrap_or(key) } else { key };
+        self.patterns.matches(matched_name).into_iter().collect()
     }
 
     /// One span per mapping, in the order of the source.
@@ -164,11 +166,11 @@ impl Keyspace {
 
     /// Index of the first mapping with keys at or after `cursor`.
     pub fn next(&self, cursor: Option<&[u8]>) -> Option<usize> {
-        let goes_on = |span: &Span| match (cursor, &span.end) {
+        let reaches_cursor = |span: &Span| match (cursor, &span.end) {
             (Some(cursor), Some(end)) => cursor < end.as_slice(),
             (None, _) | (_, None) => true,
         };
-        self.spans(Side::Source).iter().position(goes_on)
+        self.spans(Side::Source).iter().position(reaches_cursor)
     }
 
     /// The corresponding span on the other side, for a span inside the mapping with index `place`.
@@ -392,10 +394,10 @@ mod tests {
     #[test]
     fn a_mirrors_own_keys_are_left_alone_by_either_name() {
         let whole = keyspace(&[("", "")], &[]).unwrap();
-        assert_eq!(whole.of_source(b"/__quorate/mirror/default/checkpoint"), Fate::Own);
+        assert_eq!(whole.of_source(b"/__quorate/mirror/default/checkpoint"), Fate::OwnKey);
         let shifted = keyspace(&[("/x", "")], &[]).unwrap();
-        assert_eq!(shifted.of_source(b"/x/__quorate/mirror/a/owner"), Fate::Own);
-        assert_eq!(shifted.of_target(b"/__quorate/mirror/a/owner"), Fate::Own);
+        assert_eq!(shifted.of_source(b"/x/__quorate/mirror/a/owner"), Fate::OwnKey);
+        assert_eq!(shifted.of_target(b"/__quorate/mirror/a/owner"), Fate::OwnKey);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Mirrors one keyspace of an etcd exactly into another etcd.
 //!
-//! It does not depend on Kubernetes, so it runs on any host. All decisions are plain code over plain data ([`engine`]:
-//! events in, commands out); [`client`] and [`run`] carry them out.
+//! This crate does not depend on Kubernetes, so it runs on any host. All decisions are plain code over plain data
+//! ([`engine`]: events in, commands out); [`client`] and [`run`] carry them out.
 //!
 //! The target stores the checkpoint, which is written in the same transaction as the data. So a crash at any point
 //! loses nothing and repeats nothing, two agents cannot interleave their writes, and a target that is restored from a
@@ -21,7 +21,7 @@
 //! - **Invariant (I6), applied once:** a transaction whose answer was lost is repeated unchanged, or withdrawn before
 //!   any other is sent.
 //! - **Invariant (I7), only its own keys:** the mirror writes and deletes only mirrored keys and its own keys. It never
-//!   touches an ignored key, and a key that was in the target when the first sync read its page only with permission.
+//!   touches an ignored key. To change a key that was in the target when the first sync read its page, it needs permission.
 //!
 //! If the source was restored, or is a different cluster, nothing is copied without approval: the target may hold the
 //! only copy of the data.

@@ -96,16 +96,11 @@ pub const SWITCHOVER_READY: (&str, &str) = (
     "0 while the agent's last check has found something that would refuse a switchover. Absent unless an agent with a file streams.",
 );
 
-/// The metrics of a mirror that runs with flags.
-pub fn text(report: &Report) -> String {
-    with_agent(report, None)
-}
-
-/// The same with those from the status of an agent, if there is one.
+/// The metrics of a mirror, and those from the status of its agent, if there is one.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "these are whole numbers")]
-pub(crate) fn with_agent(report: &Report, agent: Option<&AgentStatus>) -> String {
+pub(crate) fn text(report: &Report, agent: Option<&AgentStatus>) -> String {
     let mut registry = Registry::with_prefix("quorate_mirror");
-    // The last check says nothing about a mirror that has stopped since, which has alerts of its own.
+    // The last readiness check says nothing about a mirror that has stopped since. Such a mirror has alerts of its own.
     let streaming = agent.filter(|agent| agent.phase == AgentPhase::Streaming);
     if let Some(readiness) = streaming.and_then(|agent| agent.readiness.as_ref()) {
         let (name, help) = SWITCHOVER_READY;
@@ -140,7 +135,7 @@ fn counter_from_stats(report: &Report, number: fn(&crate::engine::machine::Stats
     report.view.as_ref().map(|view| number(&view.stats) as f64)
 }
 
-/// Absent while neither side is asked, as during a pause.
+/// Whether the source or the target is up; `None` while neither gets requests, as during a pause.
 fn up_gauge(report: &Report, trouble: Option<&Trouble>) -> Option<f64> {
     report.view.as_ref().map(|_| bool_to_gauge(trouble.is_none()))
 }
@@ -158,7 +153,7 @@ mod tests {
     #[test]
     fn a_report_is_a_scrape() {
         let runs = Report { lag_seconds: 1.5, view: Some(View::default()), ..Report::default() };
-        let text = text(&runs);
+        let text = text(&runs, None);
         assert!(
             text.contains("# TYPE quorate_mirror_lag_seconds gauge\nquorate_mirror_lag_seconds 1.5\n"),
             "{text}"
@@ -171,8 +166,8 @@ mod tests {
     }
 
     #[test]
-    fn sides_that_are_not_asked_are_not_told_to_be_up() {
-        let text = text(&Report::default());
+    fn source_and_target_are_not_reported_as_up_without_requests() {
+        let text = text(&Report::default(), None);
         assert!(!text.contains("_up ") && !text.contains("applied_revision"), "{text}");
     }
 
@@ -181,7 +176,7 @@ mod tests {
         let gauge = |phase, obstacle| {
             let readiness = Some(Readiness { obstacle, ..Readiness::default() });
             let agent = AgentStatus { phase, readiness, ..AgentStatus::default() };
-            let text = with_agent(&Report::default(), Some(&agent));
+            let text = text(&Report::default(), Some(&agent));
             text.lines().find_map(|line| line.strip_prefix("quorate_mirror_switchover_ready ")?.parse().ok())
         };
         let gap = Problem { reason: ProblemReason::SwitchRefused, message: String::new() };

@@ -1,5 +1,5 @@
-//! What a deleted mirror leaves in its target: its claim, and copies of leased keys on its holding leases. No other mirror
-//! can know that it is deleted, so a user removes them.
+//! Removes what a deleted mirror leaves in its target: its claim, and copies of leased keys on its holding leases. No other
+//! mirror can know that a mirror was deleted, so a user starts the removal.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -16,18 +16,18 @@ use crate::engine::transaction::OwnKey;
 use crate::keyspace::{OWN_KEYS, Side};
 use crate::store::checkpoint::{Checkpoint, Claim, Owner, Position, Role, Scan, claims_text, parse_claims};
 use crate::switchover::leases::listing::{AttachedKeys, LeaseInfo, read_lease_details};
-use crate::switchover::promote::expire_parked_keys;
+use crate::switchover::promote::expire_held_keys;
 use crate::text::shown;
 
 /// How often an agent renews a holding lease.
-const RENEW_AGAIN: Duration = Duration::from_secs(5);
+const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 /// Seconds without a renewal after which no agent is taken to run.
 const ABANDONED_SECONDS: i64 = 20;
-/// Keys that a message names.
-const NAMED_KEYS: usize = 3;
-/// A mirror has about ten keys.
+/// Limit of the keys that a message names.
+const MAX_NAMED_KEYS: usize = 3;
+/// Limit of the mirrors' own keys that are read. A mirror has about ten.
 const MAX_OWN_KEYS: i64 = 1000;
-/// Attempts, since other mirrors write the same key when they start.
+/// Limit of attempts, since other mirrors write the same key when they start.
 const MAX_ATTEMPTS: u32 = 10;
 
 /// Why the claim was not removed, or the copies do not expire.
@@ -73,7 +73,7 @@ fn compare_unchanged(key: Vec<u8>, stored: Option<&OwnKey>) -> Compare {
     Compare::mod_revision(key, CompareOp::Equal, stored.map_or(0, |stored| stored.modified))
 }
 
-/// A value of `owner` that is no agent's.
+/// A value of the key `owner` that belongs to no running agent.
 fn no_agent() -> Vec<u8> {
     Owner { epoch: format!("{:032x}", rand::random::<u128>()), role: Role::Agent }.text()
 }
@@ -83,9 +83,10 @@ fn no_agent() -> Vec<u8> {
 /// **Invariant:** (L4) no key expires before the checkpoint asks for a scan. A mirror that is created again would otherwise
 /// continue its stream, and the keys would stay missing.
 pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, ReleaseError> {
-    let again = |why: String| ReleaseError(format!("they may not expire yet: {why}; repeat the command"));
-    let failed = |error: Error| again(describe_error(target, &error));
-    let client = reach(target).await.map_err(|error| again(error.to_string()))?;
+    let retry_error =
+        |why: String| ReleaseError(format!("they may not expire yet: {why}; repeat the command"));
+    let failed = |error: Error| retry_error(describe_error(target, &error));
+    let client = reach(target).await.map_err(|error| retry_error(error.to_string()))?;
     if find_abandoned_copies(&client, id).await.map_err(failed)?.is_none() {
         return Ok(0);
     }
@@ -94,7 +95,7 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
             with_deadline(read_own(&client, id)).await.map_err(failed)?;
         let checkpoint = stored.as_ref().map(|stored| Checkpoint::parse(&stored.value)).transpose();
         let checkpoint = checkpoint.map_err(|problem| {
-            again(format!(
+            retry_error(format!(
                 "the key {} is invalid ({problem}), so restore or delete it",
                 shown(&id.key("checkpoint"))
             ))
@@ -103,7 +104,9 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
         let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
         let mut expected_owner = owner.as_ref().map(|owner| owner.value.clone());
         // No mirror continues from the checkpoint of a promoted target.
-        if let (Some(checkpoint), true) = (checkpoint, owner.as_ref().is_none_or(agent_may_write)) {
+        if let Some(checkpoint) = checkpoint
+            && owner.as_ref().is_none_or(agent_may_write)
+        {
             let when = [
                 compare_unchanged(id.key("owner"), owner.as_ref()),
                 compare_unchanged(id.key("checkpoint"), stored.as_ref()),
@@ -117,7 +120,7 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
                 continue;
             }
         }
-        let expiring = expire_parked_keys(&client, id, &spans).await.map_err(failed)?;
+        let expiring = expire_held_keys(&client, id, &spans).await.map_err(failed)?;
         let owner = with_deadline(read_own(&client, id)).await.map_err(failed)?.owner;
         if owner.map(|owner| owner.value) != expected_owner {
             return Err(ReleaseError(format!(
@@ -127,7 +130,7 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
         }
         return Ok(expiring);
     }
-    Err(again("an agent of the mirror still writes, so stop it".to_owned()))
+    Err(retry_error("an agent of the mirror still writes, so stop it".to_owned()))
 }
 
 /// The checkpoint at the beginning of a scan that owns no key. Clients may write here from now on, so the next agent only adds
@@ -138,8 +141,8 @@ fn with_new_scan(checkpoint: Checkpoint) -> Checkpoint {
         Position::First(_) => Position::First(Scan::new(counter)),
         Position::Stream { .. } | Position::Resync(_) => Position::Resync(Scan::new(counter)),
     };
-    // Without `looked` the next agent does not report the expiry as another client's writes.
-    Checkpoint { counter, position, looked: 0, ..checkpoint }
+    // Without `checked_through` the next agent does not report the expiry as another client's writes.
+    Checkpoint { counter, position, checked_through: 0, ..checkpoint }
 }
 
 /// A mirror's keys on its holding leases.
@@ -162,7 +165,7 @@ impl fmt::Display for AbandonedCopies {
     }
 }
 
-/// `None` if no holding lease has a key.
+/// The keys on the mirror's holding leases; `None` if there are none.
 async fn find_abandoned_copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
     let leases = read_lease_details(client, id.parking().all().collect()).await?;
     let keys: BTreeSet<&Vec<u8>> = leases.iter().flat_map(LeaseInfo::listed_keys).collect();
@@ -170,7 +173,7 @@ async fn find_abandoned_copies(client: &Client, id: &MirrorId) -> Result<Option<
         id: id.as_str().to_owned(),
         keys: keys.len(),
         has_more: leases.iter().any(|lease| !matches!(lease.keys, AttachedKeys::Listed(_))),
-        named: keys.into_iter().take(NAMED_KEYS).map(|key| shown(key)).collect(),
+        named: keys.into_iter().take(MAX_NAMED_KEYS).map(|key| shown(key)).collect(),
     };
     Ok((found.keys > 0 || found.has_more).then_some(found))
 }
@@ -199,7 +202,7 @@ pub async fn abandoned_copies(client: &Client) -> Result<Vec<AbandonedCopies>, E
 pub async fn renew_holding_lease(id: &MirrorId, target: impl Fn() -> Access) -> Infallible {
     let mut connection: Option<(Access, Client)> = None;
     loop {
-        tokio::time::sleep(RENEW_AGAIN).await;
+        tokio::time::sleep(RENEW_INTERVAL).await;
         let target = target();
         let client = match connection.take() {
             Some((known, client)) if known == target => Ok(client),

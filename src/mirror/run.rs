@@ -29,28 +29,36 @@ use crate::text::shown;
 
 /// Interval of the machine's ticks.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
-/// The first and the longest pause after failures.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// The first pause after a failure.
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+/// The longest pause after failures.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// Pause after a mirror has stopped because of a problem, before it checks whether the problem is solved.
 const RETRY_AFTER_STOP: Duration = Duration::from_secs(10);
-/// The longest such pause, where a check reads both sides in full. It doubles as long as the problem stays.
-const MAX_PAUSE: Duration = Duration::from_mins(10);
-/// After this time both sides are read even if they look unchanged: the mirror's last write may hide one just before it.
+/// Limit of the pause after a stop whose check reads source and target in full. The pause doubles as long as the problem stays.
+const MAX_RETRY_AFTER_STOP: Duration = Duration::from_mins(10);
+/// After this time source and target are read even if they seem unchanged: the mirror's last write may hide one just before it.
 const FULL_READ_INTERVAL: Duration = Duration::from_hours(1);
-/// A run that is to end does so when a side has denied for this long what it needs: time for a change of credentials.
+/// A run with an end stops when source or target has denied a request for this long, which allows for a change of credentials.
 const MAX_DENIAL_DURATION: Duration = Duration::from_secs(10);
 /// Interval at which the compacted revision of the source is read.
-const HISTORY_AGAIN: Duration = Duration::from_secs(30);
-/// A side, and the log messages for the start and the end of a problem there.
-type LogMessages = (&'static str, &'static str, &'static str);
-const SOURCE: LogMessages = ("source", "no answer", "answers");
-const TARGET: LogMessages = ("target", "no answer", "answers");
-const WRITES: LogMessages = ("target", "takes no writes", "takes writes");
-/// Said if the source answers everything else.
-const UNANSWERED: &str = "the source does not report the progress of a watch; `etcd grpc-proxy` and balancers that spread requests \
-                          cannot be mirrored from: name the members themselves";
-/// Answers that wait for the machine, which has at most six requests at a time.
+const COMPACTION_POLL_INTERVAL: Duration = Duration::from_secs(30);
+const SOURCE: LogMessages = LogMessages { side: "source", begins: "no answer", ends: "answers" };
+const TARGET: LogMessages = LogMessages { side: "target", begins: "no answer", ends: "answers" };
+const WRITES: LogMessages = LogMessages { side: "target", begins: "takes no writes", ends: "takes writes" };
+/// The error if the source answers everything except progress requests.
+const NO_PROGRESS_ANSWERS: &str = "the source does not report the progress of a watch; `etcd grpc-proxy` and balancers that \
+                                   spread requests cannot be mirrored from: name the members themselves";
+/// Limit of the answers that wait for the machine, which has at most six requests at a time.
 const MAX_QUEUED_ANSWERS: usize = 16;
+
+/// What is logged when a problem begins, and when it ends.
+#[derive(Clone, Copy)]
+struct LogMessages {
+    side: &'static str,
+    begins: &'static str,
+    ends: &'static str,
+}
 
 /// Everything needed to run a mirror.
 #[derive(Clone, Debug)]
@@ -105,16 +113,16 @@ impl Report {
     }
 }
 
-/// A problem with one side.
+/// A problem with the source or the target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     /// The error text, with the endpoint.
     pub text: String,
     /// The error text without the endpoint.
     pub cause: String,
-    /// What the side denies, if retrying does not help.
+    /// What etcd denies, if retrying does not help.
     pub denial: Option<Denial>,
-    /// When it began.
+    /// When the problem began.
     pub since: Instant,
 }
 
@@ -134,7 +142,7 @@ impl SharedReport {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets the lag grow while no machine runs, until this is dropped.
+    /// Lets the reported lag grow while no machine runs, until the future is dropped.
     pub(crate) async fn grow_older(&self) -> Infallible {
         let before = self.read().lag_seconds;
         let begun = Instant::now();
@@ -148,9 +156,9 @@ impl SharedReport {
 /// Why a mirror has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It was told to end.
+    /// The caller has asked for a shutdown.
     Told,
-    /// It stopped by itself.
+    /// The mirror has stopped by itself.
     Stopped(Stop),
 }
 
@@ -181,9 +189,10 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
     let mut wait = RETRY_AFTER_STOP;
     let mut before = None;
     let mut read_at: Option<Heads> = None;
-    let sift = async || remove_stray_endpoints(&request.source, &request.target, &request.settings.id).await;
+    let without_strays =
+        async || remove_stray_endpoints(&request.source, &request.target, &request.settings.id).await;
     loop {
-        let [source, target] = match sift().await {
+        let [source, target] = match without_strays().await {
             Ok(sides) => sides,
             Err(why) => {
                 let stop = Stop::Strays(why);
@@ -200,47 +209,48 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
         settings.epoch = format!("{:032x}", rand::random::<u128>());
         let session = Session::new(settings.clone(), &keyspace, &request, &shared_report, begun);
         let (stop, ran) = tokio::select! {
-            ended = session.go() => ended,
+            ended = session.run_to_stop() => ended,
             never = poll_compaction(&request.source, &keyspace, &shared_report) => match never {},
         };
-        // An endpoint may have strayed meanwhile, and what it has answered is no reason to stop.
+        // An endpoint may lead to another cluster by now. Its answers are no reason to stop.
         let is_as_before =
             |[source, target]: [Access; 2]| (&source, &target) == (&request.source, &request.target);
-        if !matches!(stop, Stop::Done | Stop::Counted { .. }) && !sift().await.is_ok_and(is_as_before) {
+        if !matches!(stop, Stop::Done | Stop::Counted { .. })
+            && !without_strays().await.is_ok_and(is_as_before)
+        {
             settings.resync = false;
-            settings.ran = settings.ran || ran;
-            tokio::time::sleep(BACKOFF_RANGE.0).await;
+            settings.ran |= ran;
+            tokio::time::sleep(FIRST_BACKOFF).await;
             continue;
         }
-        // To have caught up is no problem, and an agent goes on after it.
+        // `Done` is not a problem, and an agent continues after it.
         shared_report.read().stopped = (stop != Stop::Done).then(|| stop.clone());
         if stop.is_final() || settings.mode != Mode::Follow {
             return Ok(Ended::Stopped(stop));
         }
-        let same = stop.reads_all() && before == Some(discriminant(&stop));
-        wait = if same { (wait * 2).min(MAX_PAUSE) } else { RETRY_AFTER_STOP };
+        let same = stop.needs_full_read() && before == Some(discriminant(&stop));
+        wait = if same { (wait * 2).min(MAX_RETRY_AFTER_STOP) } else { RETRY_AFTER_STOP };
         before = Some(discriminant(&stop));
         tracing::warn!(reason = stop.reason(), "stopped, checks again in {} s: {stop}", wait.as_secs());
         let waited = async {
             tokio::time::sleep(wait).await;
-            if stop.reads_all() {
+            if stop.needs_full_read() {
                 wait_for_change(&request, &keyspace, &settings.epoch, read_at).await
             } else {
                 None
             }
         };
-        let now = tokio::select! {
-            now = waited => now,
+        read_at = tokio::select! {
+            heads = waited => heads,
             never = shared_report.grow_older() => match never {},
         };
-        read_at = now;
         settings.resync = false;
         settings.ran |= ran;
     }
 }
 
-/// Waits until a side may have changed since `before`, when the run `epoch` began. Until then a full read would find the
-/// same. Returns where the sides are now, if both answer.
+/// Waits until source or target may have changed since `before`, when the run `epoch` began. Until then a full read would
+/// find the same. Returns their current revisions, if both answer.
 async fn wait_for_change(
     request: &RunRequest,
     keyspace: &Keyspace,
@@ -259,7 +269,7 @@ async fn wait_for_change(
 
 /// Reports the compacted revision regularly. Connection problems are reported by other requests.
 async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &SharedReport) -> Infallible {
-    let mut clock = tokio::time::interval(HISTORY_AGAIN);
+    let mut clock = tokio::time::interval(COMPACTION_POLL_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut connection = Connection::default();
     let mut attempt = 0;
@@ -270,7 +280,7 @@ async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &S
             Err(error) => {
                 tracing::debug!("cannot find out how much history the source has: {error}");
                 connection = Connection::default();
-                attempt = attempt + 1;
+                attempt += 1;
             }
         }
     }
@@ -279,7 +289,7 @@ async fn poll_compaction(source: &Access, keyspace: &Keyspace, shared_report: &S
 /// One run of a machine, until it stops.
 struct Session<'a> {
     machine: Machine,
-    first: Vec<Command>,
+    first_commands: Vec<Command>,
     source: Source,
     target: Target,
     lessor: Lessor,
@@ -298,10 +308,10 @@ struct Session<'a> {
     counting: Option<AbortHandle>,
     lag: Lag,
     begun: Instant,
-    /// How long a side may deny what the mirror needs; `None`: until that is solved.
-    patience: Option<Duration>,
-    /// Since when a side has denied it, at times or always.
-    denied: Option<Instant>,
+    /// How long source or target may deny what the mirror needs; `None` for no limit.
+    denial_limit: Option<Duration>,
+    /// Since when source or target has denied what the mirror needs, at times or always.
+    denied_since: Option<Instant>,
     shared_report: &'a SharedReport,
 }
 
@@ -319,43 +329,38 @@ impl<'a> Session<'a> {
             Source::new(request.source.clone(), keyspace.clone(), &id, send.clone());
         let lessor = Lessor::new(request.source.clone(), request.target.clone(), keyspace, send.clone());
         let target = Target::new(request.target.clone(), keyspace.clone(), id, send);
-        let patience = (settings.mode != Mode::Follow).then_some(MAX_DENIAL_DURATION);
-        let (machine, first) = Machine::start(settings, keyspace.clone());
-        let lag = Lag::default();
-        let source_failures = 0;
-        let target_failures = 0;
-        let refusals = 0;
-        let pacer = Pacer::new(request.pace);
+        let denial_limit = (settings.mode != Mode::Follow).then_some(MAX_DENIAL_DURATION);
+        let (machine, first_commands) = Machine::start(settings, keyspace.clone());
         Self {
             machine,
-            first,
+            first_commands,
             source,
             target,
             lessor,
             replies,
             watch_replies,
-            source_failures,
-            target_failures,
-            refusals,
+            source_failures: 0,
+            target_failures: 0,
+            refusals: 0,
             writes: false,
             lease_problem: None,
-            pacer,
+            pacer: Pacer::new(request.pace),
             warned_of_version: false,
             scans: false,
             counting: None,
-            lag,
+            lag: Lag::default(),
             begun,
-            patience,
-            denied: None,
+            denial_limit,
+            denied_since: None,
             shared_report,
         }
     }
 
     /// Runs until the machine stops. Also returns whether the machine has seen a checkpoint.
-    async fn go(mut self) -> (Stop, bool) {
+    async fn run_to_stop(mut self) -> (Stop, bool) {
         let mut clock = tokio::time::interval(TICK_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut commands = std::mem::take(&mut self.first);
+        let mut commands = std::mem::take(&mut self.first_commands);
         loop {
             for command in commands.drain(..) {
                 if let Some(stop) = self.execute(command) {
@@ -369,19 +374,19 @@ impl<'a> Session<'a> {
                 Some(reply) = self.replies.recv() => reply,
                 Some(reply) = self.watch_replies.recv(), if self.machine.wants_events() => reply,
             };
-            self.note(&event, problem);
+            self.record_outcome(&event, problem);
             commands = self.machine.handle(event);
             self.source.set_held_up(self.machine.is_held_up());
             self.report();
-            if let Some(stop) = self.denied() {
+            if let Some(stop) = self.check_denials() {
                 return (stop, self.machine.has_checkpoint());
             }
         }
     }
 
-    /// What one side has denied for too long.
-    fn denied(&mut self) -> Option<Stop> {
-        let patience = self.patience?;
+    /// The reason to stop, if source or target has denied a request for too long.
+    fn check_denials(&mut self) -> Option<Stop> {
+        let denial_limit = self.denial_limit?;
         let report = self.shared_report.read();
         let troubles = [
             ("source", &report.source_problem),
@@ -391,11 +396,11 @@ impl<'a> Session<'a> {
         let troubles = troubles.into_iter().filter_map(|(side, trouble)| Some((side, trouble.as_ref()?)));
         let mut troubles = troubles.peekable();
         if troubles.peek().is_none() {
-            self.denied = None;
+            self.denied_since = None;
         }
         let (side, Trouble { text, denial, .. }) = troubles.find(|(_, trouble)| trouble.denial.is_some())?;
-        let denied = self.denied.get_or_insert_with(Instant::now);
-        (denied.elapsed() >= patience).then(|| Stop::Denied(format!("{side}: {text}"), *denial))
+        let denied = self.denied_since.get_or_insert_with(Instant::now);
+        (denied.elapsed() >= denial_limit).then(|| Stop::Denied(format!("{side}: {text}"), *denial))
     }
 
     fn execute(&mut self, command: Command) -> Option<Stop> {
@@ -423,7 +428,7 @@ impl<'a> Session<'a> {
                 self.writes = false;
                 self.target.ask(command, backoff_with_jitter(self.target_failures));
             }
-            // These run beside the target's other requests.
+            // These requests run beside the other requests to the target.
             command @ (Command::ReadTarget(..) | Command::CheckGap { .. }) => {
                 self.target.ask_as(
                     self.machine.page_owner(),
@@ -436,7 +441,7 @@ impl<'a> Session<'a> {
     }
 
     /// Counts failures, so that the next attempts wait longer.
-    fn note(&mut self, event: &Event, problem: Option<RequestError>) {
+    fn record_outcome(&mut self, event: &Event, problem: Option<RequestError>) {
         match event {
             Event::SourceSilent | Event::WatchEnded(_) | Event::WatchDenied(_) => {
                 self.source_failures += 1;
@@ -489,7 +494,7 @@ impl<'a> Session<'a> {
                 };
                 tracing::info!(cause, "the target refused a request; sending a different one");
             }
-            Event::Lease(_, silent) => self.note_leases(*silent, problem),
+            Event::Lease(_, silent) => self.record_lease_outcome(*silent, problem),
             // The answer was too large, or this endpoint gives none.
             Event::TargetPageTooLarge(_)
                 if problem.as_ref().is_some_and(|problem| problem.kind == ErrorKind::Timeout) =>
@@ -517,8 +522,8 @@ impl<'a> Session<'a> {
     }
 
     fn set_source_problem(&mut self, problem: Option<RequestError>) {
-        let unanswered = || RequestError::new(ErrorKind::Denied(Denial::Protocol), UNANSWERED);
-        let problem = problem.or_else(|| self.machine.is_unanswered().then(unanswered));
+        let unanswered = || RequestError::new(ErrorKind::Denied(Denial::Protocol), NO_PROGRESS_ANSWERS);
+        let problem = problem.or_else(|| self.machine.lacks_progress_answers().then(unanswered));
         let mut report = self.shared_report.read();
         update_trouble(SOURCE, &mut report.source_problem, problem);
     }
@@ -529,7 +534,7 @@ impl<'a> Session<'a> {
     }
 
     /// Handles failures of lease requests. An unreachable source is reported by the other requests to it.
-    fn note_leases(&mut self, silent: Option<Side>, problem: Option<RequestError>) {
+    fn record_lease_outcome(&mut self, silent: Option<Side>, problem: Option<RequestError>) {
         if let (Some(side), Some(problem)) = (silent, &problem) {
             tracing::debug!(?side, "leases: {problem}");
             self.lessor.go_elsewhere(side);
@@ -559,7 +564,7 @@ impl<'a> Session<'a> {
     }
 
     fn report(&mut self) {
-        let owes = self.machine.owes();
+        let has_pending_write = self.machine.has_pending_write();
         let view = self.machine.view();
         let reached = if view.exact { view.revision } else { 0 };
         self.lag.reached(reached);
@@ -575,14 +580,14 @@ impl<'a> Session<'a> {
         if view.exact || view.stats.transactions > 0 {
             report.stopped = None;
         }
-        // Another try does not make the target newer.
+        // A retry does not make the target newer, so the lag must not drop.
         let least = if report.stopped.is_some() { report.lag_seconds } else { 0.0 };
         report.lag_seconds = self.lag.seconds(now, reached).max(least);
         if report.view.as_ref().map(|before| before.phase) != Some(view.phase) {
             log_phase(&view);
         }
         report.view = Some(view);
-        if !owes {
+        if !has_pending_write {
             // The write took effect, only its answer was lost.
             self.refusals = 0;
             update_trouble(WRITES, &mut report.target_refusal, None);
@@ -602,18 +607,15 @@ impl Drop for Session<'_> {
 }
 
 /// Logs a change of the state once. The same error from another endpoint is not logged again.
-fn update_trouble(
-    (side, bad, good): LogMessages,
-    known: &mut Option<Trouble>,
-    problem: Option<RequestError>,
-) {
+fn update_trouble(messages: LogMessages, known: &mut Option<Trouble>, problem: Option<RequestError>) {
     if known.as_ref().map(|trouble| &trouble.cause) == problem.as_ref().map(|error| &error.message) {
         return;
     }
+    let LogMessages { side, begins, ends } = messages;
     if let Some(problem) = &problem {
-        tracing::warn!(side, "{bad}: {problem}");
+        tracing::warn!(side, "{begins}: {problem}");
     } else {
-        tracing::info!(side, "{good}");
+        tracing::info!(side, "{ends}");
     }
     let since = known.as_ref().map_or_else(Instant::now, |trouble| trouble.since);
     *known = problem.map(|error| Trouble::new(error, since));
@@ -648,8 +650,7 @@ fn log_gap_check(gap: &GapCheck) {
 /// Exponential backoff with jitter.
 fn backoff_with_jitter(failures: u32) -> Duration {
     let Some(doubled) = failures.checked_sub(1) else { return Duration::ZERO };
-    let (first, longest) = BACKOFF_RANGE;
-    let full = first.saturating_mul(1 << doubled.min(16)).min(longest);
+    let full = FIRST_BACKOFF.saturating_mul(1 << doubled.min(16)).min(MAX_BACKOFF);
     full.mul_f64(0.5 + 0.5 * rand::random::<f64>())
 }
 

@@ -12,36 +12,39 @@ use crate::agent::status::AgentStatus;
 use crate::metrics;
 use crate::run::{Report, SharedReport};
 
-/// Serves until the future is dropped. A mirror is ready while it copies: not after it has stopped, nor while a side
-/// does not answer.
+/// Serves until the future is dropped. A mirror is ready while it copies: not after it has stopped, nor while source or
+/// target does not answer.
 pub async fn serve(
     listener: TcpListener,
     shared_report: SharedReport,
     agent: Option<Agent>,
 ) -> std::io::Result<()> {
-    let asked = agent.clone();
-    let report = move || asked.as_ref().map_or_else(|| shared_report.read().clone(), Agent::report);
-    let scraped = report.clone();
-    let ready = report.clone();
-    let lagging = report;
-    let idle = agent.clone();
-    let measured = agent.clone();
-    let scrape = move || metrics::with_agent(&scraped(), measured.as_ref().map(Agent::status).as_ref());
-    let mut routes = Router::new()
-        .route("/metrics", get(move || async move { ([(CONTENT_TYPE, OPEN_METRICS)], scrape()) }))
-        .route("/livez", get(async || "ok"))
-        .route(
-            "/readyz",
-            get(move || async move { readiness_response(&ready(), idle.as_ref().map(Agent::idle)) }),
-        )
-        .route("/lag", get(move || async move { format!("{:.3}\n", lagging().lag_seconds) }));
+    let report_agent = agent.clone();
+    let report = move || report_agent.as_ref().map_or_else(|| shared_report.read().clone(), Agent::report);
+    let metrics_report = report.clone();
+    let ready_report = report.clone();
+    let lag_report = report;
+    let ready_agent = agent.clone();
+    let metrics_agent = agent.clone();
+    let scrape = move || metrics::text(&metrics_report(), metrics_agent.as_ref().map(Agent::status).as_ref());
+    let mut routes =
+        Router::new()
+            .route("/metrics", get(move || async move { ([(CONTENT_TYPE, OPEN_METRICS)], scrape()) }))
+            .route("/livez", get(async || "ok"))
+            .route(
+                "/readyz",
+                get(move || async move {
+                    readiness_response(&ready_report(), ready_agent.as_ref().map(Agent::idle))
+                }),
+            )
+            .route("/lag", get(move || async move { format!("{:.3}\n", lag_report().lag_seconds) }));
     if let Some(agent) = agent {
         routes = routes.route("/status", get(move || async move { as_json(&agent.status()) }));
     }
     axum::serve(listener, routes).await
 }
 
-/// `idle` says why an agent runs no engine, if nothing has gone wrong.
+/// The answer of `/readyz`. `idle` says why an agent runs no engine, if nothing has gone wrong.
 fn readiness_response(report: &Report, idle: Option<&'static str>) -> (StatusCode, String) {
     let problem = report.stopped.as_ref().map(ToString::to_string);
     let problem = problem.or_else(|| report.trouble().map(|trouble| trouble.text.clone()));

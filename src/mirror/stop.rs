@@ -10,7 +10,7 @@ use crate::engine::resync::Counts;
 use crate::store::origin::Origin;
 use crate::text::shown;
 
-/// Why it stopped.
+/// Why a mirror has stopped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
     /// The target has caught up, and the mirror was asked to stop then.
@@ -70,7 +70,7 @@ pub enum Stop {
     Unreadable {
         /// Name of the key.
         key: String,
-        /// What is wrong with it.
+        /// What is wrong with the value.
         problem: String,
     },
     /// The checkpoint has disappeared while the mirror was running.
@@ -156,14 +156,14 @@ pub enum Stop {
          do not recreate leases"
     )]
     TooManyLeases(usize),
-    /// A side denies what the mirror needs, so that a run that is to end cannot.
+    /// Source or target denies what the mirror needs, so a run with an end cannot finish.
     #[error("{0}")]
     Denied(String, Option<Denial>),
-    /// The endpoints of one side belong to different clusters, and none is the recorded one.
+    /// The endpoints of the source, or of the target, belong to different clusters, and none is the recorded one.
     #[error("{0}")]
     Strays(String),
-    /// The user may watch the mapped ranges only one by one, and this release of the source does not tell whether the
-    /// watches are level.
+    /// The user may watch the mapped ranges only one by one, and this etcd release of the source does not report whether
+    /// several watches have caught up.
     #[error(
         "the user may not read the keys between the mapped prefixes, and the source, {0}, does not report whether several watches have caught up. Grant it READ on the whole range, run one mirror for each prefix, \
          or upgrade the source to {WITHOUT_QUIRKS}"
@@ -242,7 +242,7 @@ impl Stop {
     }
 
     /// Whether both sides are read in full to find out if the problem is solved.
-    pub fn reads_all(&self) -> bool {
+    pub fn needs_full_read(&self) -> bool {
         matches!(
             self,
             Self::TargetDiffers(_)

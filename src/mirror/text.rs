@@ -1,7 +1,7 @@
 //! Keys as text: readable characters stay, every other byte becomes `%` and two hex digits.
 //!
-//! This is the released form of keys in a mirror's records and reports, since JSON cannot hold a key that is not UTF-8. Other
-//! commands use [`quorate_etcd::key`].
+//! Mirrors have stored and reported keys in this form since 0.1.0 (format 1), because JSON cannot hold a key that is not
+//! UTF-8. Other commands use [`quorate_etcd::key`].
 
 use serde::{Deserialize, Deserializer, Serializer};
 

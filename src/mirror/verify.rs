@@ -1,5 +1,5 @@
-//! Compares both sides at fixed revisions while the mirror continues: the target at one moment, and the source at the
-//! revision in the checkpoint of that moment.
+//! Compares source and target at fixed revisions while the mirror continues: the target at one revision, and the source at
+//! the revision in the checkpoint that the target had then.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,10 +26,10 @@ use crate::text::shown;
 /// Keys of the first page, while their size is unknown.
 const FIRST_PAGE_KEYS: usize = 256;
 /// Intended bytes of a page.
-const TARGET_PAGE_BYTES: usize = 4 << 20;
+const INTENDED_PAGE_BYTES: usize = 4 << 20;
 /// Keys of a batch, which are read one by one under a common deadline.
 const KEYS_PER_BATCH: usize = 100;
-/// Batches at the same time.
+/// Limit of batches that are read at the same time.
 const MAX_CONCURRENT_BATCHES: usize = 8;
 /// Limit of keys named in the result.
 const MAX_NAMED_KEYS: usize = 10;
@@ -52,20 +52,22 @@ pub struct VerifyResult {
 #[error("{0}")]
 pub struct VerifyError(pub(crate) String);
 
-/// Access to both sides, each at one revision.
-pub(crate) struct Both {
-    pub(crate) source: Client,
-    pub(crate) target: Client,
-    /// Revision of the source.
+/// An etcd, and the revision at which it is read.
+pub(crate) struct AtRevision {
+    pub(crate) client: Client,
     pub(crate) revision: i64,
-    /// Revision of the target.
-    pub(crate) target_revision: i64,
+}
+
+/// Reads pages of source and target, each at a fixed revision.
+pub(crate) struct PairReader {
+    source: AtRevision,
+    target: AtRevision,
     /// Checked mappings and patterns.
-    pub(crate) keyspace: Keyspace,
-    /// The configuration that they come from.
-    pub(crate) config: Config,
+    keyspace: Keyspace,
+    /// The configuration that `keyspace` was compiled from.
+    config: Config,
     /// The mirror's holding leases.
-    pub(crate) holding: HoldingLeases,
+    holding: HoldingLeases,
     /// Number of keys in the next page.
     keys: AtomicUsize,
 }
@@ -82,30 +84,30 @@ pub(crate) struct Part {
 
 /// Compares all mirrored keys.
 pub async fn verify(source: &Access, target: &Access, id: &MirrorId) -> Result<VerifyResult, VerifyError> {
-    let both = connect_to_both(source, target, id).await?;
-    let mut verdict = VerifyResult {
-        revision: both.revision,
-        target_revision: both.target_revision,
+    let reader = connect_reader(source, target, id).await?;
+    let mut result = VerifyResult {
+        revision: reader.source.revision,
+        target_revision: reader.target.revision,
         counts: Counts::default(),
         named: Vec::new(),
     };
     let mut cursor: Option<Vec<u8>> = None;
     // Each iteration reads one page.
-    while let Some(place) = both.keyspace.next(cursor.as_deref()) {
-        let (compared, end) = both.page(place, cursor.as_deref()).await?;
-        verdict.add(compared);
+    while let Some(place) = reader.keyspace.next(cursor.as_deref()) {
+        let (compared, end) = reader.page(place, cursor.as_deref()).await?;
+        result.add(compared);
         match end {
             Some(end) => cursor = Some(end),
             None => break,
         }
     }
-    Ok(verdict)
+    Ok(result)
 }
 
 /// Compares only the keys of these changes of the source, up to the revision of the checkpoint. All others were found equal
 /// before. The changes must have been read after `stand`: otherwise a later change could look like a difference.
 pub async fn verify_changed(
-    stand: &Stand,
+    stand: &TargetState,
     target: &Access,
     id: &MirrorId,
     changes: &[WatchEvent],
@@ -114,7 +116,7 @@ pub async fn verify_changed(
     let newest: BTreeMap<&[u8], &WatchEvent> =
         upto.map(|event| (event.change.key.as_slice(), event)).collect();
     let newest = newest.into_values().collect::<Vec<_>>();
-    let leases = (stand.config.leases, id.parking());
+    let holding = id.parking();
     let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| stand.entries(batch));
     let read: Vec<_> = read
         .buffered(MAX_CONCURRENT_BATCHES)
@@ -123,15 +125,15 @@ pub async fn verify_changed(
         .map_err(|error| VerifyError(describe_error(target, &error)))?;
     let revision = stand.revision;
     let target_revision = stand.target_revision;
-    let mut verdict =
-        VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
+    let mut result = VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
     for (event, there) in newest.into_iter().zip(read.into_iter().flatten()) {
         let KeyChange { key, value, lease } = event.change.clone();
         let here = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
-        let compared = compare(&stand.keyspace, leases, here.as_slice(), there.as_slice());
-        verdict.add(compared.map_err(unmapped_key_error)?);
+        let compared =
+            compare(&stand.keyspace, stand.config.leases, holding, here.as_slice(), there.as_slice());
+        result.add(compared.map_err(unmapped_key_error)?);
     }
-    Ok(verdict)
+    Ok(result)
 }
 
 /// Divides changes into batches of limited size.
@@ -141,7 +143,7 @@ fn split_into_batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEv
     let mut bytes = 0;
     for (at, event) in changes.iter().enumerate() {
         bytes += event.change.bytes();
-        if at + 1 - from == KEYS_PER_BATCH || bytes > TARGET_PAGE_BYTES || at + 1 == changes.len() {
+        if at + 1 - from == KEYS_PER_BATCH || bytes > INTENDED_PAGE_BYTES || at + 1 == changes.len() {
             batches.extend(changes.get(from..=at));
             from = at + 1;
             bytes = 0;
@@ -151,7 +153,7 @@ fn split_into_batches<'a>(changes: &'a [&'a WatchEvent]) -> Vec<&'a [&'a WatchEv
 }
 
 /// The target at a revision at which it has the data of its checkpoint.
-pub struct Stand {
+pub struct TargetState {
     client: Client,
     /// Revision of the source.
     revision: i64,
@@ -160,12 +162,12 @@ pub struct Stand {
     config: Config,
 }
 
-impl Stand {
+impl TargetState {
     /// The target's entries for these changes.
     async fn entries(&self, changes: &[&WatchEvent]) -> Result<Vec<Option<PageEntry>>, Error> {
         let name = |event: &&WatchEvent| match self.keyspace.of_source(&event.change.key) {
             Fate::Mirrored(name) => name,
-            Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => event.change.key.clone(),
+            Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => event.change.key.clone(),
         };
         let keys: Vec<Vec<u8>> = changes.iter().map(name).collect();
         let kv = self.client.kv_client().max_decoding_message_size(PAGE_BYTES);
@@ -174,18 +176,20 @@ impl Stand {
     }
 }
 
-async fn connect_to_both(source: &Access, target: &Access, id: &MirrorId) -> Result<Both, VerifyError> {
+async fn connect_reader(source: &Access, target: &Access, id: &MirrorId) -> Result<PairReader, VerifyError> {
     let (source, stand) = tokio::try_join!(connect_to_side(source), stand(target, id))?;
-    let Stand { client, revision, target_revision, keyspace, config } = stand;
-    Ok(Both::new((source, revision), (client, target_revision), config, keyspace, id))
+    let TargetState { client, revision, target_revision, keyspace, config } = stand;
+    let source = AtRevision { client: source, revision };
+    let target = AtRevision { client, revision: target_revision };
+    Ok(PairReader::new(source, target, config, keyspace, id))
 }
 
 async fn connect_to_side(access: &Access) -> Result<Client, VerifyError> {
     reach(access).await.map_err(|error| VerifyError(error.to_string()))
 }
 
-/// Reads where the target stands.
-pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError> {
+/// Reads the target's checkpoint, and finds a revision at which the target has that checkpoint's data.
+pub async fn stand(target: &Access, id: &MirrorId) -> Result<TargetState, VerifyError> {
     let client = connect_to_side(target).await?;
     let own = with_deadline(read_own(&client, id))
         .await
@@ -208,7 +212,7 @@ pub async fn stand(target: &Access, id: &MirrorId) -> Result<Stand, VerifyError>
             .await
             .map_err(|error| VerifyError(describe_error(target, &error)))?;
     let target_revision = if is_gone { own.revision } else { stored.modified };
-    Ok(Stand { client, revision, target_revision, keyspace, config: checkpoint.config })
+    Ok(TargetState { client, revision, target_revision, keyspace, config: checkpoint.config })
 }
 
 async fn is_compacted(client: &Client, id: &MirrorId, revision: i64) -> Result<bool, Error> {
@@ -232,18 +236,17 @@ fn unmapped_key_error(Nameless(key): Nameless) -> VerifyError {
     VerifyError(format!("the key {} has no target name", shown(&key)))
 }
 
-impl Both {
-    /// Access to the source and the target, each with its revision.
+impl PairReader {
     pub(crate) fn new(
-        (source, revision): (Client, i64),
-        (target, target_revision): (Client, i64),
+        source: AtRevision,
+        target: AtRevision,
         config: Config,
         keyspace: Keyspace,
         id: &MirrorId,
     ) -> Self {
         let holding = id.parking();
         let keys = AtomicUsize::new(FIRST_PAGE_KEYS);
-        Self { source, target, revision, target_revision, keyspace, config, holding, keys }
+        Self { source, target, keyspace, config, holding, keys }
     }
 
     /// Compares one page, and returns where the next one begins.
@@ -253,7 +256,7 @@ impl Both {
         cursor: Option<&[u8]>,
     ) -> Result<(Compared, Option<Vec<u8>>), VerifyError> {
         let Part { source, target, end } = self.part(place, cursor).await?;
-        let compared = compare(&self.keyspace, (self.config.leases, self.holding), &source, &target);
+        let compared = compare(&self.keyspace, self.config.leases, self.holding, &source, &target);
         Ok((compared.map_err(unmapped_key_error)?, end))
     }
 
@@ -262,12 +265,14 @@ impl Both {
         let spans = self.keyspace.spans(Side::Source);
         let everything = Span { start: vec![0], end: None };
         let span = spans.get(place).map_or(everything, |span| span.from(cursor));
-        let here = self.read(&self.source, &span, self.revision).await?;
+        let here = self.read(&self.source, &span).await?;
         let mut end = page_bound(&here, &span);
         let part = Span { start: span.start.clone(), end: end.clone() };
         let there = self.keyspace.opposite(place, &part, Side::Source).unwrap_or(part);
-        let target = self.read(&self.target, &there, self.target_revision).await?;
-        if let (true, Some(last)) = (target.more, target.entries.last()) {
+        let target = self.read(&self.target, &there).await?;
+        if target.more
+            && let Some(last) = target.entries.last()
+        {
             let part = Span { start: vec![0], end: Some(next_key(&last.key)) };
             end = self.keyspace.opposite(place, &part, Side::Target).and_then(|span| span.end);
         }
@@ -276,14 +281,15 @@ impl Both {
         Ok(Part { source, target: target.entries, end })
     }
 
-    /// Reads as many keys as are neither too large for an answer nor take too long.
-    async fn read(&self, client: &Client, span: &Span, revision: i64) -> Result<Page, VerifyError> {
+    /// Reads one page, with fewer keys if the answer is too large or takes too long.
+    async fn read(&self, etcd: &AtRevision, span: &Span) -> Result<Page, VerifyError> {
+        let revision = etcd.revision;
         loop {
             let keys = self.keys.load(Ordering::Relaxed);
-            match read_page(client, span, revision, keys).await {
+            match read_page(&etcd.client, span, revision, keys).await {
                 Ok(page) => {
                     self.keys.store(
-                        page.next_size(keys, TARGET_PAGE_BYTES).min(Page::MOST_KEYS),
+                        page.next_size(keys, INTENDED_PAGE_BYTES).min(Page::MOST_KEYS),
                         Ordering::Relaxed,
                     );
                     return Ok(page);

@@ -1,22 +1,23 @@
 //! Assembles the answers of a watch to whole revisions.
 //!
 //! etcd's watch has some easily missed properties. An answer that catches up holds up to a thousand revisions, and its
-//! header has the current revision of the store, so a header tells progress only if there are no events. Large answers
-//! are fragmented. And the answer to a question for progress overtakes events that etcd holds back until the watcher is
+//! header has the current revision of the store, so a header reports progress only if there are no events. Large answers
+//! are fragmented. And the answer to a progress request overtakes events that etcd holds back until the watcher is
 //! `created`.
-//! **Invariant:** (I4) each revision leaves here once, whole, and after all older ones.
+//!
+//! **Invariant:** (I4) each revision is returned once, whole, and after all older ones.
 
 use std::collections::BTreeMap;
 
 use super::batch::{KeyChange, Revision};
 
-/// Watcher ID of the answer to a question for progress: it speaks of the whole stream.
+/// Watcher ID in the answer to a progress request, which applies to the whole stream.
 pub const STREAM: i64 = -1;
 
 /// An answer of a watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
-    /// ID of its watcher.
+    /// ID of the watcher.
     pub watcher: i64,
     /// The store's revision when the answer was sent.
     pub head: i64,
@@ -44,7 +45,7 @@ pub struct Canceled {
 /// An event of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchEvent {
-    /// The revision that it belongs to.
+    /// The revision of the change.
     pub revision: i64,
     /// The changed key.
     pub change: KeyChange,

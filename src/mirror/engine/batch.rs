@@ -16,14 +16,13 @@ pub struct KeyChange {
     pub key: Vec<u8>,
     /// New value; `None` if the key was deleted.
     pub value: Option<Vec<u8>>,
-    /// Its lease in the source; 0 if it has none.
+    /// The key's lease in the source; 0 if it has none.
     pub lease: i64,
 }
 
 /// One source revision with its changes of mirrored keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revision {
-    /// Its number.
     pub revision: i64,
     /// The changes in their order.
     pub changes: Vec<KeyChange>,
@@ -34,11 +33,11 @@ pub struct Revision {
 pub struct Batch {
     /// At most one operation per key.
     pub ops: Vec<Op>,
-    /// Number of waiting revisions that it completes.
+    /// Number of waiting revisions that the batch completes.
     pub done: usize,
-    /// The last revision that it contains, wholly or in part.
+    /// The last revision that the batch contains, wholly or in part.
     pub revision: i64,
-    /// Number of changes done of that revision, if not all.
+    /// Number of changes of `revision` that are done after the batch; 0 if all are.
     pub offset: usize,
 }
 
@@ -106,7 +105,7 @@ pub fn gather(
         let next = revision.ops(keyspace, leases);
         // A key that changes repeatedly is counted each time, so the size is rather over- than underestimated.
         size += size_in_bytes(&next);
-        if size > limits.bytes || !has_room(&mut batch.ops, next.len(), most) {
+        if size > limits.bytes || !make_space(&mut batch.ops, next.len(), most) {
             break;
         }
         batch.ops.extend(next);
@@ -117,9 +116,9 @@ pub fn gather(
     batch
 }
 
-/// Whether `more` changes fit in. Repeated changes of the same keys are merged first if the batch seems full; the merge
-/// is worth its cost only if it makes room for as many changes again.
-fn has_room(ops: &mut Vec<Op>, more: usize, most: usize) -> bool {
+/// Returns whether `more` changes fit in. Repeated changes of the same keys are merged first if the batch seems full; the merge
+/// is worth its cost only if it makes space for as many changes again.
+fn make_space(ops: &mut Vec<Op>, more: usize, most: usize) -> bool {
     if ops.len() + more <= most {
         return true;
     }
@@ -127,8 +126,8 @@ fn has_room(ops: &mut Vec<Op>, more: usize, most: usize) -> bool {
     ops.len() <= most / 2 && ops.len() + more <= most
 }
 
-/// A part of a revision that is too large for one transaction. Changes are sorted by key, so that a count tells which
-/// ones are done.
+/// A part of a revision that is too large for one transaction. Changes are sorted by key, so that a count identifies the
+/// ones that are done.
 fn partial_batch(revision: i64, ops: Vec<Op>, offset: usize, limits: &Limits) -> Batch {
     let most = limits.stream_operations.min(capacity(limits.level, false));
     let mut size = 0;
@@ -280,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_a_lease_is_parked_or_left_out_or_gets_the_same_one() {
+    fn a_leased_key_gets_a_holding_lease_or_its_own_or_is_left_out() {
         let change = KeyChange { lease: 7, ..put("a", "1") };
         let keyspace = Config::whole().keyspace().unwrap();
         let lease = |leases| change.op(&keyspace, leases).unwrap().lease();

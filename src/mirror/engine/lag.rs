@@ -1,24 +1,24 @@
 //! Lag of the target in seconds: the age of the newest source state that the target is known to have.
 //!
-//! Every status request to the source includes a linearizable read, and so tells the newest revision at that moment.
-//! This is correct without writes, too, and if a side cannot be reached: then no newer sample comes, and the lag grows.
-//! (A lag that is computed when an event arrives was 0 during the whole outage that this is meant to detect.)
+//! Every status request to the source includes a linearizable read, and so returns the newest revision at that time.
+//! The lag is therefore correct without writes, too, and if source or target cannot be reached: it then grows.
+//! A lag that is computed when an event arrives would stay 0 during the very outage that it is meant to detect.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Samples that are kept: one per second. They are thinned out when the target is further behind.
+/// Limit of the samples that are kept, at one per second. When the target is further behind, every other one is dropped.
 const MAX_SAMPLES: usize = 4096;
 
 /// Samples of the source's newest revision, with their times.
 #[derive(Clone, Debug, Default)]
 pub struct Lag {
-    /// Samples that the target has not reached, oldest first, after the last one that it has.
+    /// The last sample that the target has reached, followed by those that it has not, oldest first.
     samples: VecDeque<(Duration, i64)>,
 }
 
 impl Lag {
-    /// At `now` the source's newest revision was `head`.
+    /// Records that the source's newest revision was `head` at `now`.
     pub fn look(&mut self, now: Duration, head: i64) {
         if self.samples.len() == MAX_SAMPLES {
             let mut keep = false;
@@ -30,7 +30,7 @@ impl Lag {
         self.samples.push_back((now, head));
     }
 
-    /// The target has everything up to this revision.
+    /// Records that the target has everything up to this revision.
     pub fn reached(&mut self, revision: i64) {
         while self.samples.get(1).is_some_and(|(_, head)| *head <= revision) {
             self.samples.pop_front();
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_that_of_the_newest_look_that_the_target_has_reached() {
+    fn lag_is_that_of_the_newest_sample_that_the_target_has_reached() {
         let mut lag = Lag::default();
         assert_eq!(lag.age(at(9), 5), None);
         for (second, head) in [(10, 5), (11, 5), (12, 8), (13, 9)] {
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_grow_for_ever() {
+    fn the_number_of_samples_is_limited() {
         let mut lag = Lag::default();
         for second in 0..100_000 {
             lag.look(at(second), i64::try_from(second).unwrap());

@@ -1,4 +1,4 @@
-//! Limits how fast a mirror writes, to leave room for others on a slow network or disk.
+//! Limits how fast a mirror writes, to leave capacity for other clients on a slow network or disk.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! Joins the watches of several ranges of keys to one, for a user who may not read the keys between them.
 //!
-//! Each range has a stream of its own, since etcd tells the progress of a stream only when all its watches are level:
+//! Each range has a stream of its own, since etcd reports the progress of a stream only when all its watches have caught up:
 //! until then nothing of a long history could be handed on, and all of it would have to be kept.
 //!
 //! - **Invariant (I4):** a revision is handed on when every range has passed it, with the changes of all of them.

@@ -17,12 +17,12 @@ use crate::store::checkpoint::{Area, Scan};
 /// A key in a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageEntry {
-    /// Name on its own side.
+    /// Name in the etcd that the page was read from.
     pub key: Vec<u8>,
     pub value: Vec<u8>,
-    /// Its lease; 0: none.
+    /// The key's lease; 0 if it has none.
     pub lease: i64,
-    /// Revision of its last change.
+    /// Revision of the key's last change.
     pub modified: i64,
 }
 
@@ -51,13 +51,13 @@ pub enum Difference {
 /// A key that differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Differing {
-    /// Its name in the source.
+    /// Name in the source.
     pub key: Vec<u8>,
-    /// Its name in the target.
+    /// Name in the target.
     pub target: Vec<u8>,
     /// Kind of the difference.
     pub difference: Difference,
-    /// Revision of its last change in the target; 0 if it does not exist there.
+    /// Revision of the key's last change in the target; 0 if it does not exist there.
     pub modified: i64,
 }
 
@@ -75,12 +75,12 @@ pub struct Counts {
 }
 
 impl Page {
-    /// Most keys of a page that is only compared. etcd counts the whole rest of the range for every page, so the time
+    /// Limit of keys in a page that is only compared. etcd counts the whole rest of the range for every page, so the time
     /// for many small keys depends on the number of pages.
     pub const MOST_KEYS: usize = 32_768;
 
-    /// How many keys the next page may have, after one of `keys` at most, so that it has about `bytes`. Its keys may be
-    /// larger than these, so the number does not rise by more than sixteen times.
+    /// How many keys the next page may have, so that it has about `bytes`. `keys` was the limit of this page. Later keys may
+    /// be larger than these, so the limit grows sixteenfold at most.
     pub fn next_size(&self, keys: usize, bytes: usize) -> usize {
         let all: usize = self.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
         let each = (all / self.entries.len().max(1)).max(1);
@@ -109,18 +109,19 @@ pub struct Nameless(pub Vec<u8>);
 /// names. `holding` has the leases of copies that have none of their own.
 pub fn compare(
     keyspace: &Keyspace,
-    (leases, holding): (LeasePolicy, HoldingLeases),
+    leases: LeasePolicy,
+    holding: HoldingLeases,
     source: &[PageEntry],
     target: &[PageEntry],
 ) -> Result<Compared, Nameless> {
     let mut source = mirrored_entries(source, |key| keyspace.of_source(key))?.into_iter();
     let mut target = mirrored_entries(target, |key| keyspace.of_target(key))?.into_iter();
     let mut compared = Compared::default();
-    let mut here = next_kept(&mut source, leases);
-    let mut there = target.next();
+    let mut next_source = next_copied(&mut source, leases);
+    let mut next_target = target.next();
     loop {
-        // Entries are merged in the order of source names: the first name of `here`, and the second of `there`.
-        let order = match (&here, &there) {
+        // Entries are merged in the order of source names. Each entry comes with its name in the other etcd.
+        let order = match (&next_source, &next_target) {
             (None, None) => break,
             (Some(_), None) => std::cmp::Ordering::Less,
             (None, Some(_)) => std::cmp::Ordering::Greater,
@@ -128,29 +129,29 @@ pub fn compare(
         };
         match order {
             std::cmp::Ordering::Less => {
-                if let Some((entry, name)) = here.take() {
+                if let Some((entry, name)) = next_source.take() {
                     compared.push(entry.key.clone(), name, Difference::Missing(entry.clone()), 0);
                 }
-                here = next_kept(&mut source, leases);
+                next_source = next_copied(&mut source, leases);
             }
             std::cmp::Ordering::Greater => {
-                if let Some((entry, name)) = there.take() {
+                if let Some((entry, name)) = next_target.take() {
                     compared.push(name, entry.key.clone(), Difference::Extra, entry.modified);
                 }
-                there = target.next();
+                next_target = target.next();
             }
             std::cmp::Ordering::Equal => {
-                if let (Some((entry, name)), Some((other, _))) = (here.take(), there.take()) {
+                if let (Some((entry, name)), Some((other, _))) = (next_source.take(), next_target.take()) {
                     if entry.value == other.value && leases.fits(entry.lease, other.lease, holding) {
                         compared.equal += 1;
-                        compared.keeps(leases, other.lease);
+                        compared.record_lease(leases, other.lease);
                     } else {
                         let difference = Difference::Differing(entry.clone());
                         compared.push(entry.key.clone(), name, difference, other.modified);
                     }
                 }
-                here = next_kept(&mut source, leases);
-                there = target.next();
+                next_source = next_copied(&mut source, leases);
+                next_target = target.next();
             }
         }
     }
@@ -169,7 +170,7 @@ pub struct Compared {
 }
 
 impl Compared {
-    fn keeps(&mut self, leases: LeasePolicy, lease: i64) {
+    fn record_lease(&mut self, leases: LeasePolicy, lease: i64) {
         if leases == LeasePolicy::Recreate && lease != 0 {
             self.leases.insert(lease);
         }
@@ -190,13 +191,13 @@ fn mirrored_entries(
         match fate(&entry.key) {
             Fate::Mirrored(name) => mirrored.push((entry, name)),
             Fate::Nameless => return Err(Nameless(entry.key.clone())),
-            Fate::Ignored | Fate::Own | Fate::Outside => {}
+            Fate::Ignored | Fate::OwnKey | Fate::Outside => {}
         }
     }
     Ok(mirrored)
 }
 
-fn next_kept<'a>(
+fn next_copied<'a>(
     source: &mut impl Iterator<Item = (&'a PageEntry, Vec<u8>)>,
     leases: LeasePolicy,
 ) -> Option<(&'a PageEntry, Vec<u8>)> {
@@ -223,7 +224,7 @@ impl Owned {
         self.written.contains(&modified)
             || self.areas.iter().any(|(keyspace, below)| match keyspace.of_target(target) {
                 Fate::Mirrored(source) => below.as_ref().is_none_or(|below| source < *below),
-                Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => false,
+                Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => false,
             })
     }
 }
@@ -295,7 +296,8 @@ mod tests {
         let keyspace = config.keyspace().unwrap();
         let compared = compare(
             &keyspace,
-            (LeasePolicy::Strip, HoldingLeases::of_mirror("default")),
+            LeasePolicy::Strip,
+            HoldingLeases::of_mirror("default"),
             &entries(source),
             &entries(target),
         )

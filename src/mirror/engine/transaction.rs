@@ -23,12 +23,7 @@ pub enum Guard {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
     /// Writes a key.
-    Put {
-        /// Its name.
-        key: Vec<u8>,
-        value: Vec<u8>,
-        lease: Lease,
-    },
+    Put { key: Vec<u8>, value: Vec<u8>, lease: Lease },
     /// Deletes a key if it exists.
     Delete(Vec<u8>),
     /// Reads a key.
@@ -42,14 +37,14 @@ pub enum Node {
 pub struct Transaction {
     /// Conditions, which must all hold.
     pub when: Vec<Guard>,
-    /// Operations if they hold.
+    /// Operations if all conditions hold.
     pub then: Vec<Node>,
-    /// Operations if they do not.
+    /// Operations if a condition fails.
     pub otherwise: Vec<Node>,
 }
 
 impl Transaction {
-    /// Number of keys that it writes, and their bytes with the values.
+    /// Number of keys that the transaction writes, and their bytes with the values.
     pub fn size(&self) -> (u64, u64) {
         self.then.iter().fold((0, 0), |(keys, bytes), node| {
             let (more, larger) = match node {
@@ -66,7 +61,7 @@ impl Transaction {
 /// The target's answer to a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnAnswer {
-    /// Revision of the target after it.
+    /// Revision of the target after the transaction.
     pub revision: i64,
     /// Whether the conditions held.
     pub succeeded: bool,
@@ -89,7 +84,7 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnKey {
     pub value: Vec<u8>,
-    /// Revision of its last change.
+    /// Revision of the key's last change.
     pub modified: i64,
 }
 
@@ -115,7 +110,7 @@ pub enum Op {
 }
 
 /// Overhead of a key and a value in a request: tags and lengths of up to four messages around them.
-const CARRIER_BYTES: usize = 32;
+const ENCODING_OVERHEAD_BYTES: usize = 32;
 
 impl Op {
     /// Name of the key.
@@ -125,17 +120,17 @@ impl Op {
         }
     }
 
-    /// Upper estimate of its size in a request.
+    /// Upper estimate of the operation's size in a request.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Put { key, value, .. } => key.len() + value.len() + CARRIER_BYTES,
+            Self::Put { key, value, .. } => key.len() + value.len() + ENCODING_OVERHEAD_BYTES,
             // The key is also in the condition.
-            Self::Add { key, value, .. } => 2 * (key.len() + CARRIER_BYTES) + value.len(),
-            Self::Delete(key) => key.len() + CARRIER_BYTES,
+            Self::Add { key, value, .. } => 2 * (key.len() + ENCODING_OVERHEAD_BYTES) + value.len(),
+            Self::Delete(key) => key.len() + ENCODING_OVERHEAD_BYTES,
         }
     }
 
-    /// The lease that it uses.
+    /// The lease that the operation uses.
     pub fn lease(&self) -> Lease {
         match self {
             Self::Put { lease, .. } | Self::Add { lease, .. } => *lease,
@@ -143,7 +138,7 @@ impl Op {
         }
     }
 
-    /// The same change without its own condition.
+    /// Turns a conditional put into a plain one.
     #[must_use]
     pub fn unconditional(self) -> Self {
         match self {
@@ -168,7 +163,7 @@ impl Op {
 /// Operations on the top level beside the data: the checkpoint.
 const RESERVED_OPS: usize = 1;
 
-/// The lowest `--max-txn-ops` with room for three conditions. Starting a mirror needs more.
+/// The lowest `--max-txn-ops` that allows three conditions. Starting a mirror needs more.
 pub const LEAST_LEVEL: usize = 3;
 
 /// How many changes fit into one transaction with the target's `--max-txn-ops`. Conditional puts need one more level.
@@ -215,7 +210,7 @@ impl TxnAnswer {
         nested.sum()
     }
 
-    /// The values that it read, in order.
+    /// The values that the transaction has read, in order.
     pub fn read(&self) -> Vec<Option<OwnKey>> {
         let read = self.results.iter().filter_map(|result| match result {
             Outcome::Read(stored) => Some(stored.clone()),

@@ -16,9 +16,9 @@
 //! - **Invariant (I4):** revisions are handed on in order, once, and whole. A window is complete when its watcher has
 //!   sent an event at or after its end, or a progress answer that covers it. How much etcd sends at once only affects
 //!   the speed.
-//! - A watch begins with the last revision of the previous window, whose events are dropped. Its own first revision may
-//!   have become the compacted one meanwhile, and older releases lose the deletes of that one. So etcd reports the
-//!   compaction.
+//! A watch begins with the last revision of the previous window, whose events are dropped. The window's own first revision
+//!   may have become the compacted one meanwhile, and older etcd releases lose the deletes of that revision. A watch that
+//!   begins before it gets an error about the compaction instead.
 //! - Progress is handed on only while a single watch is open, because it says nothing about revisions that other
 //!   windows lack.
 //! - Memory is limited: after the first few, further windows are opened only when the earlier ones have shown how large
@@ -70,7 +70,7 @@ struct Window {
     whole: i64,
     /// Events of this revision have arrived, perhaps not all of them.
     begun: i64,
-    /// Whether it has not yet shown how much history it has.
+    /// Whether the window has not yet shown how much history it has.
     fresh: bool,
     /// The revision before the current batch, and the batch's bytes so far.
     batch: (i64, usize),
@@ -79,17 +79,21 @@ struct Window {
 
 impl Window {
     fn new(number: u64, from: i64) -> Self {
-        let whole = from - 1;
-        let begun = from - 1;
-        let batch = (from - 1, 0);
-        let created = false;
-        let fresh = true;
-        let kept = Vec::new();
-        Self { number, from, end: ENDLESS, created, whole, begun, fresh, batch, kept }
+        Self {
+            number,
+            from,
+            end: ENDLESS,
+            created: false,
+            whole: from - 1,
+            begun: from - 1,
+            fresh: true,
+            batch: (from - 1, 0),
+            kept: Vec::new(),
+        }
     }
 
-    /// The window has no more events up to this revision.
-    fn pass(&mut self, head: i64) {
+    /// Records that the window has no more events up to this revision.
+    fn record_progress(&mut self, head: i64) {
         self.whole = self.whole.max(head);
         self.begun = self.begun.max(head);
         self.fresh = false;
@@ -186,8 +190,8 @@ impl Windows {
         self.receive(place, response, &mut taken);
         self.finish(&mut taken);
         if self.kept_bytes > self.sizes.most_bytes {
-            self.give_up(&mut taken);
-        } else if self.is_worth_more() {
+            self.close_later_windows(&mut taken);
+        } else if self.needs_more_windows() {
             self.extend(&mut taken);
         }
         taken
@@ -196,7 +200,7 @@ impl Windows {
     fn receive(&mut self, place: usize, mut response: Response, taken: &mut Taken) {
         let several = self.open.len() > 1;
         let Some(window) = self.open.get_mut(place) else { return };
-        // A complete window has nothing more to say.
+        // Later answers of a complete window belong to the next one.
         if window.is_whole() {
             return;
         }
@@ -213,7 +217,7 @@ impl Windows {
             return;
         }
         if response.events.is_empty() {
-            window.pass(response.head);
+            window.record_progress(response.head);
             if !several {
                 taken.ready.push(response);
             }
@@ -250,7 +254,7 @@ impl Windows {
     }
 
     /// Closes all windows except the first, which continues alone.
-    fn give_up(&mut self, taken: &mut Taken) {
+    fn close_later_windows(&mut self, taken: &mut Taken) {
         taken.close.extend(self.open.drain(1..).map(|window| window.number));
         if let Some(first) = self.open.front_mut() {
             first.end = ENDLESS;
@@ -260,9 +264,9 @@ impl Windows {
     }
 
     /// Whether to open more windows: a single window must be far behind, and all open windows must have shown how much
-    /// they contain. The very first one is an exception: its events arrive 0.1 s later, together with those of the
+    /// they contain. The very first window is an exception: its events arrive 0.1 s later, together with those of the
     /// others.
-    fn is_worth_more(&self) -> bool {
+    fn needs_more_windows(&self) -> bool {
         let far = |window: &Window| self.head - window.whole >= MIN_WINDOWS_AHEAD * self.length;
         let several = self.open.len() > 1;
         let begins = self.opened == 1 && self.announced;
@@ -304,7 +308,7 @@ mod tests {
     /// A stream of the simulated etcd, with one watcher.
     struct Stream {
         from: i64,
-        /// The first revision that it has not sent; `None` until the watcher is created.
+        /// The first revision that the stream has not sent; `None` until the watcher is created.
         next: Option<i64>,
         asked: bool,
         sent: VecDeque<Response>,
@@ -317,7 +321,7 @@ mod tests {
         history: Vec<usize>,
         /// The compacted revision. The changes of this very revision are lost, too: all of them are deletes.
         compacted: i64,
-        /// Whether a watch was told about the compaction.
+        /// Whether a watch has reported the compaction.
         gone: bool,
         streams: BTreeMap<u64, Stream>,
         windows: Windows,
@@ -427,7 +431,8 @@ mod tests {
 
         /// The simulated etcd handles one request of a random stream.
         fn serve(&mut self) {
-            let (head, Some(number)) = (self.head(), self.any()) else { return };
+            let head = self.head();
+            let Some(number) = self.any() else { return };
             let stream = self.streams.get_mut(&number).unwrap();
             let empty = Response { head, ..Response::default() };
             if stream.next.is_none() {
@@ -465,7 +470,7 @@ mod tests {
                     return;
                 }
                 for revision in self.assembler.take(response) {
-                    self.judge(&revision);
+                    self.check_revision(&revision);
                 }
                 self.check(self.assembler.known());
             }
@@ -473,7 +478,7 @@ mod tests {
         }
 
         /// Checks that revisions arrive in order, with all their changes in order.
-        fn judge(&mut self, seen: &Revision) {
+        fn check_revision(&mut self, seen: &Revision) {
             let Revision { revision, changes } = seen;
             assert!(*revision > self.heard);
             self.check(revision - 1);

@@ -2,7 +2,7 @@
 //! `claims` beside these directories, which all mirrors share. Each value is one line of JSON.
 //!
 //! The checkpoint is written in the transaction that writes the data, so a target that is restored from a backup has
-//! the checkpoint of its data. It ends with a checksum: the mirror does not continue from an edited checkpoint.
+//! the checkpoint of its data. The value ends with a checksum: the mirror does not continue from an edited checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub struct SourceIdentity {
     pub cluster: ClusterId,
     /// Raft term at the last status.
     pub term: u64,
-    /// Applied raft index at the last status; 0 if etcd tells it to root only.
+    /// Applied raft index at the last status; 0 if etcd reports it only to root.
     pub applied: u64,
 }
 
@@ -44,8 +44,8 @@ pub struct Checkpoint {
     /// What the first sync may change; kept until it has ended.
     pub policy: InitialSyncPolicy,
     /// Revision of the target up to which no other client's write is left to repair; 0 if that was never checked.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub looked: i64,
+    #[serde(rename = "looked", default, skip_serializing_if = "is_zero")]
+    pub checked_through: i64,
 }
 
 /// What the target has of the mirrored keys.
@@ -82,9 +82,9 @@ pub struct Scan {
     pub written: Vec<i64>,
     /// The checkpoint's counter when the scan began: an approval applies to this scan only.
     pub began: u64,
-    /// Number of keys that it has deleted.
+    /// Number of keys that the scan has deleted.
     pub deleted: u64,
-    /// Whether a user has approved its deletes.
+    /// Whether a user has approved the scan's deletes.
     pub approved: bool,
 }
 
@@ -113,33 +113,33 @@ pub struct Owner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// It copies into the target.
+    /// An agent copies into the target.
     Agent,
     /// The target was promoted, and no agent copies into it.
     Promoted,
 }
 
-/// Term of a pair before its first switch.
+/// Term of a pair before its first switchover.
 pub const FIRST_TERM: u64 = 1;
 
-/// A site's part in a pair.
+/// Value of the key `site`: a site's role in a pair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SiteRecord {
-    /// Increases with every switch.
+    /// Increases with every switchover.
     pub term: u64,
-    /// Whether it is active or follows.
+    /// Whether the site is active or follows.
     pub role: SiteRole,
     /// Cluster ID of the other site.
     #[serde(default)]
     pub peer: String,
-    /// The `active` of the configuration when this was written.
+    /// The `active` of the configuration when this record was written.
     #[serde(default)]
     pub handled_active: String,
-    /// The term in which it was promoted, if it has gone on to a later one without its follower.
+    /// The term in which the site was promoted, if it has gone on to a later term without its follower.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_since: Option<u64>,
-    /// Revision of the active site when this one began to follow it. The checkpoint has none until the first scan has begun.
+    /// Revision of the active site when this site began to follow it. The checkpoint has no revision until the first scan begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_revision: Option<i64>,
 }
@@ -169,10 +169,10 @@ pub struct Opening {
 pub struct Refusals(BTreeMap<u64, u32>);
 
 impl Refusals {
-    /// Terms that are kept. Earlier ones have long ended, so a `givesUp` of them has no effect anyway.
+    /// Limit of the terms that are kept. Earlier ones have long ended, so a `givesUp` that names them has no effect anyway.
     const MAX_KEPT_TERMS: usize = 256;
 
-    /// 0 if none was refused.
+    /// The highest attempt that was refused in this term; 0 if none was.
     pub fn of(&self, term: u64) -> u32 {
         self.0.get(&term).copied().unwrap_or(0)
     }
@@ -191,7 +191,7 @@ impl Refusals {
 pub enum SiteRole {
     /// Clients write to this site.
     Active,
-    /// It follows the active site.
+    /// This site follows the active one.
     Follower,
 }
 
@@ -204,10 +204,10 @@ pub type Claims = BTreeMap<String, Claim>;
 pub struct Claim {
     /// Prefixes in the target.
     pub prefixes: Vec<String>,
-    /// Cluster ID of its source.
+    /// Cluster ID of the mirror's source.
     #[serde(with = "hex")]
     pub source: ClusterId,
-    /// Where its keys originally come from.
+    /// Where the mirror's keys originally come from.
     #[serde(default)]
     pub origins: Vec<Origin>,
 }
@@ -234,8 +234,8 @@ impl Checkpoint {
         self.with_sum("")
     }
 
-    /// The stored value of a withdrawal, which must differ from that of its transaction even if all fields are equal. It has a
-    /// space before the checksum, because earlier releases refuse a checkpoint with another field.
+    /// The stored value of a withdrawal, which must differ from that of its transaction even if all fields are equal. The
+    /// difference is a space before the checksum, because the format of 0.1.0 (format 1) allows no unknown field.
     pub(crate) fn withdrawal_text(&self) -> Vec<u8> {
         self.with_sum(" ")
     }
@@ -369,7 +369,14 @@ mod tests {
     fn checkpoint(position: Position) -> Checkpoint {
         let source = SourceIdentity { cluster: ClusterId(0x6ff7_ad02_6669_1698), term: 3, applied: 156 };
         let config = Config::whole();
-        Checkpoint { counter: 7, position, source, config, policy: InitialSyncPolicy::default(), looked: 0 }
+        Checkpoint {
+            counter: 7,
+            position,
+            source,
+            config,
+            policy: InitialSyncPolicy::default(),
+            checked_through: 0,
+        }
     }
 
     #[test]
@@ -389,7 +396,7 @@ mod tests {
             Position::First(scan.clone()),
             Position::Resync(Scan { cursor: None, ..scan }),
         ] {
-            let checkpoint = Checkpoint { looked: 77, ..checkpoint(position) };
+            let checkpoint = Checkpoint { checked_through: 77, ..checkpoint(position) };
             assert_ne!(checkpoint.withdrawal_text(), checkpoint.text());
             assert_eq!(Checkpoint::parse(&checkpoint.withdrawal_text()).as_ref(), Ok(&checkpoint));
             assert_eq!(Checkpoint::parse(&checkpoint.text()), Ok(checkpoint));

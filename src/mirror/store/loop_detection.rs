@@ -1,5 +1,5 @@
-//! Detects mirrors that copy in a circle: a key would return to the cluster where it was read, older each time, and
-//! without end. Pure.
+//! Detects replication loops, in which a key would return to the cluster where it was read, older each time, and
+//! without end. This module makes no requests.
 //!
 //! No agent sees all mirrors. So each mirror's claim in its target lists the origins of the keys that it brings there: its
 //! source, and everything that other mirrors bring into its source ([`origins`]). A mirror reads the claims in its source
@@ -14,13 +14,13 @@
 //! | key `owner` of the mirror that has a claim in the source | |
 //! |---|---|
 //! | an agent, or the key is missing | the claim counts, whether the agent runs or not, since that is unknown here. A user removes the claim of a deleted mirror |
-//! | promoted | the claim does not count, because nothing is copied there any more. So the reverse mirror can start after a switch |
+//! | promoted | the claim does not count, because nothing is copied there any more. So the reverse mirror can start after a switchover |
 //!
-//! - **Invariant (C1), no circle lasts:** the last mirror of a circle to start finds its target among its origins, and does
-//!   not start. If several start at once, each passes its origins on after its next look at the source, so one of them stops
-//!   after at most as many looks as the circle has mirrors.
+//! - **Invariant (C1), no loop lasts:** the last mirror of a loop to start finds its target among its origins, and does
+//!   not start. If several start at once, each passes its origins on after its next sample of the source, so one of them stops
+//!   after at most as many samples as the loop has mirrors.
 //! - **Invariant (C2), no other mirror is stopped:** a mirror is refused only if a key of its target would return there. The
-//!   only thing it cannot take into account is the ignore patterns of other mirrors.
+//!   only thing that the check cannot take into account is the ignore patterns of other mirrors.
 
 use quorate_etcd::ClusterId;
 
@@ -30,7 +30,7 @@ use crate::keyspace::Mapping;
 
 /// Longest chain of mirrors that is followed.
 const MAX_HOPS: usize = 16;
-/// Origins of a mirror. `claims` is a single etcd key, so the farthest origins are dropped above this number.
+/// Limit of a mirror's origins. `claims` is a single etcd key, so the farthest origins are dropped above this number.
 const MAX_ORIGINS: usize = 1024;
 
 /// All origins of the keys that a mirror brings to its target, the nearest first. `upstream` are the claims in its
@@ -86,7 +86,7 @@ mod tests {
     use crate::store::checkpoint::Claim;
 
     /// A mirror such as `a>b /x/=/y/ /z/`, whose ID is its direction.
-    struct Made {
+    struct Mirror {
         id: String,
         source: ClusterId,
         target: ClusterId,
@@ -97,7 +97,7 @@ mod tests {
         ClusterId(name.bytes().next().unwrap().into())
     }
 
-    fn made(text: &str) -> Made {
+    fn mirror(text: &str) -> Mirror {
         let mut words = text.split(' ');
         let id = words.next().unwrap();
         let (source, target) = id.split_once('>').unwrap();
@@ -105,7 +105,7 @@ mod tests {
             let (source, target) = word.split_once('=').unwrap_or((word, word));
             Mapping { source: source.to_owned(), target: target.to_owned() }
         };
-        Made {
+        Mirror {
             id: id.to_owned(),
             source: cluster(source),
             target: cluster(target),
@@ -118,7 +118,7 @@ mod tests {
     fn stopped(mirrors: &[&str]) -> Vec<String> {
         let mut world = World::default();
         for text in mirrors {
-            world.runs.push(made(text));
+            world.runs.push(mirror(text));
             world.settle();
         }
         world.stopped
@@ -127,7 +127,7 @@ mod tests {
     #[derive(Default)]
     struct World {
         claims: BTreeMap<ClusterId, Claims>,
-        runs: Vec<Made>,
+        runs: Vec<Mirror>,
         stopped: Vec<String>,
     }
 
@@ -137,7 +137,7 @@ mod tests {
             for _ in 0..20 {
                 let before = self.claims.clone();
                 for index in 0..self.runs.len() {
-                    self.look(index);
+                    self.sample_source(index);
                 }
                 if self.claims == before {
                     return;
@@ -146,8 +146,8 @@ mod tests {
             panic!("origins change for ever: {:?}", self.claims);
         }
 
-        fn look(&mut self, index: usize) {
-            let Made { id, source, target, mappings } = &self.runs[index];
+        fn sample_source(&mut self, index: usize) {
+            let Mirror { id, source, target, mappings } = &self.runs[index];
             let hop = Hop { mirror: id.clone(), source: *source };
             let origins = origins(&hop, mappings, self.claims.entry(*source).or_default());
             if self.stopped.contains(id) {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_mirror_of_a_circle_is_refused_and_no_other() {
+    fn the_last_mirror_of_a_loop_is_refused_and_no_other() {
         assert_eq!(stopped(&["a>b /k/", "b>a /k/"]), ["b>a"]);
         assert_eq!(stopped(&["a>b /k/", "b>c /k/", "c>a /k/"]), ["c>a"]);
         assert_eq!(stopped(&["c>a /k/", "b>c /k/", "a>b /k/"]), ["a>b"]);
@@ -171,14 +171,14 @@ mod tests {
     #[test]
     fn of_mirrors_that_begin_at_once_one_at_least_stops() {
         for mirrors in [["a>b /k/", "b>c /k/", "c>a /k/"], ["c>a /k/", "b>c /k/", "a>b /k/"]] {
-            let mut world = World { runs: mirrors.map(made).into(), ..World::default() };
+            let mut world = World { runs: mirrors.map(mirror).into(), ..World::default() };
             world.settle();
             assert!((1..3).contains(&world.stopped.len()), "{:?}", world.stopped);
         }
     }
 
     #[test]
-    fn chains_trees_and_ranges_apart_are_no_circles() {
+    fn chains_trees_and_ranges_apart_are_no_loops() {
         for mirrors in [
             &["a>b /k/", "b>c /k/", "c>d /k/"][..],
             &["a>b /k/", "b>a /l/"],
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_told_by_its_mirrors_and_clusters() {
+    fn a_loop_is_described_by_its_mirrors_and_clusters() {
         let hop = |mirror: &str, source| Hop { mirror: mirror.to_owned(), source: ClusterId(source) };
         let path = vec![hop("one", 0xa), hop("two", 0xb), hop("three", 0xc)];
         let origin = Origin { path, from: String::new(), to: String::new() };

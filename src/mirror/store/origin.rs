@@ -23,7 +23,7 @@ pub struct Origin {
 pub struct Hop {
     /// ID of the mirror.
     pub mirror: String,
-    /// Cluster ID of its source.
+    /// Cluster ID of the mirror's source.
     #[serde(with = "hex")]
     pub source: ClusterId,
 }
@@ -37,7 +37,7 @@ impl std::fmt::Display for Origin {
                 _ if index + 1 == self.path.len() => " and ",
                 _ => ", ",
             };
-            // In a circle the last mirror copies into the cluster where the first one reads.
+            // In a loop the last mirror copies into the cluster where the first one reads.
             let next = self.path.get(index + 1).or(self.path.first());
             let into = next.map_or(hop.source, |next| next.source);
             write!(to, "{between}{:?} from {} into {into}", hop.mirror, hop.source)?;

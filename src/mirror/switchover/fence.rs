@@ -1,16 +1,16 @@
-//! A fence by roles: which permissions the writers lose, and which other users could still write. Pure: it makes no
+//! A fence by roles: which permissions the writers lose, and which other users could still write. This module makes no
 //! requests.
 //!
-//! As long as any permission is removed on a side, the key `fence` of that side lists all of them:
+//! As long as any permission is removed on a site, the key `fence` of that site lists all of them:
 //!
 //! | `fence` | roles | next step |
 //! |---|---|---|
 //! | absent | unchanged | to fence: write the record first |
 //! | present | any of the listed permissions may be removed | to fence: remove the remaining ones; to restore: give all of them back, then delete the record |
 //!
-//! - **Invariant (F1), nothing is forgotten:** only permissions that the record lists are changed. It is written before the
-//!   first change, and deleted after the last one.
-//! - **Invariant (F2), the fence holds:** a side counts as fenced only after etcd's users and roles were read again after the
+//! - **Invariant (F1), nothing is forgotten:** only permissions that the record lists are changed. The record is written before
+//!   the first change, and deleted after the last one.
+//! - **Invariant (F2), the fence holds:** a site counts as fenced only after etcd's users and roles were read again after the
 //!   last change, and no user can write a mirrored key except those with the role `root` and the mirror itself.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ const ROOT: &str = "root";
 #[serde(deny_unknown_fields)]
 pub struct RevokedPermission {
     pub role: String,
-    /// What it allowed: to write, or to read and write.
+    /// What the permission allowed: to write, or to read and write.
     pub kind: PermissionKind,
     /// First key of the range, as text.
     pub key: String,
@@ -62,9 +62,9 @@ pub struct Book {
 pub struct Fenced<'a> {
     /// Roles of the writers.
     pub roles: &'a [String],
-    /// The mirror's own user, if it has one: it must be able to write later.
+    /// The mirror's own user, if it has one. That user must be able to write later.
     pub own: Option<&'a str>,
-    /// Mirrored key ranges of that side.
+    /// Mirrored key ranges of the fenced site.
     pub spans: &'a [Span],
 }
 
@@ -137,7 +137,7 @@ impl RevokedPermission {
         Some(Range { key: read(&self.key)?, end: read(&self.end)? })
     }
 
-    /// What remains of the permission while the side is fenced.
+    /// What remains of the permission while the site is fenced.
     pub fn rest(&self) -> Option<PermissionKind> {
         (self.kind == PermissionKind::ReadWrite).then_some(PermissionKind::Read)
     }
@@ -180,8 +180,8 @@ impl FenceRecord {
 }
 
 impl Book {
-    /// The roles that a fence covers: the named ones, and those that Quorate has made. An EtcdUser of the mirror itself is left
-    /// out. The applications' shared role `client_role` is not, because they would pass the fence with the mirror's identity.
+    /// The roles that a fence covers: the named ones, and those that Quorate has made, except an EtcdUser of the mirror itself.
+    /// The applications' shared role `client_role` is always covered, because they would pass the fence with the mirror's identity.
     pub fn covered(&self, named: &[String], client_role: Option<&String>, own: Option<&str>) -> Vec<String> {
         let users = self.marked.iter().filter(|role| Some(role.as_str()) != own);
         let made = users.chain(client_role).filter(|role| self.roles.contains_key(*role));
@@ -204,13 +204,17 @@ impl Book {
         fenced.roles.iter().flat_map(of).collect()
     }
 
-    /// The mirrored ranges that applications can write, each with the role that allows it. `record` is that of a closed fence.
+    /// The mirrored ranges that applications can write, each with the role that allows it. The permissions in `record`, which
+    /// a fence has removed, count too.
     pub(crate) fn writable(&self, fenced: &Fenced, record: &FenceRecord) -> Vec<(String, Span)> {
         let applications = self.users.iter().filter(|(user, _)| Some(user.as_str()) != fenced.own);
         let held: BTreeSet<&String> = applications.flat_map(|(_, roles)| roles).collect();
         let mut writable = Vec::new();
         for permission in self.to_take(fenced).iter().chain(&record.taken) {
-            let (true, Some(range)) = (held.contains(&permission.role), permission.range()) else { continue };
+            if !held.contains(&permission.role) {
+                continue;
+            }
+            let Some(range) = permission.range() else { continue };
             let mirrored = fenced.spans.iter().filter_map(|span| intersect_spans(span, &span_of(&range)));
             writable.extend(mirrored.map(|span| (permission.role.clone(), span)));
         }
@@ -248,15 +252,15 @@ impl Book {
         })
     }
 
-    /// A user who can write a mirrored key, and the role that allows it, other than the roles in `but`.
-    pub fn writer(&self, fenced: &Fenced, but: &[String]) -> Option<(&str, &str)> {
+    /// A user who can write a mirrored key, and the role that allows it. The roles in `except` are left out.
+    pub fn writer(&self, fenced: &Fenced, except: &[String]) -> Option<(&str, &str)> {
         let others = self.users.iter().filter(|(user, roles)| {
             Some(user.as_str()) != fenced.own && !roles.iter().any(|role| role == ROOT)
         });
         others.into_iter().find_map(|(user, roles)| {
             let writes = |role: &&String| {
                 let grants = self.roles.get(*role).map(Vec::as_slice).unwrap_or_default();
-                !but.contains(role) && grants.iter().any(|grant| can_write(grant, fenced.spans))
+                !except.contains(role) && grants.iter().any(|grant| can_write(grant, fenced.spans))
             };
             roles.iter().find(writes).map(|role| (user.as_str(), role.as_str()))
         })

@@ -1,4 +1,4 @@
-//! Which keys of a site are fenced, for others that manage its roles: a permission to write them would open the fence (F2).
+//! Which keys of a site are fenced, for other code that manages its roles: a permission to write them would open the fence (F2).
 
 use etcd_client::{Client, Error, GetOptions, KeyValue};
 use quorate_etcd::users::{Fences, Range};
@@ -9,7 +9,7 @@ use crate::config::{MirrorId, claims_key};
 use crate::keyspace::OWN_KEYS;
 use crate::store::checkpoint::parse_claims;
 
-/// A mirror has about ten keys.
+/// Limit of the mirrors' own keys that are read. A mirror has about ten.
 const MAX_OWN_KEYS: i64 = 1000;
 
 /// The ID of the mirror whose fence this key records.
@@ -31,7 +31,7 @@ pub async fn fenced_by(client: &Client) -> Result<Vec<String>, Error> {
 }
 
 /// The fences, from all keys below [`OWN_KEYS`] and their values. A record lists only what was revoked. The rest of the mirrored keys are
-/// known from the mirror's claim, and during a switch there may be none yet.
+/// known from the mirror's claim, and during a switchover there may be none yet.
 pub fn parse_fences(own_keys: &[(Vec<u8>, Vec<u8>)]) -> Fences {
     let claims = own_keys.iter().find(|(key, _)| *key == claims_key());
     let claims = claims.and_then(|(_, value)| parse_claims(value).ok()).unwrap_or_default();

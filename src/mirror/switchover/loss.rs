@@ -1,18 +1,18 @@
 //! The steps that one site can take without the other. Each is one transaction, which compares what its decision rested on.
 //!
-//! - **Invariant (P3), a site is given up once, and by a user:** `givesUp` counts only in the term that it names, which it ends.
-//!   If it is refused, the sites record that in the key `refused`, so that a later outage does not carry it out.
+//! - **Invariant (P3), a site is given up once, and by a user:** `givesUp` counts only in the term that it names, and ends that
+//!   term. If a `givesUp` is refused, the sites record that in the key `refused`, so that a later outage does not carry it out.
 //! - **Invariant (P4), no acknowledged write is overwritten without approval:** a site that takes over clears
 //!   `handledActive`, so the other one returns through a list of its changes. A site that stays active skips a term, because
 //!   its follower may have been promoted unseen. A pair also lists puts that arrived after a planned promotion; deletes
-//!   alone cannot be told from expired leases.
+//!   alone cannot be distinguished from expired leases.
 //! - **Invariant (P5), a fence is lifted only if no promotion can follow:** the observer first replaces the key `unsent`, so that
 //!   the attempt that closed the fence cannot send its promotion, and no other attempt can begin until the writers are back.
 //!
-//! The key `opening` is written with every promotion, and deleted when writers are let in. It tells the fence of a former
-//! follower, which must be lifted, from that of a later switch. A switch deletes it when it begins, so an agent that comes too late
-//! leaves the new fence alone. A site that must return before it has opened keeps the key, which may still say that its revision is
-//! not raised. There the key `switch` ends the opening.
+//! The key `opening` is written with every promotion, and deleted when writers are let in. The key distinguishes the fence of a
+//! former follower, which must be lifted, from that of a later switchover. A switchover deletes the key when it begins, so an agent
+//! that comes too late leaves the new fence alone. A site that must return before it has opened keeps the key, which may still say
+//! that the site's revision is not raised. There the key `switch` ends the opening.
 
 use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
 
@@ -55,15 +55,15 @@ pub async fn take_over(
     let mut changes =
         vec![TxnOp::put(id.key("opening"), opening.text(), None), TxnOp::delete(id.key("unsent"), None)];
     if seen.role == SiteRole::Follower {
-        // The revision of this key tells later which keys were written after the promotion.
+        // The revision of this key later shows which keys were written after the promotion.
         let owner = Owner { epoch: new_epoch(), role: Role::Promoted };
         changes.push(TxnOp::put(id.key("owner"), owner.text(), None));
     }
-    replace_site_record(site, id, (seen, &taken_over(seen, opening.term)), changes).await
+    replace_site_record(site, id, seen, &taken_over(seen, opening.term), changes).await
 }
 
 /// Makes a site active in `term` after a user has approved a [realignment](crate::agent::duty::Duty::Realign), if its record is
-/// still `seen`. It does not name itself in `handledActive`, so a crash before the other site follows leads to a new plan.
+/// still `seen`. The site is not named in `handledActive`, so a crash before the other site follows leads to a new plan.
 pub async fn realign_site(
     site: &Access,
     id: &MirrorId,
@@ -75,11 +75,11 @@ pub async fn realign_site(
         TxnOp::put(id.key("opening"), Opening { term, above: None }.text(), None),
         TxnOp::put(id.key("owner"), Owner { epoch: new_epoch(), role: Role::Promoted }.text(), None),
         TxnOp::delete(id.key("unsent"), None),
-        // It does not say where the sites have parted.
+        // The checkpoint does not say where the sites have diverged.
         TxnOp::delete(id.key("checkpoint"), None),
     ];
     if let Some(seen) = seen {
-        return replace_site_record(site, id, (seen, &next), changes).await;
+        return replace_site_record(site, id, seen, &next, changes).await;
     }
     changes.push(TxnOp::put(id.key("site"), next.text(), None));
     let is_absent = Compare::create_revision(id.key("site"), CompareOp::Equal, 0);
@@ -100,14 +100,15 @@ pub async fn move_follower_to_term(
     seen: &SiteRecord,
     term: u64,
 ) -> Result<(), SwitchError> {
-    replace_site_record(site, id, (seen, &SiteRecord { term, ..seen.clone() }), Vec::new()).await
+    replace_site_record(site, id, seen, &SiteRecord { term, ..seen.clone() }, Vec::new()).await
 }
 
 /// Replaces the key `site`. A promotion that arrives later changes nothing.
 async fn replace_site_record(
     site: &Access,
     id: &MirrorId,
-    (seen, next): (&SiteRecord, &SiteRecord),
+    seen: &SiteRecord,
+    next: &SiteRecord,
     mut changes: Vec<TxnOp>,
 ) -> Result<(), SwitchError> {
     let stored = with_step_deadline(async { read_own_keys(&connect_to_site(site).await?, site, id).await })
@@ -151,17 +152,18 @@ pub(crate) async fn delete_own_key(site: &Access, id: &MirrorId, name: &str) -> 
     send_transaction(site, Txn::new().and_then([TxnOp::delete(id.key(name), None)])).await.map(drop)
 }
 
-/// Begins to let writers into a site that has become active. Returns `false` if that is done, or if a switch or its return has begun since.
+/// Begins to let writers into a site that has become active. Returns `false` if the writers are in already, or if a
+/// switchover or the site's return has begun since.
 pub async fn begin_opening(site: &Access, id: &MirrorId) -> Result<bool, SwitchError> {
     send_transaction(
         site,
-        Txn::new().when(is_opening(id)).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]),
+        Txn::new().when(opening_conditions(id)).and_then([TxnOp::put(id.key("unsent"), LIFTING, None)]),
     )
     .await
 }
 
-/// Keeps a site that is active in a term before `term` from opening. Its own agent may not know that it has been replaced, and would
-/// lift the fence of its return.
+/// Keeps a site that is active in a term before `term` from opening. The site's own agent may not know that the site has been
+/// replaced, and would lift the fence that its return needs.
 pub async fn retire_site(site: &Access, id: &MirrorId, term: u64) -> Result<(), SwitchError> {
     let Some(stored) =
         with_step_deadline(async { read_own_keys(&connect_to_site(site).await?, site, id).await })
@@ -174,20 +176,20 @@ pub async fn retire_site(site: &Access, id: &MirrorId, term: u64) -> Result<(), 
     if record.role != SiteRole::Active || record.term >= term {
         return Ok(());
     }
-    let when = [is_opening(id), vec![compare_unchanged(id.key("site"), &stored)]].concat();
+    let when = [opening_conditions(id), vec![compare_unchanged(id.key("site"), &stored)]].concat();
     send_transaction(site, Txn::new().when(when).and_then([TxnOp::put(id.key("switch"), new_epoch(), None)]))
         .await
         .map(drop)
 }
 
-fn is_opening(id: &MirrorId) -> Vec<Compare> {
+fn opening_conditions(id: &MirrorId) -> Vec<Compare> {
     vec![
         Compare::create_revision(id.key("opening"), CompareOp::Greater, 0),
         Compare::create_revision(id.key("switch"), CompareOp::Equal, 0),
     ]
 }
 
-/// Notes that writers are let into a site that has become active, so that a switch can begin.
+/// Records that writers are let into a site that has become active, so that a switchover can begin.
 pub(crate) async fn end_opening(site: &Access, id: &MirrorId) -> Result<(), SwitchError> {
     let is_lifting = Compare::value(id.key("unsent"), CompareOp::Equal, LIFTING);
     let delete = |name| TxnOp::delete(id.key(name), None);
@@ -195,8 +197,8 @@ pub(crate) async fn end_opening(site: &Access, id: &MirrorId) -> Result<(), Swit
     send_transaction(site, ended.or_else([delete("opening")])).await.map(drop)
 }
 
-/// Begins to lift the fence that was written at this revision. Returns `false` if that is another one by now, or if its attempt
-/// has sent the promotion and `is_cancelled` does not say that the follower will refuse it.
+/// Begins to lift the fence that was written at this revision. Returns `false` if the site has another fence by now, or if the
+/// fence's attempt has sent the promotion and `is_cancelled` does not say that the follower will refuse it.
 pub async fn begin_lifting(
     site: &Access,
     id: &MirrorId,

@@ -1,5 +1,5 @@
-//! Finds the writes that only a returned site has, after the other site was promoted without it. Pure: pages of both
-//! sides were read before.
+//! Finds the writes that only a returned site has, after the other site was promoted without it. This module makes no
+//! requests: the caller reads the pages of both sites.
 //!
 //! Only the newest put of a key is known, at the revision at which the returned site was read; the value it replaced,
 //! and keys that were put and deleted again, leave no trace. A delete is recognised by the missing key: the promoted
@@ -19,8 +19,8 @@ use crate::text::shown;
 
 /// Number of keys whose names are stored.
 const MAX_STORED_NAMES: usize = 1000;
-/// Total bytes of these names: the list is stored in one etcd key.
-const NAMED_BYTES: usize = 256 << 10;
+/// Limit of the total bytes of the stored names, because the list is stored in one etcd key.
+const MAX_NAMED_BYTES: usize = 256 << 10;
 /// Bytes of the hash that are shown, in hex.
 const HASH_BYTES: usize = 6;
 
@@ -39,9 +39,9 @@ pub struct Lost {
     pub since: i64,
     /// Number of keys put at the returned site.
     pub put_count: u64,
-    /// Number of keys deleted there.
+    /// Number of keys deleted at the returned site.
     pub delete_count: u64,
-    /// Whether all these keys are named here.
+    /// Whether `puts` and `deletes` name all counted keys.
     pub whole: bool,
     /// The first keys that were put.
     pub puts: Vec<Put>,
@@ -84,7 +84,7 @@ pub struct Search<'a> {
     copied: Option<Keyspace>,
     /// The policy of the mirror from the promoted site.
     leases: LeasePolicy,
-    /// The newest put of a leased key. Such keys are not hashed one by one, because they expire while the plan waits.
+    /// The newest put of a leased key. Leased keys are not hashed one by one, because they expire while the plan waits.
     last_leased_put: i64,
     /// Revision of the promoted site at its promotion.
     promoted: i64,
@@ -115,7 +115,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Counts for a mirror with this policy, and makes the hash depend on `scope`: all else that an approval rests on.
+    /// Counts for a mirror with this policy, and makes the hash depend on `scope`, which is all else that an approval rests on.
     #[must_use]
     pub(crate) fn for_plan(mut self, leases: LeasePolicy, scope: &str) -> Self {
         self.hash.update(scope);
@@ -123,25 +123,25 @@ impl<'a> Search<'a> {
     }
 
     /// Takes the entries of the same key range from both sites.
-    pub fn page(&mut self, back: &[PageEntry], promoted: &[PageEntry]) {
-        let mut there: BTreeMap<Vec<u8>, &PageEntry> = BTreeMap::new();
+    pub fn page(&mut self, returned: &[PageEntry], promoted: &[PageEntry]) {
+        let mut promoted_by_name: BTreeMap<Vec<u8>, &PageEntry> = BTreeMap::new();
         let skips = self.leases == LeasePolicy::Skip;
         for entry in promoted.iter().filter(|entry| !(skips && entry.lease != 0)) {
             if let Fate::Mirrored(name) = self.keyspace.of_target(&entry.key) {
-                there.insert(name, entry);
+                promoted_by_name.insert(name, entry);
             }
         }
-        for entry in back {
+        for entry in returned {
             if matches!(self.keyspace.of_source(&entry.key), Fate::Mirrored(_)) {
-                let other = there.remove(&entry.key);
-                self.here(entry, other);
+                let other = promoted_by_name.remove(&entry.key);
+                self.compare_entry(entry, other);
             }
         }
-        for (name, entry) in there {
+        for (name, entry) in promoted_by_name {
             self.counts.missing += 1;
-            if entry.modified <= self.promoted && self.came_to(&name).is_some() {
+            if entry.modified <= self.promoted && self.copied_through(&name).is_some() {
                 self.lost.delete_count += 1;
-                if self.names(&name) {
+                if self.reserve_name(&name) {
                     self.lost.deletes.push(shown(&name));
                 }
             }
@@ -154,10 +154,10 @@ impl<'a> Search<'a> {
         (Lost { hash, ..self.lost }, self.counts)
     }
 
-    fn here(&mut self, entry: &PageEntry, other: Option<&PageEntry>) {
-        let alike = other.is_some_and(|other| other.value == entry.value);
+    fn compare_entry(&mut self, entry: &PageEntry, other: Option<&PageEntry>) {
+        let is_equal = other.is_some_and(|other| other.value == entry.value);
         match other {
-            _ if alike => self.counts.equal += 1,
+            _ if is_equal => self.counts.equal += 1,
             Some(_) => self.counts.differing += 1,
             None => self.counts.extra += 1,
         }
@@ -166,7 +166,7 @@ impl<'a> Search<'a> {
         if was_skipped && self.leases == LeasePolicy::Skip {
             return;
         }
-        if !was_skipped && entry.modified <= self.came_to(&entry.key).unwrap_or(0) {
+        if !was_skipped && entry.modified <= self.copied_through(&entry.key).unwrap_or(0) {
             return;
         }
         if is_leased {
@@ -175,16 +175,16 @@ impl<'a> Search<'a> {
             self.hash.update(&entry.key);
             self.hash.update(entry.modified.to_be_bytes());
         }
-        if !alike {
+        if !is_equal {
             self.lost.put_count += 1;
-            if self.names(&entry.key) {
+            if self.reserve_name(&entry.key) {
                 self.lost.puts.push(Put { key: shown(&entry.key), revision: entry.modified });
             }
         }
     }
 
     /// The revision up to which the promoted site has this key; `None` if a scan had not reached it, or if it was not mirrored.
-    fn came_to(&self, key: &[u8]) -> Option<i64> {
+    fn copied_through(&self, key: &[u8]) -> Option<i64> {
         if self.copied.as_ref()?.of_source(key) != self.keyspace.of_source(key) {
             return None;
         }
@@ -196,11 +196,11 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether there is room for another key name.
-    fn names(&mut self, key: &[u8]) -> bool {
+    /// Reserves space for another key name in the list. Returns `false` if the list is full.
+    fn reserve_name(&mut self, key: &[u8]) -> bool {
         self.named_bytes += shown(key).len();
         let named = self.lost.puts.len() + self.lost.deletes.len();
-        let fits = named < MAX_STORED_NAMES && self.named_bytes <= NAMED_BYTES;
+        let fits = named < MAX_STORED_NAMES && self.named_bytes <= MAX_NAMED_BYTES;
         self.lost.whole &= fits;
         fits
     }
@@ -218,25 +218,32 @@ mod tests {
     fn checkpoint(position: Position) -> Checkpoint {
         let source = SourceIdentity { cluster: ClusterId(1), term: 1, applied: 1 };
         let config = Config::whole();
-        Checkpoint { counter: 1, position, source, config, policy: InitialSyncPolicy::default(), looked: 0 }
+        Checkpoint {
+            counter: 1,
+            position,
+            source,
+            config,
+            policy: InitialSyncPolicy::default(),
+            checked_through: 0,
+        }
     }
 
     fn entry(key: &str, value: &str, modified: i64) -> PageEntry {
         PageEntry { key: key.into(), value: value.into(), lease: 0, modified }
     }
 
-    fn searched(position: Position, back: &[PageEntry], promoted: &[PageEntry]) -> (Lost, Counts) {
+    fn searched(position: Position, returned: &[PageEntry], promoted: &[PageEntry]) -> (Lost, Counts) {
         let checkpoint = checkpoint(position);
         let keyspace = checkpoint.config.keyspace().unwrap();
         let begun = Lost { term: 2, site: "a".to_owned(), revision: 99, ..Lost::default() };
         let mut search = Search::new(&keyspace, &checkpoint, 50, begun);
-        search.page(back, promoted);
+        search.page(returned, promoted);
         search.end()
     }
 
     #[test]
     fn only_writes_after_the_checkpoint_are_listed_as_lost() {
-        let back = [
+        let returned = [
             entry("/as it was", "1", 5),
             entry("/changed at the new one", "1", 10),
             entry("/lost", "2", 11),
@@ -252,7 +259,7 @@ mod tests {
             entry("/lost and alike", "x", 61),
             entry("/new", "1", 51),
         ];
-        let (lost, counts) = searched(Position::Stream { revision: 10, offset: 0 }, &back, &promoted);
+        let (lost, counts) = searched(Position::Stream { revision: 10, offset: 0 }, &returned, &promoted);
         expect![[r#"{"term":2,"site":"a","revision":99,"since":10,"putCount":2,"deleteCount":1,"whole":true,"puts":[{"key":"/lost","revision":11},{"key":"/only%20there","revision":13}],"deletes":["/deleted%20there"],"hash":""}"#]]
             .assert_eq(&String::from_utf8(Lost { hash: String::new(), ..lost.clone() }.text()).unwrap());
         assert_eq!(Lost::parse(&lost.text()), Ok(lost));
@@ -262,7 +269,8 @@ mod tests {
     #[test]
     fn the_hash_depends_only_on_the_puts_at_the_returned_site() {
         let stream = || Position::Stream { revision: 10, offset: 0 };
-        let hash = |back: &[PageEntry], promoted: &[PageEntry]| searched(stream(), back, promoted).0.hash;
+        let hash =
+            |returned: &[PageEntry], promoted: &[PageEntry]| searched(stream(), returned, promoted).0.hash;
         let put = entry("/k", "1", 11);
         let seen = hash(std::slice::from_ref(&put), &[]);
         assert_eq!(hash(std::slice::from_ref(&put), &[entry("/k", "1", 70), entry("/l", "1", 2)]), seen);
@@ -273,9 +281,9 @@ mod tests {
     #[test]
     fn all_differences_after_the_cursor_of_a_scan_are_listed() {
         let scan = Scan { cursor: Some(b"/m".to_vec()), revision: 10, ..Scan::new(1) };
-        let back = [entry("/a", "1", 3), entry("/b", "1", 11), entry("/x", "1", 3), entry("/y", "1", 3)];
+        let returned = [entry("/a", "1", 3), entry("/b", "1", 11), entry("/x", "1", 3), entry("/y", "1", 3)];
         let promoted = [entry("/a", "2", 60), entry("/c", "1", 3), entry("/x", "1", 3), entry("/z", "1", 3)];
-        let (lost, _) = searched(Position::Resync(scan), &back, &promoted);
+        let (lost, _) = searched(Position::Resync(scan), &returned, &promoted);
         let puts: Vec<&str> = lost.puts.iter().map(|put| put.key.as_str()).collect();
         assert_eq!((puts, lost.deletes, lost.since), (vec!["/b", "/y"], vec!["/c".to_owned()], 0));
     }
@@ -294,20 +302,21 @@ mod tests {
     #[test]
     fn a_lease_that_expires_while_the_plan_waits_does_not_change_its_hash() {
         let leased = |key, modified| PageEntry { lease: 7, ..entry(key, "1", modified) };
-        let hash =
-            |back: &[PageEntry]| searched(Position::Stream { revision: 10, offset: 0 }, back, &[]).0.hash;
+        let hash = |returned: &[PageEntry]| {
+            searched(Position::Stream { revision: 10, offset: 0 }, returned, &[]).0.hash
+        };
         assert_eq!(hash(&[leased("/a", 11), leased("/b", 12)]), hash(&[leased("/b", 12)]));
         assert_ne!(hash(&[leased("/b", 13)]), hash(&[leased("/b", 12)]));
     }
 
     #[test]
     fn a_long_list_is_cut_and_says_so() {
-        let back: Vec<PageEntry> =
+        let returned: Vec<PageEntry> =
             (0..MAX_STORED_NAMES + 5).map(|n| entry(&format!("/k{n:05}"), "1", 20)).collect();
-        let (lost, _) = searched(Position::Stream { revision: 10, offset: 0 }, &back, &[]);
+        let (lost, _) = searched(Position::Stream { revision: 10, offset: 0 }, &returned, &[]);
         assert_eq!(
             (lost.puts.len(), lost.put_count, lost.whole),
-            (MAX_STORED_NAMES, back.len() as u64, false)
+            (MAX_STORED_NAMES, returned.len() as u64, false)
         );
         assert!(lost.text().len() < 1 << 20);
     }

@@ -1,4 +1,4 @@
-//! Removes the writers' permissions on one side, and restores them; [`fence`](super::fence) describes the stored
+//! Removes the writers' permissions on one site, and restores them; [`fence`](super::fence) describes the stored
 //! record.
 //!
 //! Both operations can be repeated at any point, and the next agent does so after a crash. etcd cannot change a
@@ -25,18 +25,18 @@ use crate::keyspace::Span;
 
 /// How long all requests may take together.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// Users and roles that are asked for at the same time.
+/// Limit of the users and roles that are requested at the same time.
 const MAX_CONCURRENT_REQUESTS: usize = 32;
-/// Users that are checked, with one request each. More than this is taken for a mistake.
+/// Limit of the users that are checked, with one request each. A higher number is taken for a mistake.
 const MAX_USERS: usize = 10_000;
 
-/// A side could not be fenced, or its permissions not restored.
+/// A site could not be fenced, or its permissions not restored.
 #[derive(Debug, thiserror::Error)]
 pub enum FenceError {
-    /// It cannot work with this configuration: a user must change something.
+    /// The fence cannot work with this configuration: a user must change something.
     #[error("{0}")]
     Refused(String),
-    /// It failed, or its outcome is unknown.
+    /// A request failed, or its outcome is unknown.
     #[error("{0}")]
     Failed(String),
 }
@@ -60,12 +60,13 @@ pub struct Writers {
     pub spans: Vec<Span>,
 }
 
-/// Checks whether [`fence`] would work at the moment.
+/// Checks whether [`fence`] would work now.
 pub async fn permits(side: &Writers) -> Result<(), FenceError> {
     list_writable(side).await.map(drop)
 }
 
-/// The same, and returns the mirrored ranges that applications can write while the site is active, each with its role.
+/// Checks whether [`fence`] would work now, and returns the mirrored ranges that applications can write while the site is
+/// active, each with its role.
 pub(crate) async fn list_writable(side: &Writers) -> Result<Vec<(String, Span)>, FenceError> {
     with_step_deadline(async {
         let client = connect_with_auth(side).await?;
@@ -76,7 +77,7 @@ pub(crate) async fn list_writable(side: &Writers) -> Result<Vec<(String, Span)>,
     .await
 }
 
-/// Keeps writers out. If they already are, it only checks that the fence holds.
+/// Keeps writers out. If they are fenced already, only checks that the fence holds.
 pub async fn fence(side: &Writers) -> Result<(), FenceError> {
     confirm_record(side, &remove_permissions(side).await?).await
 }
@@ -88,7 +89,7 @@ pub(crate) struct Removed {
     value: Vec<u8>,
 }
 
-/// Removes the writers' permissions. That is a fence only after [`confirm_record`].
+/// Removes the writers' permissions. The site counts as fenced only after [`confirm_record`].
 pub(crate) async fn remove_permissions(side: &Writers) -> Result<Removed, FenceError> {
     with_step_deadline(async {
         let client = connect_with_auth(side).await?;
@@ -118,7 +119,7 @@ pub async fn holds(side: &Writers) -> Result<(), FenceError> {
     .await
 }
 
-/// Restores all permissions that were removed on a side, and returns whether there were any. The record is deleted
+/// Restores all permissions that were removed on a site, and returns whether there were any. The record is deleted
 /// last.
 pub async fn give_back(root: &Access, id: &MirrorId) -> Result<bool, FenceError> {
     with_step_deadline(async {
@@ -153,7 +154,7 @@ pub(crate) async fn confirm_record(side: &Writers, removed: &Removed) -> Result<
         {
             return check_fence_is_closed(&client, side).await;
         }
-        // A new record also names everything that was removed here, or its author has fenced the side itself.
+        // A new record also names everything that was removed here, or its author has fenced the site itself.
         if read_record(&client, &side.root, &side.id).await?.is_some() {
             return Err(FenceError::Failed("another agent fences the same side".to_owned()));
         }
@@ -163,7 +164,7 @@ pub(crate) async fn confirm_record(side: &Writers, removed: &Removed) -> Result<
     .await
 }
 
-/// Reads users and roles, and evaluates them for the fence. It fails if that would not hold.
+/// Reads users and roles, and evaluates them for the fence. Fails if the fence would not hold.
 async fn with_fence<T>(
     client: &Client,
     side: &Writers,
@@ -229,10 +230,11 @@ fn parse_record(stored: &OwnKey) -> Result<FenceRecord, FenceError> {
 /// Reads users with their roles, and the roles that the fence names.
 async fn read_users_and_roles(client: &Client, side: &Writers) -> Result<Book, FenceError> {
     let mut auth = client.auth_client();
-    let mut beside = client.auth_client();
+    let mut other_auth = client.auth_client();
     let failed = to_fence_error(&side.root);
-    let (users, all) = tokio::try_join!(with_deadline(auth.user_list()), with_deadline(beside.role_list()))
-        .map_err(&failed)?;
+    let (users, all) =
+        tokio::try_join!(with_deadline(auth.user_list()), with_deadline(other_auth.role_list()))
+            .map_err(&failed)?;
     let mut book = Book { marked: marked_names(all.roles()).map(str::to_owned).collect(), ..Book::default() };
     if users.users().len() > MAX_USERS {
         let text =
@@ -380,7 +382,7 @@ fn common_name(pem: &str) -> Option<String> {
     Some(name.to_owned())
 }
 
-/// The step is boxed, because the futures of its callers would otherwise outgrow the stack.
+/// Limits the time of a step. The step is boxed, because the futures of its callers would otherwise outgrow the stack.
 fn with_step_deadline<T>(
     step: impl Future<Output = Result<T, FenceError>>,
 ) -> impl Future<Output = Result<T, FenceError>> {
@@ -389,7 +391,7 @@ fn with_step_deadline<T>(
     async move { tokio::time::timeout(DEADLINE, step).await.map_err(|_| late())? }
 }
 
-/// etcd answers `permission denied` to users without the role root.
+/// Classifies an error of etcd, which answers `permission denied` to users without the role root.
 fn to_fence_error(root: &Access) -> impl Fn(Error) -> FenceError {
     |error| {
         let text = describe_error(root, &error);

@@ -21,11 +21,10 @@ use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
 /// TTL after a promotion of keys that had a lease in the source, unless a client renews it. Otherwise stale locks and
 /// heartbeats would stay for ever.
 pub(crate) const GRACE_SECONDS: i64 = 60;
-/// Keys that get the new lease in one transaction: below etcd's default limit.
+/// Keys that get the new lease in one transaction: below etcd's default limit of operations.
 const KEYS_PER_TRANSACTION: usize = 60;
-/// Requests at the same time.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
-/// Keys without their values in one answer.
+/// Keys in one page of a scan that reads no values.
 const PAGE_KEYS: usize = 4096;
 
 /// Result of a promotion.
@@ -39,7 +38,7 @@ pub struct Promoted {
     pub checkpoint: Option<Checkpoint>,
     /// Number of keys that expire in a minute, or why they do not.
     pub leased: Result<usize, String>,
-    /// Whether writers were let in that an earlier switch had kept out of the target, or why that failed.
+    /// Whether writers were let in that an earlier switchover had kept out of the target, or why that failed.
     pub let_in: Result<bool, String>,
 }
 
@@ -75,11 +74,10 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
             ))
         })?;
     }
-    // Applications wait for this.
+    // The permissions come before the leases, because applications wait for them.
     let let_in = give_back(target, id).await.map_err(|error| error.to_string());
     let spans = keyspace.map(|keyspace| keyspace.spans(Side::Target)).unwrap_or_default();
-    let leased =
-        expire_parked_keys(&client, id, &spans).await.map_err(|error| describe_error(target, &error));
+    let leased = expire_held_keys(&client, id, &spans).await.map_err(|error| describe_error(target, &error));
     Ok(Promoted { term, revision, checkpoint, leased, let_in })
 }
 
@@ -119,21 +117,17 @@ async fn take_ownership(
     Ok((term, revision, read.and_then(|value| Checkpoint::parse(&value).ok())))
 }
 
-/// Gives every parked key a lease that expires. `spans` are the target's mirrored ranges.
+/// Gives every key on a holding lease a lease that expires. `spans` are the target's mirrored ranges.
 ///
-/// As the holding leases do, these share the keys among them.
-pub(crate) async fn expire_parked_keys(
-    client: &Client,
-    id: &MirrorId,
-    spans: &[Span],
-) -> Result<usize, Error> {
+/// The keys are spread over the new leases as they were over the holding leases.
+pub(crate) async fn expire_held_keys(client: &Client, id: &MirrorId, spans: &[Span]) -> Result<usize, Error> {
     let holding = id.parking();
     let listed = futures::stream::iter(holding.all()).map(|lease| read_held_keys(client, lease));
     let listed: Result<Vec<_>, ListError> =
         listed.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await;
     let keys: Vec<HeldKey> = match listed {
-        // One lease of v0.1.0 has all leased keys, which may be more than fit into an answer.
-        Err(ListError::TooManyKeys) => scan_for_parked_keys(client, holding, spans).await?,
+        // 0.1.0 (format 1) put all leased keys on one lease, and they may not fit into an answer.
+        Err(ListError::TooManyKeys) => scan_for_held_keys(client, holding, spans).await?,
         Err(ListError::Other(error)) => return Err(error),
         Ok(listed) => listed.into_iter().flatten().collect(),
     };
@@ -169,8 +163,8 @@ async fn read_held_keys(client: &Client, lease: i64) -> Result<Vec<HeldKey>, Lis
     }
 }
 
-/// Finds the parked keys among all keys of these ranges.
-async fn scan_for_parked_keys(
+/// Finds the keys on holding leases among all keys of these ranges.
+async fn scan_for_held_keys(
     client: &Client,
     holding: HoldingLeases,
     spans: &[Span],

@@ -18,7 +18,7 @@ use crate::engine::machine::Own;
 use crate::engine::resync::Counts;
 use crate::keyspace::{OWN_KEYS, Side, Span};
 use crate::store::checkpoint::{Checkpoint, Position, Scan, SourceIdentity};
-use crate::verify::Both;
+use crate::verify::{AtRevision, PairReader};
 
 /// What a list of changes starts from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,16 +29,16 @@ pub(crate) enum Baseline {
     None,
 }
 
-/// Lists the changes of `site`, the old side of `pair`, that the new side, promoted in `term`, never received, and
-/// counts what a mirror in the other direction would write. Reads page by page, at one revision of each side.
+/// Lists the changes of `site`, the old site of `pair`, that the new site, promoted in `term`, never received, and
+/// counts what a mirror in the other direction would write. Reads page by page, at one revision of each site.
 pub async fn survey(pair: &BothSides, site: &str, term: u64) -> Result<(Lost, Counts), SwitchError> {
     survey_from(pair, site, term, Baseline::Checkpoint, "").await
 }
 
-/// The same for a plan that a user is to approve, whose list is stored at the new side.
+/// Like [`survey`], but for a plan that a user is to approve. The list is stored at the new site.
 ///
-/// The hash also depends on a random word that is stored there. A restore of that side removes the word, and so voids the approval,
-/// which would otherwise delete keys that the plan has not counted.
+/// The hash also depends on a random token that is stored there. A restore of that site removes the token, and so voids the
+/// approval, which would otherwise delete keys that the plan has not counted.
 pub(crate) async fn plan_for_approval(
     pair: &BothSides,
     site: &str,
@@ -49,15 +49,15 @@ pub(crate) async fn plan_for_approval(
     let key = pair.id.key("plan");
     let read = with_deadline(kv.get(key.clone(), None)).await.map_err(switch_error(&pair.new))?;
     let stored = read.kvs().first().and_then(|stored| stored.value_str().ok());
-    let word = match stored {
-        Some(word) if word.starts_with(&format!("{term} ")) => word.to_owned(),
+    let token = match stored {
+        Some(token) if token.starts_with(&format!("{term} ")) => token.to_owned(),
         Some(_) | None => {
-            let word = format!("{term} {}", new_epoch());
-            with_deadline(kv.put(key, word.clone(), None)).await.map_err(switch_error(&pair.new))?;
-            word
+            let token = format!("{term} {}", new_epoch());
+            with_deadline(kv.put(key, token.clone(), None)).await.map_err(switch_error(&pair.new))?;
+            token
         }
     };
-    let (lost, counts) = survey_from(pair, site, term, baseline, &word).await?;
+    let (lost, counts) = survey_from(pair, site, term, baseline, &token).await?;
     keep(pair, &lost).await?;
     Ok((lost, counts))
 }
@@ -67,7 +67,7 @@ async fn survey_from(
     site: &str,
     term: u64,
     baseline: Baseline,
-    word: &str,
+    token: &str,
 ) -> Result<(Lost, Counts), SwitchError> {
     let source = connect_to_site(&pair.old).await?;
     let target = connect_to_site(&pair.new).await?;
@@ -78,18 +78,20 @@ async fn survey_from(
     // The reverse mirror will copy the keys of the current configuration, whichever the checkpoint has.
     let config = pair.back.reversed();
     let keyspace = config.keyspace().map_err(|problem| SwitchError(problem.to_string()))?;
-    let parted = if baseline == Baseline::Checkpoint { divergence_point(&old, &new) } else { None };
-    let (checkpoint, promoted) = parted.unwrap_or_else(|| (nothing_copied(&config), 0));
+    let diverged = if baseline == Baseline::Checkpoint { divergence_point(&old, &new) } else { None };
+    let (checkpoint, promoted) = diverged.unwrap_or_else(|| (nothing_copied(&config), 0));
     let revision = read_revision(pair, &source, &pair.old).await?;
     let target_revision = read_revision(pair, &target, &pair.new).await?;
-    let scope = serde_json::json!([word, old.cluster, new.cluster, checkpoint.config, config]).to_string();
+    let scope = serde_json::json!([token, old.cluster, new.cluster, checkpoint.config, config]).to_string();
     let begun = Lost { term, site: site.to_owned(), revision, ..Lost::default() };
     let mut search = Search::new(&keyspace, &checkpoint, promoted, begun).for_plan(config.leases, &scope);
-    let both = Both::new((source, revision), (target, target_revision), config, keyspace.clone(), &pair.id);
+    let source = AtRevision { client: source, revision };
+    let target = AtRevision { client: target, revision: target_revision };
+    let reader = PairReader::new(source, target, config, keyspace.clone(), &pair.id);
     let mut cursor: Option<Vec<u8>> = None;
     // Each iteration reads one page.
     while let Some(place) = keyspace.next(cursor.as_deref()) {
-        let part = both.part(place, cursor.as_deref()).await;
+        let part = reader.part(place, cursor.as_deref()).await;
         let part = part.map_err(|error| SwitchError(error.to_string()))?;
         search.page(&part.source, &part.target);
         match part.end {
@@ -100,8 +102,8 @@ async fn survey_from(
     Ok(search.end())
 }
 
-/// Where the sites parted: a checkpoint of what the new side has of the old one, and the new side's revision at that time. The
-/// site that was promoted last has recorded that. `None` if neither has followed the other, or if the old side was restored since.
+/// Where the sites diverged: a checkpoint of what the new site has of the old one, and the new site's revision at that time. The
+/// site that was promoted last has recorded both. `None` if neither has followed the other, or if the old site was restored since.
 fn divergence_point(old: &Own, new: &Own) -> Option<(Checkpoint, i64)> {
     let record = |own: &Own| parse_site_record(own.site.as_ref()?).ok();
     let recorded = |own: &Own| {
@@ -132,7 +134,7 @@ fn nothing_copied(config: &Config) -> Checkpoint {
         source: SourceIdentity { cluster: ClusterId(0), term: 0, applied: 0 },
         config: config.clone(),
         policy: InitialSyncPolicy::default(),
-        looked: 0,
+        checked_through: 0,
     }
 }
 
@@ -149,7 +151,7 @@ pub(crate) async fn is_at(pair: &BothSides, revision: i64) -> bool {
     read_revision(pair, &client, &pair.old).await.is_ok_and(|head| head == revision)
 }
 
-/// Current revision of a side.
+/// Current revision of a site.
 async fn read_revision(pair: &BothSides, client: &Client, access: &Access) -> Result<i64, SwitchError> {
     let count = GetOptions::new().with_count_only();
     let read = with_deadline(client.kv_client().get(pair.id.key("site"), Some(count)))
@@ -158,7 +160,7 @@ async fn read_revision(pair: &BothSides, client: &Client, access: &Access) -> Re
     Ok(read.header().map_or(0, etcd_client::ResponseHeader::revision))
 }
 
-/// Whether the new side has a key that the mirror would copy, or one that it ignores.
+/// Whether the new site has a key that the mirror would copy, or one that it ignores.
 pub(crate) async fn has_keys(pair: &BothSides) -> Result<bool, SwitchError> {
     let keyspace = pair.keyspace()?;
     let mut kv = connect_to_site(&pair.new).await?.kv_client();

@@ -1,10 +1,10 @@
-//! Keeps revisions rising across a switch, for `revisions: Rising`.
+//! Keeps revisions rising across a switchover, for `revisions: Rising`.
 //!
 //! Two etcds count their revisions independently. A client that resumes a watch at the new site, with a revision of the old
 //! one, would get no error and miss changes.
 //!
 //! - **Invariant (P6), revisions rise:** before writers are let into a site and before it is published, its revision is above
-//!   every revision of the old site, and its history is compacted up to there. So such a watch ends with an error, and its
+//!   every revision of the old site, and its history is compacted up to there. So a resumed watch ends with an error, and its
 //!   client lists again.
 //!
 //! The follower's revision is raised by empty puts of the key `pad`, most of them while the mirror copies.
@@ -21,12 +21,12 @@ use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::store::checkpoint::{Checkpoint, Opening, SiteRecord, SiteRole};
 
-/// How far the new site is raised above the last known revision of the old one. That covers writes of a lost site that were
-/// not copied, and the revisions that the old site adds while its last readers leave.
+/// How far the new site is raised above the last known revision of the old one. The margin covers writes of a lost site that
+/// were not copied, and the revisions that the old site adds while its last readers leave.
 pub const MARGIN: i64 = 5_000;
 /// Revisions in a message are rounded down to a multiple of this, so that the message does not change with every write.
 const MESSAGE_ROUNDING: i64 = 50_000;
-/// Puts at the same time, which etcd writes to its disk together.
+/// Limit of the puts that are sent at the same time, which etcd writes to its disk together.
 const MAX_CONCURRENT_PUTS: i64 = 128;
 
 /// Raises the revision of a site from `head` to at least `goal`, and returns the new revision.
@@ -41,7 +41,7 @@ pub async fn raise_revision(client: &Client, id: &MirrorId, mut head: i64, goal:
     Ok(head)
 }
 
-/// The same, and compacts all of its history.
+/// Raises the revision of a site to at least `goal`, and compacts all of its history.
 pub(crate) async fn raise_and_compact(
     client: &Client,
     id: &MirrorId,
@@ -58,7 +58,9 @@ pub(crate) async fn raise_and_compact(
 /// Why a site cannot be raised from `head` to `goal` by puts, with the remedy.
 pub fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
     (goal.saturating_sub(head) > LARGEST_GAP).then(|| {
-        let [goal, bump] = [goal, goal.saturating_sub(head)].map(|number| number - number % MESSAGE_ROUNDING);
+        let rounded = |number: i64| number - number % MESSAGE_ROUNDING;
+ let bump = rounded(goal.saturating_sub(head));
+ let goal = rounded(goal);
         format!(
             "{site} is more than {LARGEST_GAP} revisions behind the other site, which is too many to add by writes. For a \
              clusterRef of the EtcdMirror NAME, run kubectl quorate mirror raise-revision NAME. Restore any other site from a \
@@ -74,15 +76,15 @@ pub fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
 pub enum Need {
     /// A restore at this revision. The site follows, or was promoted and is closed to writers until then.
     Restore(i64),
-    /// The agent adds the revisions that it lacks, if any.
+    /// The agent adds the revisions that the site lacks, if any.
     Nothing,
-    /// It is active and not closed to writers, so it must not be restored.
+    /// The site is active and not closed to writers, so it must not be restored.
     Active,
-    /// Its records do not say which revision the other site has.
+    /// The site's records do not say which revision the other site has.
     Unknown,
 }
 
-/// Reads that from the site's own records, so that the other site may be lost.
+/// Reads what a site needs from its own records, so that the other site may be lost.
 pub async fn read_needed_revision(client: &Client, id: &MirrorId) -> Result<Need, Error> {
     let names = ["site", "opening", "checkpoint"].map(|name| id.key(name));
     let keys = with_deadline(read_keys(&client.kv_client(), &names)).await?;
@@ -116,7 +118,8 @@ pub async fn may_compact(site: &Access) -> Result<(), SwitchError> {
     }
 }
 
-/// Does what the key `opening` of a promoted site asks for, and notes that it is done. Without `rises` it only notes that.
+/// Raises a promoted site to the revision in its key `opening`, and records that this is done. Without `rises` the revision
+/// stays, and only the record changes.
 pub async fn raise(site: &Access, name: &str, id: &MirrorId, rises: bool) -> Result<(), SwitchError> {
     let client = connect_to_site(site).await?;
     let failed = switch_error(site);

@@ -1,43 +1,43 @@
 //! Switches the sites: the follower becomes active, and the former active site follows it.
 //!
-//! The progress of a switch is stored in the keys `site` of both sides, so an agent that starts after a crash continues
+//! The progress of a switchover is stored in the keys `site` of both sites, so an agent that starts after a crash continues
 //! from there:
 //!
-//! | old active side | new active side | next steps |
+//! | old active site | new active site | next steps |
 //! |---|---|---|
 //! | active, term t | follower, term t | Verify, Fence, Drain, Compare, Promote, from the beginning |
-//! | the same, with a key `fence`, and the file no longer requests the switch | | Abort |
+//! | as above, with a key `fence`, and the file no longer requests the switchover | | Abort |
 //! | active, term t, with the key `fence`, and the key `unsent` of this agent's attempt | does not answer | Abort |
-//! | active, term t | active, term t + 1 | let the new side's writers in, if it has a key `fence`; Reverse |
+//! | active, term t | active, term t + 1 | let the new site's writers in, if it has a key `fence`; Reverse |
 //! | follower, term t + 1 | active, term t + 1 | none: the mirror runs in the other direction |
-//! | active, term t | active, later, promoted by a user | none, until the file names the new side: then Fence, List, and Reverse once a user has approved the list |
+//! | active, term t | active, later, promoted by a user | none, until the file names the new site: then Fence, List, and Reverse once a user has approved the list |
 //!
-//! - **Invariant (S1), one active side:** no two sides are active in the same term. Promote writes the new side's term,
+//! - **Invariant (S1), one active site:** no two sites are active in the same term. Promote writes the new site's term,
 //!   and compares the old value.
-//! - **Invariant (S2), nothing is lost:** a side is promoted only after a comparison without differences, made after
-//!   the writers of the old side were stopped. If only a user says that they are stopped, nothing was put there since.
+//! - **Invariant (S2), nothing is lost:** a site is promoted only after a comparison without differences, made after
+//!   the writers of the old site were stopped. If only a user says that they are stopped, nothing was put there since.
 //!   Promote compares the owner, the checkpoint and the site of that comparison: no agent has written since.
-//! - **Invariant (S3), nothing is overwritten early:** the old side is written to only after its own key `site` says
+//! - **Invariant (S3), nothing is overwritten early:** the old site is written to only after its own key `site` says
 //!   that it follows in the new term. That key is written in one transaction with the checkpoint from which the reverse
 //!   mirror begins.
-//! - **Invariant (S4), it can be cancelled:** until Promote only copying has happened, and the permissions taken from
-//!   the old side's writers are recorded there. Each attempt to switch begins by writing a unique word to the key
-//!   `switch` of the new side, and Promote compares that word. Cancelling a switch, or beginning another one, first
-//!   removes the word, and only then gives the writers their permissions back: a promotion that arrives late changes
+//! - **Invariant (S4), a switchover can be cancelled:** until Promote only copying has happened, and the permissions taken from
+//!   the old site's writers are recorded there. Each attempt to switch begins by writing a unique token to the key
+//!   `switch` of the new site, and Promote compares that token. Cancelling a switchover, or beginning another one, first
+//!   removes the token, and only then gives the writers their permissions back: a promotion that arrives late changes
 //!   nothing.
-//! - **Invariant (S5), writers wait for seconds:** roles are fenced only when the follower gets new changes within a
-//!   moment. Writers get their permissions back if the promotion is not sent within [`KEPT_OUT`], and before the steps
+//! - **Invariant (S5), writers wait for seconds:** roles are fenced only when the follower gets new changes almost at
+//!   once. Writers get their permissions back if the promotion is not sent within [`KEPT_OUT`], and before the steps
 //!   begin again.
-//! - **Invariant (S6), they do not wait for a silent follower:** an attempt also writes its word to the key `unsent` of
-//!   the old side, and takes it away just before it sends the promotion. As long as its own word is there, an agent may let
-//!   the writers in if the follower does not answer. If a user has promoted that follower meanwhile, both sides take writes.
-//!   Another agent that copies may not: since the first one ended, a user may have promoted the follower. The observer of a
-//!   pair may, because it is told when its site is given up ([`loss`](super::loss)).
+//! - **Invariant (S6), writers do not wait for an unreachable follower:** an attempt also writes its token to the key `unsent`
+//!   of the old site, and deletes it just before it sends the promotion. As long as its own token is there, an agent may let
+//!   the writers in if the follower does not answer. If a user has promoted that follower meanwhile, both sites take writes.
+//!   Another agent that copies may not let them in: since the first agent ended, a user may have promoted the follower. The
+//!   observer of a pair may, because it learns when its site is given up ([`loss`](super::loss)).
 //! - **Invariant (R2), an approval covers what is done:** the reverse mirror overwrites only keys that were compared before the
 //!   promotion, or that an approved plan has counted under the same configuration. Other keys stop it, as after any edit.
 //!
-//! The reverse mirror begins with a scan of both sides: nearly all keys are equal and are not written. The scan makes
-//! the old side equal to the new one where a manual fence let writes through, and where leases of the old side have
+//! The reverse mirror begins with a scan of both sites: nearly all keys are equal and are not written. The scan makes
+//! the old site equal to the new one where a manual fence let writes through, and where leases of the old site have
 //! expired since.
 
 use std::time::Duration;
@@ -64,9 +64,9 @@ use crate::verify::VerifyResult;
 
 /// How long all requests of one step may take together.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// How long the old side is watched for writes when a user says that its writers are stopped.
+/// How long the old site is watched for writes when a user says that its writers are stopped.
 const WRITE_WATCH_DURATION: Duration = Duration::from_secs(2);
-/// How long a switch may keep writers out before it sends the promotion. With 300 ms to both sides it takes half of that.
+/// How long a switchover may keep writers out before it sends the promotion. With 300 ms to both sites it needs half this time.
 pub const KEPT_OUT: Duration = Duration::from_secs(20);
 /// How often cancelling is retried if its outcome is unknown; a promotion can come in between only once.
 const MAX_CANCEL_ATTEMPTS: u32 = 5;
@@ -79,32 +79,32 @@ pub(super) const LIFTING: &str = "lifting";
 #[error("{0}")]
 pub struct SwitchError(pub String);
 
-/// Access to both sides of a mirror.
+/// Access to both sites of a mirror.
 #[derive(Clone, Debug)]
 pub struct BothSides {
     /// The mirror's ID.
     pub id: MirrorId,
-    /// The side that was active.
+    /// The site that was active.
     pub old: Access,
-    /// The side that becomes active.
+    /// The site that becomes active.
     pub new: Access,
-    /// Which keys are where, seen from the new side.
+    /// Which keys are where, seen from the new site.
     pub back: Config,
 }
 
 impl BothSides {
-    /// The keyspace of the mirror from the new side.
+    /// The keyspace of the mirror from the new site.
     pub(crate) fn keyspace(&self) -> Result<Keyspace, SwitchError> {
         self.back.keyspace().map_err(|error| SwitchError(error.to_string()))
     }
 }
 
-/// One attempt to switch: its word in the key `switch` of the new side.
+/// One attempt to switch, identified by its token in the key `switch` of the new site.
 #[derive(Clone, Debug)]
 pub struct Attempt(String);
 
 impl Attempt {
-    /// Whether this is its word.
+    /// Whether `token` is that of this attempt.
     pub fn is(&self, token: &[u8]) -> bool {
         self.0.as_bytes() == token
     }
@@ -142,7 +142,7 @@ pub async fn take_back(pair: &BothSides) -> Result<bool, SwitchError> {
             let transaction = Txn::new()
                 .when([compare_unchanged(pair.id.key("site"), &follower_record(&own)?)])
                 .and_then([TxnOp::delete(pair.id.key("switch"), None)]);
-            // If the answer is lost or negative, the records tell the outcome.
+            // If the answer is lost or negative, the records show the outcome.
             if with_deadline(client.kv_client().txn(transaction)).await.is_ok_and(|answer| answer.succeeded())
             {
                 return Ok(true);
@@ -153,50 +153,50 @@ pub async fn take_back(pair: &BothSides) -> Result<bool, SwitchError> {
     .await
 }
 
-/// Notes at the old side that this attempt has sent no promotion. No earlier one can come: its word has been replaced. It fails if
-/// another attempt has begun meanwhile.
+/// Records at the old site that this attempt has sent no promotion. No earlier attempt can promote, because its token has been
+/// replaced. Fails if another attempt has begun meanwhile.
 pub async fn note_unsent(old: &Access, pair: &BothSides, attempt: &Attempt) -> Result<(), SwitchError> {
     let key = |name: &str| pair.id.key(name);
-    // The fence that follows must not be taken for the one from before the old side's own promotion.
+    // The fence that follows must not be taken for the one from before the old site's own promotion.
     let noted = [TxnOp::put(key("unsent"), attempt.0.clone(), None), TxnOp::delete(key("opening"), None)];
     let is_lifted = Compare::value(key("unsent"), CompareOp::Equal, LIFTING);
     if send_transaction(old, Txn::new().when([is_lifted]).or_else(noted)).await? {
         return Err(SwitchError("the agent at the active site is lifting an earlier fence".to_owned()));
     }
-    let is_newest = is_kept(&pair.new, pair.id.key("switch"), attempt).await?;
+    let is_newest = confirm_token(&pair.new, pair.id.key("switch"), attempt).await?;
     if is_newest && is_unsent(old, &pair.id, attempt).await? { Ok(()) } else { Err(cancelled_error()) }
 }
 
-/// Takes the note away, because the promotion is sent next.
+/// Deletes this attempt's token from the key `unsent`, because the promotion is sent next.
 pub async fn sends(old: &Access, id: &MirrorId, attempt: &Attempt) -> Result<(), SwitchError> {
     let own = Compare::value(id.key("unsent"), CompareOp::Equal, attempt.0.clone());
-    if changed_if(old, own, TxnOp::delete(id.key("unsent"), None)).await? {
+    if change_if(old, own, TxnOp::delete(id.key("unsent"), None)).await? {
         return Ok(());
     }
     Err(cancelled_error())
 }
 
-/// Whether this attempt has sent no promotion, and no other one has begun since.
+/// Whether this attempt has sent no promotion, and no other one has begun since. If so, the key `unsent` is written again.
 pub async fn is_unsent(old: &Access, id: &MirrorId, attempt: &Attempt) -> Result<bool, SwitchError> {
-    is_kept(old, id.key("unsent"), attempt).await
+    confirm_token(old, id.key("unsent"), attempt).await
 }
 
-/// Whether a key has the attempt's word.
-async fn is_kept(side: &Access, key: Vec<u8>, attempt: &Attempt) -> Result<bool, SwitchError> {
+/// Writes a key again if it has the attempt's token, and returns whether it had.
+async fn confirm_token(side: &Access, key: Vec<u8>, attempt: &Attempt) -> Result<bool, SwitchError> {
     let own = Compare::value(key.clone(), CompareOp::Equal, attempt.0.clone());
-    changed_if(side, own, TxnOp::put(key, attempt.0.clone(), None)).await
+    change_if(side, own, TxnOp::put(key, attempt.0.clone(), None)).await
 }
 
 fn cancelled_error() -> SwitchError {
     SwitchError("the switch was cancelled meanwhile".to_owned())
 }
 
-/// Changes a key of one side on this condition, and returns whether it was met.
-async fn changed_if(side: &Access, condition: Compare, change: TxnOp) -> Result<bool, SwitchError> {
+/// Changes a key of one site on this condition, and returns whether it was met.
+async fn change_if(side: &Access, condition: Compare, change: TxnOp) -> Result<bool, SwitchError> {
     send_transaction(side, Txn::new().when([condition]).and_then([change])).await
 }
 
-/// Sends a transaction to one side, and returns whether its conditions were met.
+/// Sends a transaction to one site, and returns whether its conditions were met.
 pub(super) async fn send_transaction(side: &Access, transaction: Txn) -> Result<bool, SwitchError> {
     with_step_deadline(async {
         let client = connect_to_site(side).await?;
@@ -210,7 +210,7 @@ fn is_active(site: &OwnKey) -> bool {
     SiteRecord::parse(&site.value).is_ok_and(|site| site.role == SiteRole::Active)
 }
 
-/// The key `site` of the following side.
+/// The key `site` of the following site.
 fn follower_record(own: &Own) -> Result<OwnKey, SwitchError> {
     let lost = || SwitchError("the follower has lost its key `site`".to_owned());
     let site = own.site.clone().ok_or_else(lost)?;
@@ -220,7 +220,7 @@ fn follower_record(own: &Own) -> Result<OwnKey, SwitchError> {
     }
 }
 
-/// Makes the new side active, unless something was written since `compared` or the attempt was cancelled. Returns the
+/// Makes the new site active, unless something was written since `compared` or the attempt was cancelled. Returns the
 /// new term.
 pub async fn promote(
     pair: &BothSides,
@@ -231,7 +231,7 @@ pub async fn promote(
     promote_above(pair, attempt, compared, to, None).await
 }
 
-/// The same, and notes the revision to which the new side must be raised before its writers are let in.
+/// Like [`promote`], and records the revision to which the new site must be raised before its writers are let in.
 pub async fn promote_above(
     pair: &BothSides,
     attempt: &Attempt,
@@ -247,7 +247,7 @@ pub async fn promote_above(
         };
         let site = follower_record(&own)?;
         let before = parse_site_record(&site)?;
-        is_as_compared(checkpoint, compared)?;
+        check_as_compared(checkpoint, compared)?;
         let next = SiteRecord::new(before.term + 1, SiteRole::Active, before.peer.clone(), to.to_owned());
         let promoted = Owner { epoch: new_epoch(), role: Role::Promoted };
         let key = |name: &str| pair.id.key(name);
@@ -277,36 +277,36 @@ pub async fn promote_above(
     .await
 }
 
-/// Lets keys of the active side expire that had a lease at the other one. `config` has the active side as its source.
+/// Lets keys of the active site expire that had a lease at the other one. `config` has the active site as its source.
 pub async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(), SwitchError> {
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
     let client = connect_to_site(active).await?;
-    let expired = promote::expire_parked_keys(&client, id, &keyspace.spans(Side::Source)).await;
+    let expired = promote::expire_held_keys(&client, id, &keyspace.spans(Side::Source)).await;
     expired.map(drop).map_err(switch_error(active))
 }
 
-/// Makes the old side follow the new one, which is active in `term`. Does nothing if that is already done. `begins` is
+/// Makes the old site follow the new one, which is active in `term`. Does nothing if that is already done. `begins` is
 /// the scan with which the reverse mirror starts.
 pub async fn reverse(pair: &BothSides, term: u64, to: &str, begins: Scan) -> Result<(), SwitchError> {
     reverse_from(pair, Reversal { from: None, term, to, begins, sessions: Vec::new() }).await
 }
 
-/// How the old side becomes the follower.
+/// How the old site becomes the follower.
 #[derive(Debug)]
 pub struct Reversal<'a> {
-    /// The term that the old side must still be in. It leaves that if a user there gives up the new side.
+    /// The term that the old site must still be in. The old site leaves that term if a user there gives up the new site.
     pub from: Option<u64>,
-    /// The term of the new side.
+    /// The term of the new site.
     pub term: u64,
-    /// Name of the new side.
+    /// Name of the new site.
     pub to: &'a str,
     /// The first scan. If it is approved, a plan has counted all keys of the current configuration.
     pub begins: Scan,
-    /// The old side's leases that are to be [revoked](super::leases::sessions).
+    /// The old site's leases that are to be [revoked](super::leases::sessions).
     pub sessions: Vec<i64>,
 }
 
-/// The same, with all details. With an approval the old side may also be a follower of an earlier term.
+/// Makes the old site follow the new one. With an approval the old site may also be a follower of an earlier term.
 pub async fn reverse_from(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
     let Reversal { from, term, to, begins, sessions } = reversal;
     with_step_deadline(async {
@@ -348,7 +348,7 @@ pub async fn reverse_from(pair: &BothSides, reversal: Reversal<'_>) -> Result<()
     .await
 }
 
-/// Finds a mirrored key that was put at the old side after this revision, or is put there during a short watch. Deletes do
+/// Finds a mirrored key that was put at the old site after this revision, or is put there during a short watch. Deletes do
 /// not count, because leases expire without a writer.
 pub async fn put_since(
     pair: &BothSides,
@@ -386,7 +386,7 @@ pub async fn put_since(
     }
 }
 
-/// Watches each mirrored range of the old side.
+/// Watches each mirrored range of the old site.
 async fn watch_mirrored_ranges(
     pair: &BothSides,
     spans: &[Span],
@@ -406,7 +406,7 @@ async fn watch_mirrored_ranges(
     Ok(stream)
 }
 
-/// The keys of the old side that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
+/// The keys of the old site that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
 /// those that were compared before the promotion. The file may have been edited since, and then select others.
 fn overwritable_areas(pair: &BothSides, promoted: &Own, is_approved: bool) -> Vec<Area> {
     let compared = promoted.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
@@ -415,7 +415,7 @@ fn overwritable_areas(pair: &BothSides, promoted: &Own, is_approved: bool) -> Ve
     config.map(|config| Area { config, below: None }).into_iter().collect()
 }
 
-/// Writes the old side's own keys that make it a follower.
+/// Writes the old site's own keys that make it a follower.
 fn become_follower_txn(
     pair: &BothSides,
     own: &Own,
@@ -432,8 +432,8 @@ fn become_follower_txn(
         source,
         config: pair.back.clone(),
         policy: InitialSyncPolicy::default(),
-        // The switch's own writes there do not count as another client's.
-        looked: 0,
+        // The switchover's own writes there do not count as another client's.
+        checked_through: 0,
     };
     let owner = Owner { epoch: new_epoch(), role: Role::Agent };
     let key = |name: &str| pair.id.key(name);
@@ -451,14 +451,14 @@ fn become_follower_txn(
             TxnOp::put(key("site"), next.text(), None),
             TxnOp::put(key("owner"), owner.text(), None),
             TxnOp::put(key("checkpoint"), checkpoint.text(), None),
-            // At a follower it would request a switch back.
+            // At a follower this key would request a switchover in the other direction.
             TxnOp::delete(key("switch"), None),
             sessions::store_op(&pair.id, sessions),
         ])
 }
 
 /// Fails unless the checkpoint is the one of the comparison.
-fn is_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> Result<(), SwitchError> {
+fn check_as_compared(checkpoint: &OwnKey, compared: &VerifyResult) -> Result<(), SwitchError> {
     let position = Checkpoint::parse(&checkpoint.value).map(|checkpoint| checkpoint.position);
     let same =
         matches!(position, Ok(Position::Stream { revision, offset: 0 }) if revision == compared.revision);
@@ -495,7 +495,7 @@ pub(crate) async fn read_own_keys(
     with_deadline(read_own(client, id)).await.map_err(switch_error(access))
 }
 
-/// The step is boxed, because the futures of its callers would otherwise outgrow the stack.
+/// Limits the time of a step. The step is boxed, because the futures of its callers would otherwise outgrow the stack.
 pub(super) fn with_step_deadline<T>(
     step: impl Future<Output = Result<T, SwitchError>>,
 ) -> impl Future<Output = Result<T, SwitchError>> {

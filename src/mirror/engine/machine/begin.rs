@@ -1,9 +1,11 @@
-//! The start: checks what both sides say about themselves, and takes over the target in one transaction.
+//! The start of a run: checks the mirror's own keys in source and target, and takes over the target in one transaction.
 
 use quorate_etcd::ClusterId;
 
-use super::source::{lower_limits, why_source_is_not_the_same};
-use super::{Asked, Command, Link, Machine, Mode, Own, SeenSite, SourceSample, Stage, Stop, Why};
+use super::source::{baseline_of, source_mismatch};
+use super::{
+    Command, CountReason, Link, Machine, Mode, Own, SeenSite, SourceSample, Stage, Stop, TargetRequest,
+};
 use crate::config::{Config, claims_key};
 use crate::engine::assembler::Assembler;
 use crate::engine::resync::owned_after;
@@ -20,7 +22,7 @@ const PLAN_DIGITS: usize = 12;
 
 impl Machine {
     /// Handles the mirror's own keys in the target, which are read first.
-    pub(super) fn on_own_keys(&mut self, own: Own) {
+    pub(super) fn accept_own_keys(&mut self, own: Own) {
         match self.checked_own_keys(&own) {
             Ok(checkpoint) => {
                 self.stored = checkpoint;
@@ -38,8 +40,7 @@ impl Machine {
         let checkpoint = self.parsed("checkpoint", own.checkpoint.as_ref(), Checkpoint::parse)?;
         // Owner and checkpoint are created in one transaction, so an owner without a checkpoint means that the
         // checkpoint was lost.
-        let asked = self.settings.resync;
-        if (owner.is_some() || (self.settings.ran && !asked)) && checkpoint.is_none() {
+        if (owner.is_some() || (self.settings.ran && !self.settings.resync)) && checkpoint.is_none() {
             return Err(Box::new(Stop::CheckpointLost));
         }
         self.parsed("site", own.site.as_ref(), SiteRecord::parse)?;
@@ -84,18 +85,18 @@ impl Machine {
             self.link = Link::Up;
             return self.commands.push(Command::WriteSite(site.text()));
         }
-        let other = stored.and_then(|stored| why_source_is_not_the_same(lower_limits(stored), &sample));
+        let mismatch = stored.and_then(|stored| source_mismatch(baseline_of(stored), &sample));
         self.sample = Some(sample);
         self.link = Link::Up;
         if self.settings.mode == Mode::DryRun {
-            return self.count(Why::DryRun);
+            return self.start_counting(CountReason::DryRun);
         }
-        match other {
-            Some(why) if !self.approved() => self.count(why),
+        match mismatch {
+            Some(why) if !self.is_approved() => self.start_counting(why),
             Some(_) => self.take_over(seen),
             None => {
                 self.take_over(seen);
-                self.watch_meanwhile();
+                self.watch_during_takeover();
             }
         }
     }
@@ -112,10 +113,12 @@ impl Machine {
             SeenSite::Absent | SeenSite::Unreadable => None,
         };
         // The source's key is written first, and the target's together with the first checkpoint. A target that has
-        // nothing of this mirror is a new follower, in the place of one that was lost.
+        // none of this mirror's keys is a new follower, in the place of one that was lost.
         let begun = self.settings.active.is_some()
             && target.is_none()
-            && source.as_ref().is_some_and(|source| self.is_begun(source) || self.is_new_for(source));
+            && source
+                .as_ref()
+                .is_some_and(|source| self.is_unswitched_pair(source) || self.is_new_for(source));
         let source = if begun { None } else { source };
         site_problem(source.as_ref(), target.as_ref(), sample.site == SeenSite::Unreadable)
     }
@@ -130,7 +133,7 @@ impl Machine {
     }
 
     /// Whether the source's `site` belongs to a pair with this target that was never switched.
-    fn is_begun(&self, source: &SiteRecord) -> bool {
+    fn is_unswitched_pair(&self, source: &SiteRecord) -> bool {
         source.role == SiteRole::Active
             && source.term == FIRST_TERM
             && source.peer == ClusterId(self.own.cluster).to_string()
@@ -141,14 +144,14 @@ impl Machine {
         source.role == SiteRole::Active && self.own.owner.is_none() && self.own.checkpoint.is_none()
     }
 
-    /// Both sides have a key `site` now, so both are read again.
+    /// The source has a key `site` now, so a new sample is needed.
     pub(super) fn on_site_key_written(&mut self) {
         if self.stage == Stage::ReadingOwnKeys {
             self.link = Link::Down;
         }
     }
 
-    fn approved(&self) -> bool {
+    fn is_approved(&self) -> bool {
         self.settings.approved.as_ref() == Some(&self.plan())
     }
 
@@ -180,14 +183,16 @@ impl Machine {
         ];
         if let Some(claims) = claims {
             then.push(put(&claims_key(), claims.clone()));
-            // If the transaction fails, the keys are read again; if it succeeds, its answer tells the revision.
+            // If the transaction fails, the keys are read again; if it succeeds, its answer has the revision.
             self.own.claims = Some(OwnKey { value: claims, modified: 0 });
         }
         if self.stored.is_none() {
             when.push(Guard::Created(checkpoint.clone(), 0));
             then.push(put(&checkpoint, self.first_checkpoint().text()));
         }
-        if let (Some(active), None) = (self.settings.active.clone(), &self.own.site) {
+        if self.own.site.is_none()
+            && let Some(active) = self.settings.active.clone()
+        {
             let key = self.settings.id.key("site");
             let site = first_site(SiteRole::Follower, self.term(), source, active).text();
             when.push(Guard::Created(key.clone(), 0));
@@ -196,30 +201,33 @@ impl Machine {
             self.own.site = Some(OwnKey { value: site, modified: 0 });
         }
         then.push(Node::Get(checkpoint));
-        self.stage = Stage::Taking;
-        self.ask(Asked::Take, Command::Commit(Transaction { when, then, otherwise: Vec::new() }));
+        self.stage = Stage::TakingOver;
+        self.ask_target(
+            TargetRequest::TakeOver,
+            Command::Commit(Transaction { when, then, otherwise: Vec::new() }),
+        );
     }
 
     /// Starts the watch before a distant target has answered, if the mirror continues from its checkpoint. The events
-    /// are kept. [`Self::run_from`] drops them if the target turns out to have another position.
-    fn watch_meanwhile(&mut self) {
-        if self.stage != Stage::Taking {
+    /// are kept, unless [`Self::run_from`] finds that the target has another position.
+    fn watch_during_takeover(&mut self) {
+        if self.stage != Stage::TakingOver {
             return;
         }
         let Some((stored, _)) = &self.stored else { return };
-        let goes_on = stored.config == self.settings.config && !self.settings.resync;
-        if goes_on && matches!(stored.position, Position::Stream { .. }) {
+        let continues = stored.config == self.settings.config && !self.settings.resync;
+        if continues && matches!(stored.position, Position::Stream { .. }) {
             self.position = stored.position.clone();
             self.assembler = Assembler::new(self.position.known());
-            self.open();
+            self.open_watch();
         }
     }
 
     /// Drops the events of a watch that was started too early.
     fn forget_watch(&mut self) {
-        self.watch += 1;
+        self.watch_number += 1;
         self.link = Link::Down;
-        self.compacted = false;
+        self.needs_scan = false;
         self.drop_waiting();
     }
 
@@ -237,17 +245,17 @@ impl Machine {
             source: source.unwrap_or(SourceIdentity { cluster: ClusterId(0), term: 0, applied: 0 }),
             config: self.settings.config.clone(),
             policy: self.policy,
-            looked: 0,
+            checked_through: 0,
         }
     }
 
-    pub(super) fn on_taken(&mut self, answer: &TxnAnswer) {
+    pub(super) fn on_takeover_answer(&mut self, answer: &TxnAnswer) {
         let read = if answer.succeeded { answer.read().into_iter().next().flatten() } else { None };
         let Some(stored) = read else {
             // Another agent or mirror was faster.
             self.read_own_keys_again();
             self.own.cluster = 0;
-            return self.ask(Asked::Own, Command::ReadOwn);
+            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
         };
         if let Some(claims) = self.own.claims.as_mut().filter(|claims| claims.modified == 0) {
             claims.modified = answer.revision;
@@ -263,30 +271,30 @@ impl Machine {
 
     /// Continues from a checkpoint, at a revision of the target.
     pub(super) fn run_from(&mut self, checkpoint: Checkpoint, stored: OwnKey, revision: i64) {
-        // A checkpoint without `looked` means that earlier revisions were never checked.
-        self.foreign.begin(if checkpoint.looked > 0 { checkpoint.looked } else { revision }, revision);
-        let other = self
-            .sample
-            .as_ref()
-            .and_then(|sample| why_source_is_not_the_same(lower_limits(&checkpoint), sample));
+        // A checkpoint without `checked_through` means that earlier revisions were never checked.
+        let checked_through =
+            if checkpoint.checked_through > 0 { checkpoint.checked_through } else { revision };
+        self.foreign.begin(checked_through, revision);
+        let mismatch =
+            self.sample.as_ref().and_then(|sample| source_mismatch(baseline_of(&checkpoint), sample));
         self.policy = self.settings.policy.unwrap_or(checkpoint.policy);
         let changed = checkpoint.config != self.settings.config;
         let old = checkpoint.config.clone();
         let position = checkpoint.position.clone();
         let counter = checkpoint.counter;
         let is_as_seen = self.stored.as_ref().is_some_and(|(_, value)| *value == stored.value);
-        let goes_on = self.link == Link::Watching && is_as_seen;
-        if !goes_on {
+        let continues = self.link == Link::Watching && is_as_seen;
+        if !continues {
             // The first sample may be outdated by now.
             self.forget_watch();
         }
-        self.last_landed = stored.modified;
+        self.checkpoint_revision = stored.modified;
         self.stored = Some((checkpoint, stored.value));
         self.position = position;
         // Evaluated before the position changes: a plan's hash contains the checkpoint that the user has seen.
-        let approved = self.approved();
-        if !approved && let Some(why) = other.clone() {
-            return self.count(why);
+        let approved = self.is_approved();
+        if !approved && let Some(why) = mismatch.clone() {
+            return self.start_counting(why);
         }
         self.stage = Stage::Running;
         // The last transaction of the earlier run may have added keys that the cursor does not cover yet.
@@ -295,34 +303,34 @@ impl Machine {
         {
             scan.written.push(stored.modified);
         }
-        if changed || other.is_some() || self.settings.resync {
-            let why = match (&other, changed) {
+        if changed || mismatch.is_some() || self.settings.resync {
+            let why = match (&mismatch, changed) {
                 (Some(_), _) => "another source, or an older one, was approved",
                 (None, true) => "mappings, patterns or leases were changed",
                 (None, false) => "it was asked for",
             };
-            self.scan_anew(&old, counter + 1, why);
+            self.begin_scan(&old, counter + 1, why);
         }
-        self.begin_with_leases();
+        self.check_leases_at_start();
         if approved && let Position::First(scan) | Position::Resync(scan) = &mut self.position {
             scan.approved = true;
         }
         if self.settings.mode == Mode::Once {
             self.goal = self.sample.as_ref().map(|sample| sample.head);
         }
-        if !goes_on {
+        if !continues {
             let known = self.position.known();
             self.assembler = Assembler::new(known);
             // After an approved rewind, the revisions that the source has lost are no lower limit any more.
-            self.base = if other.is_some() { 0 } else { known };
-            self.elsewhere = false;
+            self.highest_source_revision = if mismatch.is_some() { 0 } else { known };
+            self.switches_endpoint = false;
         }
     }
 
     /// Starts a scan with the current configuration; `old` is the configuration of the position.
-    pub(super) fn scan_anew(&mut self, old: &Config, began: u64, why: &'static str) {
+    pub(super) fn begin_scan(&mut self, old: &Config, began: u64, why: &'static str) {
         self.stats.scans += 1;
-        self.scanning = (why, self.stats);
+        self.scan_start = (why, self.stats);
         self.scan.forget();
         self.counts = super::Counts::default();
         self.foreign.scan_begins();
@@ -347,9 +355,9 @@ impl Machine {
     }
 
     /// Reads both sides without writing, and then stops with the number of differences.
-    pub(super) fn count(&mut self, why: Why) {
+    pub(super) fn start_counting(&mut self, why: CountReason) {
         // If a page of a scan is the reason, the differences are counted from that page on; otherwise from the start.
-        if !matches!(why, Why::TargetDiffers | Why::PruneGuard) {
+        if !matches!(why, CountReason::TargetDiffers | CountReason::PruneGuard) {
             self.counts = super::Counts::default();
             self.scan.forget();
             self.position = match &self.position {
@@ -361,7 +369,7 @@ impl Machine {
     }
 }
 
-/// The key `site` of one side before the first switch.
+/// The key `site` of the source or the target before the first switchover.
 fn first_site(role: SiteRole, term: u64, peer: ClusterId, handled_active: String) -> SiteRecord {
     SiteRecord::new(term, role, peer.to_string(), handled_active)
 }

@@ -5,7 +5,7 @@
 
 use quorate_etcd::ClusterId;
 
-use super::{Asked, Command, Machine, SourceSample, Stop};
+use super::{Command, Machine, SourceSample, Stop, TargetRequest};
 use crate::config::claims_key;
 use crate::engine::transaction::{Guard, Lease, Node, Transaction, TxnAnswer};
 use crate::store::checkpoint::{Claim, Claims, claims_text, parse_claims};
@@ -51,8 +51,8 @@ impl Machine {
         Ok(Some(claims_text(&claims)))
     }
 
-    /// Updates the claim with new origins; `false` if there are none.
-    pub(super) fn claim_again(&mut self) -> bool {
+    /// Sends the updated claim if its origins have changed. Returns `false` if there was nothing to do.
+    pub(super) fn update_claim(&mut self) -> bool {
         if !std::mem::take(&mut self.claim_due) {
             return false;
         }
@@ -73,19 +73,19 @@ impl Machine {
             then: [put].into_iter().chain(read.clone()).collect(),
             otherwise: read.to_vec(),
         };
-        self.ask(Asked::Claim, Command::Commit(transaction));
+        self.ask_target(TargetRequest::UpdateClaim, Command::Commit(transaction));
         true
     }
 
-    pub(super) fn on_claimed(&mut self, answer: &TxnAnswer) {
+    pub(super) fn on_claim_answer(&mut self, answer: &TxnAnswer) {
         let mut read = answer.read().into_iter();
         let owner = read.next().flatten();
         let claims = read.next().flatten();
         if owner.is_none_or(|owner| owner.value != self.owner) {
-            return self.ask(Asked::Own, Command::ReadOwn);
+            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
         }
         self.own.claims = claims;
-        // Another mirror was faster, or an earlier attempt succeeded and its answer was lost. The current claims tell
+        // Another mirror was faster, or an earlier attempt succeeded and its answer was lost. The current claims show
         // which.
         self.claim_due |= !answer.succeeded;
     }

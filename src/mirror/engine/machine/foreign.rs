@@ -5,8 +5,8 @@
 //! read. A gap is checked by a watch from its first revision to its last. The watch also shows the mirror's own
 //! transactions, which are the ones that write the checkpoint.
 //!
-//! State: all revisions up to `looked` are checked, and revisions up to `newest` exist. Writes that were found stay
-//! recorded until a scan has ended that began after them.
+//! State: all revisions up to `checked_through` are checked, and revisions up to `newest` exist. Writes that were found
+//! stay recorded until a scan has ended that began after them.
 //!
 //! - **Invariant (O1), nothing is forgotten:** the revision in the checkpoint is before the first of the other clients'
 //!   writes that are still recorded, so the next agent finds them again.
@@ -19,8 +19,8 @@ pub(super) const CHECK_TICKS: u32 = 10;
 /// Ticks between two repairs: one minute. A client that writes again and again must not keep the mirror scanning.
 pub(super) const REPAIR_TICKS: u32 = 600;
 /// Revisions of one check, which limits its memory to some megabytes.
-pub(super) const CHECK_REVISIONS: i64 = 100_000;
-/// Number of keys that are named.
+pub(super) const MAX_CHECK_REVISIONS: i64 = 100_000;
+/// Limit of the changed keys that are named in a message.
 pub const KEYS: usize = 3;
 
 /// Result of checking a gap.
@@ -34,13 +34,13 @@ pub struct GapCheck {
     pub keys: Vec<Vec<u8>>,
     /// Whether the target's history of the gap is gone, so that the result stays unknown.
     pub unknown: bool,
-    /// The revision up to which it is gone, if etcd has named that. After a restore it is far beyond the gap.
+    /// The revision up to which the history is gone, if etcd has reported it. After a restore it is far beyond the gap.
     pub compacted: i64,
 }
 
 /// Other clients' writes that no scan has repaired yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct UnrepairedWrites {
     /// Number of changes.
     pub writes: u64,
     /// Names of the first keys in the target. Later ones are not added, so that the message stays the same.
@@ -49,7 +49,7 @@ pub struct Standing {
     pub(super) first: Option<i64>,
 }
 
-impl Standing {
+impl UnrepairedWrites {
     pub(super) fn add(&mut self, later: Self) {
         self.writes += later.writes;
         self.keys.extend(later.keys);
@@ -61,7 +61,7 @@ impl Standing {
 /// Everything known about other clients' writes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Foreign {
-    pub(super) looked: i64,
+    pub(super) checked_through: i64,
     pub(super) newest: i64,
     /// Number of the current check, and its last revision.
     pub(super) checking: Option<(u64, i64)>,
@@ -69,49 +69,54 @@ pub(super) struct Foreign {
     /// The next check starts at this tick or later.
     pub(super) check_at: u32,
     pub(super) repair_at: u32,
-    pub(super) standing: Standing,
-    /// Found during a scan, which may have passed these keys already.
-    pub(super) during: Standing,
+    pub(super) unrepaired: UnrepairedWrites,
+    /// Writes that were found during a scan, which may have passed their keys already.
+    pub(super) during_scan: UnrepairedWrites,
 }
 
 impl Foreign {
     /// Starts after the revision in the checkpoint, or at the revision in which the mirror became the owner.
-    pub(super) fn begin(&mut self, looked: i64, newest: i64) {
-        *self = Self { looked, newest: newest.max(looked), number: self.number + 1, ..Self::default() };
+    pub(super) fn begin(&mut self, checked_through: i64, newest: i64) {
+        *self = Self {
+            checked_through,
+            newest: newest.max(checked_through),
+            number: self.number + 1,
+            ..Self::default()
+        };
     }
 
-    /// The target has reached this revision.
+    /// Records that the target has reached this revision.
     pub(super) fn saw(&mut self, revision: i64) {
         self.newest = self.newest.max(revision);
     }
 
-    /// The mirror made this revision.
+    /// Records that the mirror has made this revision.
     pub(super) fn wrote(&mut self, revision: i64) {
-        if revision == self.looked + 1 {
-            self.looked = revision;
+        if revision == self.checked_through + 1 {
+            self.checked_through = revision;
         }
         self.saw(revision);
     }
 
     /// The last revision before all recorded writes.
-    pub(super) fn clean(&self) -> i64 {
-        let first = self.standing.first.into_iter().chain(self.during.first).min();
-        first.map_or(self.looked, |first| self.looked.min(first - 1))
+    pub(super) fn last_clean_revision(&self) -> i64 {
+        let first = self.unrepaired.first.into_iter().chain(self.during_scan.first).min();
+        first.map_or(self.checked_through, |first| self.checked_through.min(first - 1))
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        let mut all = self.standing.clone();
-        all.add(self.during.clone());
+    pub(super) fn unrepaired(&self) -> UnrepairedWrites {
+        let mut all = self.unrepaired.clone();
+        all.add(self.during_scan.clone());
         all
     }
 
     /// Everything found so far happened before the scan's reads, so the scan will repair it.
     pub(super) fn scan_begins(&mut self) {
-        let during = std::mem::take(&mut self.during);
-        self.standing.add(during);
+        let during_scan = std::mem::take(&mut self.during_scan);
+        self.unrepaired.add(during_scan);
     }
 
     pub(super) fn scan_ends(&mut self) {
-        self.standing = std::mem::take(&mut self.during);
+        self.unrepaired = std::mem::take(&mut self.during_scan);
     }
 }

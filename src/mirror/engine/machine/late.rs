@@ -1,4 +1,4 @@
-//! Smaller transactions for a slow line: a missing answer halves their bytes, and each answer adds an eighth.
+//! Smaller transactions for a slow network: a missing answer halves their bytes, and each answer adds an eighth.
 //!
 //! ```text
 //! sent ─► no answer ─► withdrawal sent ─┬─► the withdrawal took effect: the changes are gathered again
@@ -6,23 +6,23 @@
 //! ```
 //!
 //! **Invariant (I6):** a late transaction may still arrive, so no other data are written before it is withdrawn. The
-//! withdrawal has no data, and does not move the position. Both compare the same checkpoint, so only one
-//! takes effect, and the stored value tells which. `hard_bytes` stays, so a slow line divides no revision. A transaction
-//! whose repetition fails is withdrawn, too.
+//! withdrawal has no data, and does not move the position. Both compare the same checkpoint, so only one takes effect,
+//! and the stored value shows which. `hard_bytes` stays, so a slow network divides no revision. A transaction whose
+//! repetition fails is withdrawn, too.
 
 use super::Machine;
 use crate::engine::transaction::{Guard, Lease, Node};
 use crate::store::checkpoint::{Checkpoint, Position};
 
-/// Transactions are halved five times at most: 32 KiB take a few seconds on the slowest line that is expected.
-const MAX_PARTS: usize = 32;
+/// Transactions are halved five times at most: 32 KiB take a few seconds on the slowest network that is expected.
+const MAX_SHRINK_FACTOR: usize = 32;
 
 impl Machine {
-    /// The running transaction has no answer. Returns whether the next ones are smaller.
-    pub(super) fn halve(&mut self) -> bool {
-        let Some(flight) = &self.flight else { return false };
-        let bytes = flight.size.1.min(self.limits.bytes);
-        let least = self.settings.limits.bytes.div_ceil(MAX_PARTS);
+    /// Halves the size limit, because the running transaction got no answer. Returns whether the limit has changed.
+    pub(super) fn halve_size_limit(&mut self) -> bool {
+        let Some(flight) = &self.in_flight else { return false };
+        let bytes = flight.bytes.min(self.limits.bytes);
+        let least = self.settings.limits.bytes.div_ceil(MAX_SHRINK_FACTOR);
         if flight.withdrawal.is_some() || bytes <= least {
             return false;
         }
@@ -32,7 +32,7 @@ impl Machine {
 
     /// Replaces the running transaction by its withdrawal. `modified` is the target revision of the stored checkpoint.
     pub(super) fn withdraw(&mut self, modified: i64) {
-        let (Some(flight), Some((stored, _))) = (&mut self.flight, &self.stored) else { return };
+        let (Some(flight), Some((stored, _))) = (&mut self.in_flight, &self.stored) else { return };
         let mut next = Checkpoint { counter: flight.next.counter, ..stored.clone() };
         // After a crash, the keys that were added with the stored checkpoint must still count as the mirror's.
         if let Position::First(scan) | Position::Resync(scan) = &mut next.position {
@@ -48,24 +48,24 @@ impl Machine {
 
     /// The checkpoint's value after the withdrawal, if the running transaction is being withdrawn.
     pub(super) fn withdrawal(&self) -> Option<&Vec<u8>> {
-        self.flight.as_ref()?.withdrawal.as_ref().map(|(_, value)| value)
+        self.in_flight.as_ref()?.withdrawal.as_ref().map(|(_, value)| value)
     }
 
-    /// The withdrawal took effect at this target revision.
-    pub(super) fn withdrawn(&mut self, revision: i64) {
-        let Some(stored) = self.flight.take().and_then(|flight| flight.withdrawal) else { return };
+    /// Records that the withdrawal took effect at this target revision.
+    pub(super) fn record_withdrawn(&mut self, revision: i64) {
+        let Some(stored) = self.in_flight.take().and_then(|flight| flight.withdrawal) else { return };
         self.foreign.wrote(revision);
         self.stats.transactions += 1;
         self.stored = Some(stored);
     }
 
-    /// A transaction was answered in time.
-    pub(super) fn grow(&mut self) {
-        self.limits.bytes = (self.limits.bytes + self.limits.bytes.div_ceil(8)).min(self.most_bytes());
+    /// Raises the size limit by an eighth, because a transaction was answered in time.
+    pub(super) fn grow_size_limit(&mut self) {
+        self.limits.bytes = (self.limits.bytes + self.limits.bytes.div_ceil(8)).min(self.max_bytes());
     }
 
-    /// Bytes of a transaction on a fast line.
-    pub(super) fn most_bytes(&self) -> usize {
+    /// Size limit of a transaction on a fast network.
+    pub(super) fn max_bytes(&self) -> usize {
         self.settings.limits.bytes.min(self.limits.hard_bytes)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::leases::{
     LEASES_PER_REQUEST, LeaseAnswer, LeaseRequest, MAX_LEASES, keep_alive_interval, leases_of,
 };
-use super::{Command, Flight, Link, Machine, Stage, Stop};
+use super::{Command, InFlightWrite, Link, Machine, Stage, Stop};
 use crate::config::LeasePolicy;
 use crate::engine::transaction::{Lease, Op};
 use crate::keyspace::Side;
@@ -16,41 +16,41 @@ impl Machine {
         self.settings.config.leases == LeasePolicy::Recreate
     }
 
-    /// Starts a run. Leases may have expired before it, because no agent kept them alive. A scan at its beginning will
-    /// find the lost keys anyway.
-    pub(super) fn begin_with_leases(&mut self) {
+    /// Schedules a comparison at the start of a run: leases may have expired while no agent kept them alive. No comparison is
+    /// needed if a scan is at its beginning, because that scan finds the lost keys anyway.
+    pub(super) fn check_leases_at_start(&mut self) {
         let fresh = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
         if self.recreates() && !fresh {
-            self.lost_keys();
+            self.schedule_comparison();
         }
     }
 
     /// Starts the comparison after lost leases, if it is due.
-    pub(super) fn compare_if_due(&mut self) -> bool {
+    pub(super) fn start_comparison_if_due(&mut self) -> bool {
         let Some(revision) = self.leases.compare_at else { return false };
         let due = match &self.position {
             // If the source's progress answers are unreliable, waiting for this revision could take until the next
             // change.
             Position::Stream { revision: reached, offset: 0 } => {
-                *reached >= revision || !self.believes_progress()
+                *reached >= revision || !self.trusts_progress()
             }
             Position::Stream { .. } => false,
             Position::First(_) | Position::Resync(_) => true,
         };
-        if due || self.compacted {
+        if due || self.needs_scan {
             self.leases.compare_at = None;
-            self.compacted = true;
+            self.needs_scan = true;
             self.link = Link::Down;
         }
         due
     }
 
-    /// Whether these changes can be sent now. Requests the leases that are still unknown.
-    pub(super) fn has_leases(&mut self, ops: &[Op]) -> bool {
+    /// Requests the leases of these changes that are still unknown. Returns whether the changes can be sent now.
+    pub(super) fn ensure_leases(&mut self, ops: &[Op]) -> bool {
         let mut wanted = BTreeSet::new();
         for op in ops {
             if let Lease::Same(id) = op.lease()
-                && !self.leases.uses(id)
+                && !self.leases.mark_used(id)
             {
                 wanted.insert(id);
             }
@@ -65,10 +65,10 @@ impl Machine {
         self.leases.wanted.is_empty()
     }
 
-    /// Takes over leases that keys of the target already have, like in the source. From now on they are kept alive.
+    /// Keeps leases alive from now on that keys of the target already have, as they do in the source.
     pub(super) fn learn_leases(&mut self, ids: impl IntoIterator<Item = i64>) {
         for id in ids {
-            if !self.leases.uses(id) {
+            if !self.leases.mark_used(id) {
                 self.leases.learn(id, 0, self.leases.ticks);
             }
         }
@@ -78,10 +78,10 @@ impl Machine {
     }
 
     /// Requests the leases that changes are waiting for.
-    pub(super) fn go_on_with_leases(&mut self) {
+    pub(super) fn request_wanted_leases(&mut self) {
         let now = self.leases.ticks;
-        if !self.leases.wanted.is_empty() && self.leases.asking.is_free(now) {
-            self.leases.asking.begin(now);
+        if !self.leases.wanted.is_empty() && self.leases.source_lane.is_free(now) {
+            self.leases.source_lane.begin(now);
             let ids = self.leases.wanted.iter().copied().take(LEASES_PER_REQUEST).collect();
             self.commands.push(Command::Lease(LeaseRequest::Grant(ids)));
         }
@@ -93,59 +93,59 @@ impl Machine {
         if self.stage == Stage::Running {
             self.leases.forget(self.position.whole());
         }
-        let due = self.leases.due_to_keep();
+        let due = self.leases.take_due_keep_alives();
         if !due.is_empty() {
             self.commands.push(Command::Lease(LeaseRequest::Keep(due)));
         }
-        let ids = self.leases.due_for_check();
+        let ids = self.leases.take_due_checks();
         if !ids.is_empty() {
             self.commands.push(Command::Lease(LeaseRequest::FindExpired(ids)));
         }
     }
 
-    pub(super) fn on_leases(&mut self, answer: LeaseAnswer, silent: Option<Side>) {
+    pub(super) fn on_lease_answer(&mut self, answer: LeaseAnswer, silent: Option<Side>) {
         let now = self.leases.ticks;
-        let whole = silent.is_none();
+        let is_complete = silent.is_none();
         match answer {
             LeaseAnswer::Kept(answered) => {
-                self.leases.keeping.end(now, whole);
-                if self.leases.kept(answered) {
-                    self.lost_keys();
+                self.leases.keep_alive_lane.end(now, is_complete);
+                if self.leases.on_kept(answered) {
+                    self.schedule_comparison();
                 }
             }
             LeaseAnswer::Granted(granted) => {
-                let asked = self.leases.asking.asked;
-                self.leases.asking.end(now, whole);
+                let requested_at = self.leases.source_lane.requested_at;
+                self.leases.source_lane.end(now, is_complete);
                 self.leases.grants += 1;
                 // Changes that still wait for leases request them again.
                 self.leases.wanted.clear();
                 for (id, seconds) in granted {
-                    self.leases.learn(id, seconds, asked + keep_alive_interval(seconds));
+                    self.leases.learn(id, seconds, requested_at + keep_alive_interval(seconds));
                 }
             }
             LeaseAnswer::Expired(gone, revision) => {
-                self.leases.asking.end(now, whole);
+                self.leases.source_lane.end(now, is_complete);
                 self.leases.on_checked(&gone, revision);
             }
         }
     }
 
     /// The target refused a transaction because a lease does not exist. etcd does not say which one.
-    pub(super) fn on_no_lease(&mut self, flight: Option<&Flight>) {
-        self.parked = false;
+    pub(super) fn on_no_lease(&mut self, flight: Option<&InFlightWrite>) {
+        self.has_holding_lease = false;
         let mut ids = BTreeSet::new();
         if let Some(flight) = flight {
             leases_of(&flight.transaction.then, &mut ids);
         }
         if !ids.is_empty() {
             self.leases.known.retain(|id, _| !ids.contains(id));
-            self.lost_keys();
+            self.schedule_comparison();
         }
     }
 
-    /// An expired lease in the target may have deleted keys. As after a compaction, only a comparison of both sides
-    /// finds them.
-    fn lost_keys(&mut self) {
+    /// Schedules a comparison of source and target, because an expired lease may have deleted keys in the target. As after a
+    /// compaction, nothing else finds those keys.
+    fn schedule_comparison(&mut self) {
         if self.stage == Stage::Running {
             let head = self.sample.as_ref().map_or(0, |sample| sample.head);
             self.leases.compare_at = Some(head.max(self.assembler.known()));

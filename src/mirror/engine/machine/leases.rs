@@ -1,4 +1,4 @@
-//! Leases of the target with [`Leases::Recreate`]: which ones it needs, and how long they are kept alive.
+//! Leases of the target with `leases: Recreate`: which ones the target needs, and how long they are kept alive.
 //!
 //! ```text
 //!          a key is to be written with it: Grant ──────────┐
@@ -30,13 +30,12 @@ use crate::engine::transaction::{Lease, Node};
 pub(super) const LEASES_PER_REQUEST: usize = 256;
 /// Limit of leases per mirror: with a TTL of one minute they need 500 requests a second to the target.
 pub(super) const MAX_LEASES: usize = 10_000;
-/// Ticks per second.
 const TICKS_PER_SECOND: u64 = 10;
 /// Ticks between two checks whether the source still has a lease. This is not urgent: an expired lease without keys is
 /// only kept alive a little longer.
 const CHECK_TICKS: u64 = 30 * TICKS_PER_SECOND;
 /// Ticks before the next request after one that was not answered completely.
-const AGAIN_TICKS: u64 = TICKS_PER_SECOND;
+const RETRY_TICKS: u64 = TICKS_PER_SECOND;
 /// Number of keep-alives within a lease's TTL.
 const KEEP_ALIVES_PER_TTL: u64 = 3;
 /// Largest TTL that is taken into account: one hour, in seconds.
@@ -47,14 +46,14 @@ const MAX_TTL_SECONDS: u64 = 3600;
 pub enum LeaseRequest {
     /// Make sure that the target has these leases, with the TTLs of the source's: [`LeaseAnswer::Granted`].
     Grant(Vec<i64>),
-    /// Renew these leases in the target. Each comes with its TTL in seconds, or 0 if that is unknown:
-    /// [`LeaseAnswer::Kept`].
+    /// Renew these leases in the target: [`LeaseAnswer::Kept`]. Each ID comes with its TTL in seconds, or 0 if the TTL is
+    /// unknown.
     Keep(Vec<(i64, i64)>),
     /// Find out which of these leases the source no longer has: [`LeaseAnswer::Expired`].
     FindExpired(Vec<i64>),
 }
 
-/// Results of a request. Leases that are missing in them were not answered.
+/// Results of a request. A lease that is missing from them got no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseAnswer {
     /// The target has these leases, with their TTLs in seconds.
@@ -67,7 +66,7 @@ pub enum LeaseAnswer {
 
 /// All known leases and the running requests.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct LeaseLedger {
     pub(super) known: BTreeMap<i64, Known>,
     /// Leases that must be granted before anything else can be written.
     pub(super) wanted: BTreeSet<i64>,
@@ -75,8 +74,9 @@ pub(super) struct Ledger {
     pub(super) grants: u64,
     pub(super) ticks: u64,
     /// Keep-alives have their own lane, because they must not wait for a source that does not answer.
-    pub(super) keeping: Lane,
-    pub(super) asking: Lane,
+    pub(super) keep_alive_lane: Lane,
+    /// The lane of grants and checks, which both read the source.
+    pub(super) source_lane: Lane,
     /// Both sides are compared once the target has reached this source revision, because a lost lease may have deleted
     /// keys.
     pub(super) compare_at: Option<i64>,
@@ -85,15 +85,15 @@ pub(super) struct Ledger {
 /// A lease of the target.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Known {
-    /// Its TTL in seconds; 0 while unknown.
+    /// The TTL in seconds; 0 while unknown.
     pub(super) seconds: i64,
     /// Tick of the next keep-alive.
     pub(super) due: u64,
-    /// Tick of the next check whether the source still has it.
+    /// Tick of the next check whether the source still has the lease.
     check_at: u64,
     /// A source revision at which the source no longer had the lease.
     pub(super) gone: Option<i64>,
-    /// Whether a key was written with it since the last check in the source.
+    /// Whether a key was written with the lease since the last check in the source.
     used: bool,
 }
 
@@ -102,28 +102,28 @@ pub(super) struct Known {
 pub(super) struct Lane {
     busy: bool,
     /// Tick of the last request.
-    pub(super) asked: u64,
+    pub(super) requested_at: u64,
     /// The earliest tick of the next request.
-    again: u64,
+    free_at: u64,
 }
 
 impl Lane {
     pub(super) fn is_free(&self, now: u64) -> bool {
-        !self.busy && now >= self.again
+        !self.busy && now >= self.free_at
     }
 
     pub(super) fn begin(&mut self, now: u64) {
         self.busy = true;
-        self.asked = now;
+        self.requested_at = now;
     }
 
-    pub(super) fn end(&mut self, now: u64, whole: bool) {
+    pub(super) fn end(&mut self, now: u64, is_complete: bool) {
         self.busy = false;
-        self.again = if whole { now } else { now + AGAIN_TICKS };
+        self.free_at = if is_complete { now } else { now + RETRY_TICKS };
     }
 }
 
-impl Ledger {
+impl LeaseLedger {
     /// Number of leases that are kept alive.
     pub(super) fn count(&self) -> usize {
         self.known.len()
@@ -131,7 +131,7 @@ impl Ledger {
 
     /// Whether changes wait for a lease.
     pub(super) fn is_awaited(&self) -> bool {
-        self.asking.busy && !self.wanted.is_empty()
+        self.source_lane.busy && !self.wanted.is_empty()
     }
 
     pub(super) fn learn(&mut self, id: i64, seconds: i64, due: u64) {
@@ -140,7 +140,7 @@ impl Ledger {
     }
 
     /// Records that a key is written with this lease; `false` if the lease is unknown.
-    pub(super) fn uses(&mut self, id: i64) -> bool {
+    pub(super) fn mark_used(&mut self, id: i64) -> bool {
         self.known.get_mut(&id).is_some_and(|known| {
             known.used = true;
             known.gone = None;
@@ -149,22 +149,22 @@ impl Ledger {
     }
 
     /// The leases to renew next.
-    pub(super) fn due_to_keep(&mut self) -> Vec<(i64, i64)> {
-        if !self.keeping.is_free(self.ticks) {
+    pub(super) fn take_due_keep_alives(&mut self) -> Vec<(i64, i64)> {
+        if !self.keep_alive_lane.is_free(self.ticks) {
             return Vec::new();
         }
         let due = self.known.iter().filter(|(_, known)| known.due <= self.ticks);
         let due: Vec<(i64, i64)> =
             due.map(|(id, known)| (*id, known.seconds)).take(LEASES_PER_REQUEST).collect();
         if !due.is_empty() {
-            self.keeping.begin(self.ticks);
+            self.keep_alive_lane.begin(self.ticks);
         }
         due
     }
 
     /// The leases to check in the source next.
-    pub(super) fn due_for_check(&mut self) -> Vec<i64> {
-        if !self.asking.is_free(self.ticks) || !self.wanted.is_empty() {
+    pub(super) fn take_due_checks(&mut self) -> Vec<i64> {
+        if !self.source_lane.is_free(self.ticks) || !self.wanted.is_empty() {
             return Vec::new();
         }
         let now = self.ticks;
@@ -177,19 +177,19 @@ impl Ledger {
             ids.push(*id);
         }
         if !ids.is_empty() {
-            self.asking.begin(now);
+            self.source_lane.begin(now);
         }
         ids
     }
 
     /// Takes the results of keep-alives. Returns `true` if a lease was lost whose keys may be deleted now.
-    pub(super) fn kept(&mut self, answered: Vec<(i64, i64)>) -> bool {
+    pub(super) fn on_kept(&mut self, answered: Vec<(i64, i64)>) -> bool {
         let mut lost = false;
         for (id, seconds) in answered {
             if seconds > 0 {
                 if let Some(known) = self.known.get_mut(&id) {
                     known.seconds = seconds;
-                    known.due = self.keeping.asked + keep_alive_interval(seconds);
+                    known.due = self.keep_alive_lane.requested_at + keep_alive_interval(seconds);
                 }
             } else if let Some(known) = self.known.remove(&id) {
                 // If the source no longer has the lease either, the deletes of its keys will arrive anyway.
@@ -238,13 +238,13 @@ mod tests {
     use super::*;
 
     /// A lease with a TTL of 60 s that was granted at the first tick.
-    fn ledger() -> Ledger {
-        let mut ledger = Ledger::default();
+    fn ledger() -> LeaseLedger {
+        let mut ledger = LeaseLedger::default();
         ledger.learn(7, 60, keep_alive_interval(60));
         ledger
     }
 
-    fn pass(ledger: &mut Ledger, ticks: u64) {
+    fn pass(ledger: &mut LeaseLedger, ticks: u64) {
         ledger.ticks += ticks;
     }
 
@@ -261,28 +261,28 @@ mod tests {
         );
         let mut ledger = ledger();
         pass(&mut ledger, 199);
-        assert_eq!(ledger.due_to_keep(), []);
+        assert_eq!(ledger.take_due_keep_alives(), []);
         pass(&mut ledger, 1);
-        assert_eq!(ledger.due_to_keep(), [(7, 60)]);
+        assert_eq!(ledger.take_due_keep_alives(), [(7, 60)]);
         pass(&mut ledger, 50);
-        assert_eq!(ledger.due_to_keep(), [], "one request at a time");
-        ledger.keeping.end(ledger.ticks, true);
-        assert!(!ledger.kept(vec![(7, 30)]), "it lives shorter than was thought");
+        assert_eq!(ledger.take_due_keep_alives(), [], "one request at a time");
+        ledger.keep_alive_lane.end(ledger.ticks, true);
+        assert!(!ledger.on_kept(vec![(7, 30)]), "it lives shorter than was thought");
         pass(&mut ledger, 49);
-        assert_eq!(ledger.due_to_keep(), [], "counted from when it was asked");
+        assert_eq!(ledger.take_due_keep_alives(), [], "counted from when it was asked");
         pass(&mut ledger, 1);
-        assert_eq!(ledger.due_to_keep(), [(7, 30)]);
-        ledger.keeping.end(ledger.ticks, false);
-        assert_eq!(ledger.due_to_keep(), [], "not at once after a failure");
-        pass(&mut ledger, AGAIN_TICKS);
-        assert_eq!(ledger.due_to_keep(), [(7, 30)]);
+        assert_eq!(ledger.take_due_keep_alives(), [(7, 30)]);
+        ledger.keep_alive_lane.end(ledger.ticks, false);
+        assert_eq!(ledger.take_due_keep_alives(), [], "not at once after a failure");
+        pass(&mut ledger, RETRY_TICKS);
+        assert_eq!(ledger.take_due_keep_alives(), [(7, 30)]);
     }
 
     #[test]
     fn a_lease_is_kept_until_the_target_is_where_the_source_had_it_no_more() {
         let mut ledger = ledger();
         pass(&mut ledger, CHECK_TICKS);
-        assert_eq!(ledger.due_for_check(), [7]);
+        assert_eq!(ledger.take_due_checks(), [7]);
         ledger.on_checked(&[7], 40);
         ledger.forget(39);
         assert!(ledger.known.contains_key(&7));
@@ -294,8 +294,8 @@ mod tests {
     fn a_lease_with_which_a_key_was_written_meanwhile_is_not_gone() {
         let mut ledger = ledger();
         pass(&mut ledger, CHECK_TICKS);
-        assert_eq!(ledger.due_for_check(), [7]);
-        assert!(ledger.uses(7) && !ledger.uses(8));
+        assert_eq!(ledger.take_due_checks(), [7]);
+        assert!(ledger.mark_used(7) && !ledger.mark_used(8));
         ledger.on_checked(&[7, 8], 40);
         ledger.forget(50);
         assert!(ledger.known.contains_key(&7));
@@ -303,13 +303,13 @@ mod tests {
 
     #[test]
     fn a_lease_that_the_target_lost_matters_unless_the_source_has_it_no_more() {
-        assert!(ledger().kept(vec![(7, 0)]));
+        assert!(ledger().on_kept(vec![(7, 0)]));
         let mut ledger = ledger();
         pass(&mut ledger, CHECK_TICKS);
-        ledger.due_for_check();
+        ledger.take_due_checks();
         ledger.on_checked(&[7], 40);
-        assert!(!ledger.kept(vec![(7, 0)]));
+        assert!(!ledger.on_kept(vec![(7, 0)]));
         assert!(ledger.known.is_empty());
-        assert!(!ledger.kept(vec![(7, 0)]), "nor if it was forgotten");
+        assert!(!ledger.on_kept(vec![(7, 0)]), "nor if it was forgotten");
     }
 }

@@ -1,8 +1,8 @@
 //! The engine as a state machine: events in, commands out. It uses no clock, no connection and no randomness, so the
 //! tests run this same code against a model of etcd that delays, loses and repeats answers.
 //!
-//! Only one request to the target runs at a time ([`Asked`]), except reads of the pages that a scan needs next. If the
-//! answer to a write is lost, the write is never repeated blindly: the mirror first reads its own keys, which tell
+//! Only one request to the target runs at a time ([`TargetRequest`]), except reads of the pages that a scan needs next. If
+//! the answer to a write is lost, the write is never repeated blindly: the mirror first reads its own keys, which show
 //! whether the write took effect.
 //!
 //! ```text
@@ -26,7 +26,7 @@ mod target;
 
 use std::collections::VecDeque;
 
-pub use foreign::{GapCheck, KEYS, Standing};
+pub use foreign::{GapCheck, KEYS, UnrepairedWrites};
 pub use leases::{LeaseAnswer, LeaseRequest};
 use quorate_etcd::ClusterId;
 
@@ -59,13 +59,13 @@ pub struct RunSettings {
     pub approved: Option<String>,
     /// When to stop.
     pub mode: Mode,
-    /// Whether an earlier turn of this run has seen the checkpoint. If it is missing then, the target was emptied.
+    /// Whether an earlier machine of this process has seen the checkpoint. If so, a missing checkpoint means an emptied target.
     pub ran: bool,
     /// Name of the source site; absent for a mirror without sites.
     pub active: Option<String>,
     /// Whether to repair other clients' writes to mirrored keys in the target.
     pub repair: bool,
-    /// Whether another agent reads the lag from the checkpoint. Then that follows every revision of the source.
+    /// Whether another agent reads the lag from the checkpoint. If so, the checkpoint follows every revision of the source.
     pub observed: bool,
 }
 
@@ -87,15 +87,15 @@ pub enum Command {
     ReadOwn,
     /// Send a transaction to the target: [`Event::Committed`].
     Commit(Transaction),
-    /// Read part of the target, linearizably: [`Event::TargetPage`] with this number, or an event that there is none.
-    /// It is [`Event::TargetPageLost`] if the owner at the page's revision is not [`Machine::page_owner`].
+    /// Read part of the target, linearizably: [`Event::TargetPage`] with this number, or an event that reports a failure.
+    /// The answer is [`Event::TargetPageLost`] if the owner at the page's revision is not [`Machine::page_owner`].
     ReadTarget(u64, Span, usize),
     /// Count the keys of the mapped part of the target: [`Event::TargetCount`].
     CountTarget,
     /// Find other clients' writes in these target revisions: [`Event::GapChecked`] with this number, or
     /// [`Event::LookLost`].
     CheckGap {
-        /// Tells its answer from that of an older request.
+        /// Distinguishes the answer from that of an older request.
         number: u64,
         /// First revision.
         from: i64,
@@ -113,7 +113,7 @@ pub enum Command {
     ReadSource(u64, Span, usize),
     /// Watch on the connection of the last sample, and end the previous watch: [`Event::Watched`] with this number.
     Watch {
-        /// Tells its answers from those of an older watch.
+        /// Distinguishes the answers from those of an older watch.
         number: u64,
         /// First revision: the last one that is already known.
         from: i64,
@@ -135,7 +135,7 @@ pub enum Command {
 pub enum Watchers {
     /// One watcher over all mappings.
     One,
-    /// One watcher over all mappings. Several may read history that lies far behind, if the result is the same.
+    /// One watcher over all mappings. History that lies far behind may be read by several at once, with the same result.
     Windows,
     /// One watcher per mapping, joined to one.
     Ranges,
@@ -150,7 +150,7 @@ pub enum Event {
     Committed(TxnAnswer),
     /// The target refused a request, which had no effect.
     Refused(Refusal),
-    /// A request to the target has no answer. It may have taken effect, or may still do so.
+    /// A request to the target got no answer. The request may have taken effect, or may still do so.
     TargetSilent,
     /// A page of the target.
     TargetPage(u64, Page),
@@ -160,9 +160,9 @@ pub enum Event {
     TargetPageLost(u64),
     /// Number of keys in the mapped part of the target.
     TargetCount(u64),
-    /// Other clients' writes in a gap.
+    /// The result of the [`Command::CheckGap`] with this number.
     GapChecked(u64, GapCheck),
-    /// A gap could not be checked yet.
+    /// The [`Command::CheckGap`] with this number got no answer.
     LookLost(u64),
     /// The holding lease exists.
     HoldingLeaseGranted,
@@ -172,7 +172,7 @@ pub enum Event {
     SourcePage(u64, Page),
     /// A page of the source exceeds the maximal message size.
     SourcePageTooLarge(u64),
-    /// The source has a key `site`: this mirror's, or another one.
+    /// The source now has a key `site`, whether this run or another one has written it.
     SiteKeyWritten,
     /// The connection to the source has failed; all requests on it stay without an answer.
     SourceSilent,
@@ -182,7 +182,7 @@ pub enum Event {
     WatchEnded(u64),
     /// The user's role does not allow this watch.
     WatchDenied(u64),
-    /// Results about leases, and the side that did not answer completely.
+    /// The answer to a request about leases, and which etcd did not answer completely, if any.
     Lease(LeaseAnswer, Option<Side>),
     /// 0.1 s have passed.
     Tick,
@@ -191,9 +191,9 @@ pub enum Event {
 /// Why the target refused a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// More operations than its `--max-txn-ops`.
+    /// More operations than the target's `--max-txn-ops`.
     TooManyOperations,
-    /// More bytes than its `--max-request-bytes`.
+    /// More bytes than the target's `--max-request-bytes`.
     TooLarge,
     /// A lease of the transaction does not exist.
     NoLease,
@@ -216,12 +216,12 @@ pub struct Own {
     pub claims: Option<OwnKey>,
 }
 
-/// State of the source at one moment.
+/// State of the source at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceSample {
-    /// Its cluster ID and raft position.
+    /// The source's cluster ID and raft position.
     pub identity: SourceIdentity,
-    /// Its store's revision.
+    /// The source's current revision.
     pub head: i64,
     /// The source's key `site`.
     pub site: SeenSite,
@@ -234,21 +234,21 @@ pub struct SourceSample {
 /// The key `site` of the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SeenSite {
-    /// It does not exist.
+    /// The key does not exist.
     Absent,
-    /// The user's role may not read it.
+    /// The user's role may not read the key.
     Unreadable,
     Value(Vec<u8>),
 }
 
-/// The running request to the target, except those for pages.
+/// The pending request to the target. Reads of pages and checks of gaps run beside it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Asked {
-    Own,
-    Take,
-    Claim,
-    Data,
-    Count,
+enum TargetRequest {
+    ReadOwnKeys,
+    TakeOver,
+    UpdateClaim,
+    WriteData,
+    CountKeys,
     GrantHoldingLease,
 }
 
@@ -258,18 +258,18 @@ enum Stage {
     /// Reads the mirror's own keys and the state of the source.
     ReadingOwnKeys,
     /// Becomes the owner of the target.
-    Taking,
+    TakingOver,
     /// Copies.
     Running,
     /// Reads both sides without writing, and then stops for this reason.
-    Counting(Why),
+    Counting(CountReason),
     /// Has stopped.
-    Over,
+    Stopped,
 }
 
 /// Why the machine only counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Why {
+enum CountReason {
     DryRun,
     TargetDiffers,
     PruneGuard,
@@ -277,7 +277,7 @@ enum Why {
     SourceRewound(String),
 }
 
-/// The connection to the source.
+/// State of the connection to the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Link {
     /// No usable connection.
@@ -288,28 +288,30 @@ enum Link {
     Watching,
 }
 
-/// Lower limits for samples that were requested at this state.
+/// What was known about the source when a sample was requested. A lower sample means that the source was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Floor {
+struct Baseline {
     head: i64,
     identity: Option<SourceIdentity>,
 }
 
-/// The running transaction with data.
+/// The transaction with data that has been sent, and whose outcome is not known yet.
 #[derive(Clone, Debug)]
-struct Flight {
+struct InFlightWrite {
     next: Checkpoint,
-    /// The value of the checkpoint `next`.
+    /// The checkpoint `next` as it is stored.
     value: Vec<u8>,
     transaction: Transaction,
-    /// Number of changes, and their bytes.
-    size: (usize, usize),
-    /// Number of deletes among them.
+    /// Number of changes.
+    changes: usize,
+    /// Bytes of the changes.
+    bytes: usize,
+    /// Number of deletes among the changes.
     deletes: usize,
     /// Key and size of the largest change.
     largest: (Vec<u8>, usize),
     effect: Effect,
-    /// The checkpoint that withdraws it, and its value. Then `transaction` writes only that: see `late`.
+    /// The checkpoint that withdraws this write, and its stored value. If set, `transaction` writes nothing else: see `late`.
     withdrawal: Option<(Checkpoint, Vec<u8>)>,
     attempt: Attempt,
 }
@@ -329,70 +331,76 @@ enum Attempt {
 enum Effect {
     /// This many waiting revisions are done.
     Stream(usize),
-    /// This many of the revisions before the page are done, and this many changes of the next one.
-    Behind(usize, usize),
+    /// Of the changes before the cursor, this many revisions are done, and this many changes of the next revision.
+    BeforeCursor(usize, usize),
     /// This many of the page's differences are done.
     Page(usize),
     /// This many keys were put into a range that had to be empty.
-    Settled(usize),
+    FilledEmptyRange(usize),
     /// This many keys were added, except those that another client has created meanwhile.
     Added(usize),
     /// Only the revision has moved, or the scan has ended.
-    Moved,
+    PositionOnly,
 }
 
+/// The state of one run of a mirror.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a thing of its own to remember")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Machine {
     settings: RunSettings,
     keyspace: Keyspace,
+    /// This run's value of the key `owner`.
     owner: Vec<u8>,
     limits: Limits,
     stage: Stage,
-    asked: Option<Asked>,
+    target_request: Option<TargetRequest>,
     own: Own,
     /// The checkpoint in the target, and its stored value.
     stored: Option<(Checkpoint, Vec<u8>)>,
-    /// Position of the target. It can be ahead of `stored` when nothing had to be written.
+    /// Position of the target, which can be ahead of `stored` when nothing had to be written.
     position: Position,
     policy: InitialSyncPolicy,
-    flight: Option<Flight>,
-    parked: bool,
-    leases: leases::Ledger,
+    in_flight: Option<InFlightWrite>,
+    /// Whether this run has made sure that the holding lease exists.
+    has_holding_lease: bool,
+    leases: leases::LeaseLedger,
     link: Link,
-    probing: Option<Floor>,
+    /// Set while a sample is requested.
+    pending_sample: Option<Baseline>,
     sample: Option<SourceSample>,
     /// The claims in the source have changed since this mirror's claim was last checked.
     claim_due: bool,
-    watch: u64,
+    /// Number of the current watch. Answers of earlier watches are ignored.
+    watch_number: u64,
     assembler: Assembler,
+    /// Source revisions that are not written to the target yet.
     waiting: VecDeque<Revision>,
     waiting_bytes: usize,
-    /// History that is needed was compacted, or keys of the target were lost.
-    compacted: bool,
-    /// Changes of other keys have moved the source's revision since the checkpoint was written.
-    others: bool,
-    /// The checkpoint is moved because of them.
+    /// A scan must begin, because history that is needed was compacted, or keys of the target were lost.
+    needs_scan: bool,
+    /// Changes of unmirrored keys have moved the source's revision since the checkpoint was written.
+    has_unmirrored_changes: bool,
+    /// The checkpoint is to be moved even if no mirrored key changes.
     checkpoint_when_quiet: bool,
     /// The highest known revision of the source; a newer sample cannot be lower.
-    base: i64,
+    highest_source_revision: i64,
     /// The next sample uses another endpoint.
-    elsewhere: bool,
+    switches_endpoint: bool,
     /// The watch has one watcher per mapping.
-    ranges: bool,
+    watches_each_range: bool,
     /// Ticks since the last answer of the watch.
     silent_ticks: u32,
-    /// The last watch has not said how far it is.
-    unanswered: bool,
+    /// The source has not reported the progress of the last watch.
+    lacks_progress_answers: bool,
     /// With [`Mode::Once`], the run ends when the target has reached this revision.
     goal: Option<i64>,
     ticks: u32,
     scan: pages::Pages,
     foreign: foreign::Foreign,
     /// Target revision of the last transaction with a checkpoint.
-    last_landed: i64,
+    checkpoint_revision: i64,
     /// Why the scan began, and the counters at that time.
-    scanning: (&'static str, Stats),
+    scan_start: (&'static str, Stats),
     resynced: Option<Resynced>,
     counts: Counts,
     commands: Vec<Command>,
@@ -433,22 +441,22 @@ pub struct Resynced {
     pub why: &'static str,
     /// Changes written.
     pub operations: u64,
-    /// Deletes among them.
+    /// Deletes among the changes.
     pub deletes: u64,
 }
 
 /// What the machine is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// It reads its own keys, and takes over the target.
+    /// The machine reads its own keys, and takes over the target.
     #[default]
     Starting,
     /// The initial sync.
     First,
     Resync,
-    /// It follows the source's changes.
+    /// The machine follows the source's changes.
     Stream,
-    /// It counts differences, and writes nothing.
+    /// The machine counts differences, and writes nothing.
     Counting,
     Stopped,
 }
@@ -488,7 +496,7 @@ pub struct View {
     /// Whether the target has ever been equal to the source, according to the checkpoint.
     pub synced: bool,
     /// Other clients' writes to mirrored keys in the target that are not repaired yet.
-    pub foreign: Standing,
+    pub foreign: UnrepairedWrites,
     /// Number of target leases that are kept alive.
     pub leases: usize,
     /// The last completed resync.
@@ -506,50 +514,50 @@ impl Machine {
             settings,
             keyspace,
             stage: Stage::ReadingOwnKeys,
-            asked: None,
+            target_request: None,
             own: Own::default(),
             stored: None,
             position: Position::Stream { revision: 0, offset: 0 },
-            flight: None,
-            parked: false,
-            leases: leases::Ledger::default(),
+            in_flight: None,
+            has_holding_lease: false,
+            leases: leases::LeaseLedger::default(),
             link: Link::Down,
-            probing: None,
+            pending_sample: None,
             sample: None,
             claim_due: false,
-            watch: 0,
+            watch_number: 0,
             assembler: Assembler::new(0),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
-            compacted: false,
-            others: false,
+            needs_scan: false,
+            has_unmirrored_changes: false,
             checkpoint_when_quiet: false,
-            base: 0,
-            elsewhere: false,
-            ranges: false,
+            highest_source_revision: 0,
+            switches_endpoint: false,
+            watches_each_range: false,
             silent_ticks: 0,
-            unanswered: false,
+            lacks_progress_answers: false,
             goal: None,
             ticks: 0,
             scan: pages::Pages::default(),
             foreign: foreign::Foreign::default(),
-            last_landed: 0,
-            scanning: ("the sites were switched, or an earlier scan was interrupted", Stats::default()),
+            checkpoint_revision: 0,
+            scan_start: ("the sites were switched, or an earlier scan was interrupted", Stats::default()),
             resynced: None,
             counts: Counts::default(),
             commands: Vec::new(),
             stats: Stats::default(),
         };
-        machine.ask(Asked::Own, Command::ReadOwn);
+        machine.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
         let commands = std::mem::take(&mut machine.commands);
         (machine, commands)
     }
 
     /// Takes an event and returns the resulting commands.
     pub fn handle(&mut self, event: Event) -> Vec<Command> {
-        if self.stage != Stage::Over {
-            self.take(event);
-            self.go_on();
+        if self.stage != Stage::Stopped {
+            self.dispatch(event);
+            self.advance();
         }
         std::mem::take(&mut self.commands)
     }
@@ -569,36 +577,39 @@ impl Machine {
         self.stored.is_some()
     }
 
-    /// Whether the source does not tell the progress of a watch.
-    pub fn is_unanswered(&self) -> bool {
-        self.unanswered
+    /// Whether the source fails to report the progress of a watch.
+    pub fn lacks_progress_answers(&self) -> bool {
+        self.lacks_progress_answers
     }
 
-    /// Whether a write is outstanding that the target has not accepted yet. Successful reads say nothing about that.
-    pub fn owes(&self) -> bool {
-        let writes = |asked: &Asked| match asked {
-            Asked::Take | Asked::Claim | Asked::Data | Asked::GrantHoldingLease => true,
-            Asked::Own | Asked::Count => false,
+    /// Whether a write is outstanding that the target has not accepted yet. Successful reads do not show that writes work.
+    pub fn has_pending_write(&self) -> bool {
+        let writes = |request: &TargetRequest| match request {
+            TargetRequest::TakeOver
+            | TargetRequest::UpdateClaim
+            | TargetRequest::WriteData
+            | TargetRequest::GrantHoldingLease => true,
+            TargetRequest::ReadOwnKeys | TargetRequest::CountKeys => false,
         };
-        let begins = matches!(self.stage, Stage::ReadingOwnKeys | Stage::Taking);
-        begins || self.flight.is_some() || self.asked.as_ref().is_some_and(writes)
+        let begins = matches!(self.stage, Stage::ReadingOwnKeys | Stage::TakingOver);
+        begins || self.in_flight.is_some() || self.target_request.as_ref().is_some_and(writes)
     }
 
     /// The visible state.
     pub fn view(&self) -> View {
         let phase = match &self.stage {
-            Stage::ReadingOwnKeys | Stage::Taking => Phase::Starting,
+            Stage::ReadingOwnKeys | Stage::TakingOver => Phase::Starting,
             Stage::Counting(_) => Phase::Counting,
-            Stage::Over => Phase::Stopped,
+            Stage::Stopped => Phase::Stopped,
             Stage::Running => match self.position {
                 Position::First(_) => Phase::First,
                 Position::Resync(_) => Phase::Resync,
                 Position::Stream { .. } => Phase::Stream,
             },
         };
-        // The revision of such a scan says what was read, not what the target has.
+        // The revision of a scan that only counts says what was read, not what the target has.
         let unwritten =
-            matches!(self.stage, Stage::Counting(_) | Stage::Over) && self.position.scan().is_some();
+            matches!(self.stage, Stage::Counting(_) | Stage::Stopped) && self.position.scan().is_some();
         View {
             phase,
             revision: if unwritten { 0 } else { self.position.revision() },
@@ -616,62 +627,62 @@ impl Machine {
                 .stored
                 .as_ref()
                 .is_some_and(|(checkpoint, _)| !matches!(checkpoint.position, Position::First(_))),
-            foreign: self.foreign.standing(),
+            foreign: self.foreign.unrepaired(),
             leases: self.leases.count(),
             resynced: self.resynced,
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
-            Event::Own(own) => self.on_own(own),
+            Event::Own(own) => self.on_own_keys(own),
             Event::Committed(answer) => self.on_committed(&answer),
             Event::Refused(refusal) => self.on_refused(refusal),
-            Event::TargetSilent => self.on_target_silent(),
+            Event::TargetSilent => self.on_target_no_answer(),
             Event::TargetPage(number, page) => self.on_target_page(number, page),
             Event::TargetPageTooLarge(number) => self.on_target_page_too_large(number),
             Event::TargetPageLost(number) => self.on_target_page_lost(number),
             Event::TargetCount(count) => self.on_target_count(count),
             Event::GapChecked(number, gap) => self.on_gap_checked(number, gap),
             Event::LookLost(number) => self.on_gap_check_lost(number),
-            Event::HoldingLeaseGranted => self.on_parked(),
+            Event::HoldingLeaseGranted => self.on_holding_lease_granted(),
             Event::Sample(sample) => self.on_sample(sample),
             Event::SourcePage(number, page) => self.on_source_page(number, page),
             Event::SourcePageTooLarge(number) => self.on_source_page_too_large(number),
             Event::SiteKeyWritten => self.on_site_key_written(),
-            Event::SourceSilent => self.on_source_silent(),
-            Event::Watched(number, response) if number == self.watch => self.on_watched(response),
-            Event::WatchEnded(number) if number == self.watch => self.on_source_silent(),
-            Event::WatchDenied(number) if number == self.watch => self.on_watch_denied(),
+            Event::SourceSilent => self.drop_source_connection(),
+            Event::Watched(number, response) if number == self.watch_number => self.on_watch_answer(response),
+            Event::WatchEnded(number) if number == self.watch_number => self.drop_source_connection(),
+            Event::WatchDenied(number) if number == self.watch_number => self.on_watch_denied(),
             Event::Watched(..) | Event::WatchEnded(_) | Event::WatchDenied(_) => {}
-            Event::Lease(answer, silent) => self.on_leases(answer, silent),
+            Event::Lease(answer, silent) => self.on_lease_answer(answer, silent),
             Event::Tick => self.on_tick(),
         }
     }
 
     /// Issues the next requests to both sides.
-    fn go_on(&mut self) {
-        if self.stage == Stage::Over {
+    fn advance(&mut self) {
+        if self.stage == Stage::Stopped {
             return;
         }
-        self.go_on_at_source();
-        if self.asked.is_none() && !self.leases.is_awaited() {
-            self.go_on_at_target();
+        self.advance_source();
+        if self.target_request.is_none() && !self.leases.is_awaited() {
+            self.advance_target();
         }
         self.ask_target_pages();
         if self.stage == Stage::Running {
             self.check_gap();
         }
-        self.go_on_with_leases();
+        self.request_wanted_leases();
     }
 
-    fn ask(&mut self, asked: Asked, command: Command) {
-        self.asked = Some(asked);
+    fn ask_target(&mut self, request: TargetRequest, command: Command) {
+        self.target_request = Some(request);
         self.commands.push(command);
     }
 
     fn stop(&mut self, stop: Stop) {
-        self.stage = Stage::Over;
+        self.stage = Stage::Stopped;
         self.commands.push(Command::Stop(Box::new(stop)));
     }
 }

@@ -6,11 +6,11 @@
 //! source, only two pages are kept in memory, and the result is exact: the target equals the source at P of the last
 //! page.
 //!
-//! While a page is written, the next one is read on both sides. Writing does not change it, because two pages never
-//! share a key and no other client may write there.
+//! While a page is written, the next one is read on both sides. The writes do not change the next page, because two pages
+//! never share a key and no other client may write there.
 //!
 //! Keys that the target lacks, and that no mirror has written, are added only if they are still missing. The answer
-//! tells whether they were; until then the cursor stays.
+//! shows whether they were; until then the cursor stays.
 //!
 //! If the target is empty in the page's range, as in most first syncs, a single condition on the whole range replaces
 //! the conditions on each key: that no key exists between the first and the last one. Then the cursor moves in the same
@@ -33,37 +33,42 @@ const PAGE_BYTES: usize = 4 << 20;
 /// Equal keys after which a scan is taken to compare rather than write, so that a page need not fit one transaction.
 pub(super) const MANY_EQUAL: u64 = 16_384;
 /// Limit of changes before the cursor that are collected at a time.
-pub(super) const BEHIND_CHANGES: usize = 8192;
+pub(super) const MAX_CHANGES_BEFORE_CURSOR: usize = 8192;
 /// Limit of remembered target revisions of the scan's own transactions: one for each interruption.
 pub(super) const MAX_REMEMBERED_WRITES: usize = 64;
 
 /// Data that a scan has in memory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pages {
-    pub(super) page: Option<Held>,
+    pub(super) page: Option<PageInMemory>,
     /// The next page, read ahead.
-    pub(super) next: Option<Held>,
-    /// The running request for a source page.
-    pub(super) asked: Option<(u64, usize, Span)>,
+    pub(super) next: Option<PageInMemory>,
+    /// The running request for a source page: its number, the index of the mapping, and the span.
+    pub(super) requested: Option<(u64, usize, Span)>,
+    /// Number of the last request.
     pub(super) number: u64,
+    /// Limit of keys in the next page; 0 before the first request.
     pub(super) keys: usize,
     /// Whether the page waits until the watch has delivered everything up to its revision.
     pub(super) waits_for_progress: bool,
     /// Changes of keys before the cursor, up to the page's revision.
     pub(super) behind: VecDeque<Revision>,
+    /// Number of changes that are done in the first revision of `behind`.
     pub(super) behind_offset: usize,
-    /// Operations for the page's differences, in the order of source keys.
+    /// The source key and the operation for each difference, in key order, and whether it counts toward the limit of deletes.
     pub(super) pending: VecDeque<(Vec<u8>, Op, bool)>,
-    /// The cursor after these operations.
+    /// The cursor after the `pending` operations.
     pub(super) bound: Option<Bound>,
-    /// Whether the target was empty in the page's range. Then the operations are puts, on the condition that it still
-    /// is.
+    /// Whether the target was empty in the page's range. If so, the operations are puts, on the condition that the range is
+    /// still empty.
     pub(super) vacant: bool,
-    /// Whether that condition has failed once; it is not tried again then.
-    pub(super) shared: bool,
+    /// Whether the condition of an empty range has failed once. It is not tried again.
+    pub(super) was_occupied: bool,
     /// Target revision of the last added keys.
     pub(super) added: Option<i64>,
+    /// Number of keys in the mapped part of the target, for the limit of deletes.
     pub(super) target_keys: Option<u64>,
+    /// Number of source keys that were read.
     pub(super) seen: u64,
 }
 
@@ -78,7 +83,7 @@ pub(super) enum Bound {
 
 /// A page of the source.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
+pub(super) struct PageInMemory {
     /// Number of the request: the target's part is compared only with this page.
     pub(super) number: u64,
     /// Index of the mapping.
@@ -87,18 +92,18 @@ pub(super) struct Held {
     pub(super) span: Span,
     pub(super) entries: VecDeque<PageEntry>,
     pub(super) revision: i64,
-    /// Whether it is the last page.
+    /// Whether this is the last page.
     pub(super) last: bool,
-    pub(super) there: There,
-    /// Grants of leases that had ended when the target's keys were requested.
+    pub(super) target: TargetPart,
+    /// Number of lease grants that had ended when the target's keys were requested (E4).
     pub(super) grants: u64,
 }
 
 /// The target's keys in the range of a source page.
 #[derive(Clone, Debug)]
-pub(super) enum There {
+pub(super) enum TargetPart {
     Unknown,
-    Asked,
+    Requested,
     Known(Page),
     /// Compared with the whole page.
     Compared,
@@ -107,13 +112,14 @@ pub(super) enum There {
 impl Pages {
     /// Drops all pages, to read again from the cursor.
     pub(super) fn forget(&mut self) {
-        *self = Self { number: self.number, keys: self.keys, shared: self.shared, ..Self::default() };
+        *self =
+            Self { number: self.number, keys: self.keys, was_occupied: self.was_occupied, ..Self::default() };
     }
 
     /// Another client has created a key in the page's range: reads the page again, and adds keys one by one from now
     /// on.
-    pub(super) fn not_vacant(&mut self) {
-        self.shared = true;
+    pub(super) fn on_range_occupied(&mut self) {
+        self.was_occupied = true;
         self.forget();
     }
 

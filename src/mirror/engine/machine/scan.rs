@@ -2,8 +2,11 @@
 
 use std::collections::VecDeque;
 
-use super::pages::{BEHIND_CHANGES, Bound, FIRST_PAGE_KEYS, Held, MANY_EQUAL, MAX_REMEMBERED_WRITES, There};
-use super::{Asked, Command, Effect, Link, Machine, Stage, Stop, Why};
+use super::pages::{
+    Bound, FIRST_PAGE_KEYS, MANY_EQUAL, MAX_CHANGES_BEFORE_CURSOR, MAX_REMEMBERED_WRITES, PageInMemory,
+    TargetPart,
+};
+use super::{Command, CountReason, Effect, Link, Machine, Stage, Stop, TargetRequest};
 use crate::config::allowed_deletes;
 use crate::engine::batch::{Revision, fitting, gather};
 use crate::engine::resync::{
@@ -16,7 +19,7 @@ use crate::store::checkpoint::{Position, Scan};
 impl Machine {
     /// Requests the next source page, or the one after it.
     pub(super) fn ask_source_page(&mut self) {
-        let (Some(scan), None, None) = (self.position.scan(), &self.scan.asked, &self.scan.next) else {
+        let (Some(scan), None, None) = (self.position.scan(), &self.scan.requested, &self.scan.next) else {
             return;
         };
         let cursor = match &self.scan.page {
@@ -31,12 +34,12 @@ impl Machine {
             self.scan.keys = FIRST_PAGE_KEYS.min(self.limits.page_keys);
         }
         self.scan.number += 1;
-        self.scan.asked = Some((self.scan.number, place, span.clone()));
+        self.scan.requested = Some((self.scan.number, place, span.clone()));
         self.commands.push(Command::ReadSource(self.scan.number, span, self.scan.keys));
     }
 
     pub(super) fn on_source_page(&mut self, number: u64, page: Page) {
-        let Some((number, place, span)) = self.scan.asked.take_if(|(asked, ..)| *asked == number) else {
+        let Some((number, place, span)) = self.scan.requested.take_if(|(asked, ..)| *asked == number) else {
             return;
         };
         let most = if self.counts.equal < MANY_EQUAL { self.limits.page_keys } else { Page::MOST_KEYS };
@@ -48,26 +51,26 @@ impl Machine {
         };
         let last = !page.more && self.keyspace.next(end.as_deref()).is_none_or(|_| end.is_none());
         let span = Span { start: span.start, end };
-        let held = Held {
+        let held = PageInMemory {
             number,
             place,
             span,
             entries: page.entries.into(),
             revision: page.revision,
             last,
-            there: There::Unknown,
+            target: TargetPart::Unknown,
             grants: 0,
         };
         if self.scan.page.is_none() { self.scan.page = Some(held) } else { self.scan.next = Some(held) }
     }
 
     pub(super) fn on_source_page_too_large(&mut self, number: u64) {
-        if self.scan.asked.take_if(|(asked, ..)| *asked == number).is_some() {
+        if self.scan.requested.take_if(|(asked, ..)| *asked == number).is_some() {
             self.scan.keys = (self.scan.keys / 4).max(1);
         }
     }
 
-    pub(super) fn go_on_with_pages(&mut self) {
+    pub(super) fn advance_scan(&mut self) {
         let Some(scan) = self.position.scan().cloned() else { return };
         if self.scan.bound.is_some() {
             return self.write_page(&scan);
@@ -81,7 +84,7 @@ impl Machine {
         let Some(page) = &self.scan.page else {
             // The cursor is after the last mapping, so the scan only has to be finished.
             if self.keyspace.next(scan.cursor.as_deref()).is_none() && self.stage == Stage::Running {
-                self.finish(Vec::new(), scan.revision, Effect::Moved);
+                self.finish_scan(Vec::new(), scan.revision, Effect::PositionOnly);
             }
             return;
         };
@@ -90,10 +93,10 @@ impl Machine {
             // Pages are read with quorum, so the source was restored. The next sample shows that, and stops the mirror.
             if scan.cursor.is_some() && revision < scan.revision {
                 self.scan.forget();
-                return self.on_source_silent();
+                return self.drop_source_connection();
             }
             if self.scan.target_keys.is_none() {
-                return self.ask(Asked::Count, Command::CountTarget);
+                return self.ask_target(TargetRequest::CountKeys, Command::CountTarget);
             }
             if !self.catch_up(&scan, revision) {
                 return;
@@ -109,12 +112,12 @@ impl Machine {
         }
         let keys = self.scan.keys.max(1);
         for page in [&mut self.scan.page, &mut self.scan.next].into_iter().flatten() {
-            if matches!(page.there, There::Unknown)
-                && let Some(there) = self.keyspace.opposite(page.place, &page.span, Side::Source)
+            if matches!(page.target, TargetPart::Unknown)
+                && let Some(target) = self.keyspace.opposite(page.place, &page.span, Side::Source)
             {
-                page.there = There::Asked;
+                page.target = TargetPart::Requested;
                 page.grants = self.leases.grants;
-                self.commands.push(Command::ReadTarget(page.number, there, keys));
+                self.commands.push(Command::ReadTarget(page.number, target, keys));
             }
         }
     }
@@ -128,47 +131,50 @@ impl Machine {
     }
 
     /// The page that waits for this answer of the target.
-    fn asking(&mut self, number: u64) -> Option<&mut Held> {
+    fn page_awaiting(&mut self, number: u64) -> Option<&mut PageInMemory> {
         let pages = [&mut self.scan.page, &mut self.scan.next];
-        pages.into_iter().flatten().find(|page| page.number == number && matches!(page.there, There::Asked))
+        pages
+            .into_iter()
+            .flatten()
+            .find(|page| page.number == number && matches!(page.target, TargetPart::Requested))
     }
 
     pub(super) fn on_target_page(&mut self, number: u64, page: Page) {
-        if let Some(held) = self.asking(number) {
-            held.there = There::Known(page);
+        if let Some(held) = self.page_awaiting(number) {
+            held.target = TargetPart::Known(page);
         }
     }
 
     pub(super) fn on_target_page_lost(&mut self, number: u64) {
-        if let Some(held) = self.asking(number) {
-            held.there = There::Unknown;
+        if let Some(held) = self.page_awaiting(number) {
+            held.target = TargetPart::Unknown;
         }
     }
 
-    /// The range is requested again in smaller parts.
+    /// Requests the range again in smaller parts.
     pub(super) fn on_target_page_too_large(&mut self, number: u64) {
-        if let Some(held) = self.asking(number) {
-            held.there = There::Unknown;
+        if let Some(held) = self.page_awaiting(number) {
+            held.target = TargetPart::Unknown;
             self.scan.keys = (self.scan.keys / 4).max(1);
         }
     }
 
-    /// Writes the changes up to the page's revision of keys before the cursor; `false` while that is not finished.
+    /// Writes the changes of keys before the cursor, up to the page's revision. Returns `false` while some are left.
     fn catch_up(&mut self, scan: &Scan, revision: i64) -> bool {
         while let Some(first) = self.waiting.front().filter(|first| first.revision <= revision) {
             let held: usize = self.scan.behind.iter().map(|revision| revision.changes.len()).sum();
-            if held >= BEHIND_CHANGES {
+            if held >= MAX_CHANGES_BEFORE_CURSOR {
                 break;
             }
             let changes = behind(&first.changes, scan.cursor.as_deref());
             let number = first.revision;
-            self.done_with_first();
+            self.pop_waiting();
             if !changes.is_empty() {
                 self.scan.behind.push_back(Revision { revision: number, changes });
             }
         }
         if !self.scan.behind.is_empty() {
-            self.commit_behind(scan);
+            self.commit_before_cursor(scan);
             return false;
         }
         if scan.cursor.is_some() && self.assembler.known() < revision {
@@ -186,24 +192,24 @@ impl Machine {
         true
     }
 
-    fn commit_behind(&mut self, scan: &Scan) {
+    fn commit_before_cursor(&mut self, scan: &Scan) {
         let leases = self.settings.config.leases;
         let offset = self.scan.behind_offset;
         let batch = gather(&self.scan.behind, offset, &self.keyspace, leases, &self.limits);
         // Within a revision the checkpoint keeps the previous one: after a crash the whole revision is written again,
         // which does no harm.
         let revision = if batch.done > 0 { batch.revision } else { scan.revision };
-        let position = self.at(Scan { revision, ..scan.clone() });
-        self.commit(batch.ops, position, Effect::Behind(batch.done, batch.offset));
+        let position = self.position_with(Scan { revision, ..scan.clone() });
+        self.commit(batch.ops, position, Effect::BeforeCursor(batch.done, batch.offset));
     }
 
-    pub(super) fn done_behind(&mut self, done: usize, offset: usize) {
+    pub(super) fn done_before_cursor(&mut self, done: usize, offset: usize) {
         self.scan.behind.drain(..done.min(self.scan.behind.len()));
         self.scan.behind_offset = offset;
     }
 
     /// A position in the same phase, with this scan.
-    fn at(&self, scan: Scan) -> Position {
+    fn position_with(&self, scan: Scan) -> Position {
         match self.position {
             Position::First(_) => Position::First(scan),
             Position::Resync(_) | Position::Stream { .. } => Position::Resync(scan),
@@ -213,17 +219,20 @@ impl Machine {
     /// Compares the page with the target's keys, once those have arrived.
     fn compare_page(&mut self) {
         let Some(scan) = self.position.scan().cloned() else { return };
-        let Some(mut page) = self.scan.page.take_if(|page| matches!(page.there, There::Known(_))) else {
+        let Some(mut page) = self.scan.page.take_if(|page| matches!(page.target, TargetPart::Known(_)))
+        else {
             return;
         };
-        let There::Known(there) = std::mem::replace(&mut page.there, There::Compared) else { return };
-        if page.grants != self.leases.grants && there.entries.iter().any(|entry| entry.lease != 0) {
+        let TargetPart::Known(target) = std::mem::replace(&mut page.target, TargetPart::Compared) else {
+            return;
+        };
+        if page.grants != self.leases.grants && target.entries.iter().any(|entry| entry.lease != 0) {
             // Invariant E4: these keys may be gone.
-            self.scan.page = Some(Held { there: There::Unknown, ..page });
+            self.scan.page = Some(PageInMemory { target: TargetPart::Unknown, ..page });
             return;
         }
-        let bound = if there.more
-            && let Some(last) = there.entries.last()
+        let bound = if target.more
+            && let Some(last) = target.entries.last()
         {
             let part = Span { start: vec![0], end: Some(next_key(&last.key)) };
             self.keyspace.opposite(page.place, &part, Side::Target).and_then(|span| span.end)
@@ -232,20 +241,21 @@ impl Machine {
         };
         let before = |entry: &PageEntry| bound.as_ref().is_none_or(|bound| entry.key < *bound);
         let upto = page.entries.iter().take_while(|entry| before(entry)).count();
-        let here: Vec<PageEntry> = page.entries.drain(..upto).collect();
-        let leases = (self.settings.config.leases, self.settings.id.parking());
-        self.scan.vacant = there.entries.is_empty() && !self.scan.shared;
-        let compared = match compare(&self.keyspace, leases, &here, &there.entries) {
+        let source: Vec<PageEntry> = page.entries.drain(..upto).collect();
+        let leases = self.settings.config.leases;
+        let holding = self.settings.id.parking();
+        self.scan.vacant = target.entries.is_empty() && !self.scan.was_occupied;
+        let compared = match compare(&self.keyspace, leases, holding, &source, &target.entries) {
             Ok(compared) => compared,
             Err(Nameless(key)) => return self.stop(Stop::Nameless(key)),
         };
         self.counts.equal += compared.equal;
         self.learn_leases(compared.leases);
         self.counts.add(&compared.differing);
-        let end = page.last && !there.more;
+        let end = page.last && !target.more;
         let bound_after = if end { Bound::End } else { Bound::Key(bound.clone().unwrap_or_default()) };
-        if there.more {
-            page.there = There::Unknown;
+        if target.more {
+            page.target = TargetPart::Unknown;
             page.span.start = bound.unwrap_or_default();
         }
         self.scan.page = Some(page);
@@ -256,7 +266,7 @@ impl Machine {
                     self.scan.bound = Some(bound_after);
                     return self.write_page(&scan);
                 }
-                Err(why) => self.count(why),
+                Err(why) => self.start_counting(why),
             }
         }
         self.counted_through(bound_after);
@@ -268,21 +278,21 @@ impl Machine {
         scan: &Scan,
         differing: Vec<Differing>,
         end: bool,
-    ) -> Result<VecDeque<(Vec<u8>, Op, bool)>, Why> {
+    ) -> Result<VecDeque<(Vec<u8>, Op, bool)>, CountReason> {
         // The patterns were valid when the checkpoint was written.
-        let owned = Owned::new(scan).map_err(|_| Why::TargetDiffers)?;
+        let owned = Owned::new(scan).map_err(|_| CountReason::TargetDiffers)?;
         let mut pending = VecDeque::with_capacity(differing.len());
         let mut deletes = scan.deleted;
         let leases = self.settings.config.leases;
         for key in differing {
-            let op = remedy(&key, &owned, self.policy, leases).ok_or(Why::TargetDiffers)?;
+            let op = remedy(&key, &owned, self.policy, leases).ok_or(CountReason::TargetDiffers)?;
             let counts = key.difference == Difference::Extra && owned.has(&key.target, key.modified);
             deletes += u64::from(counts);
-            let nothing = self.scan.seen == 0 && end && scan.cursor.is_none();
+            let is_source_empty = self.scan.seen == 0 && end && scan.cursor.is_none();
             let too_many = deletes > allowed_deletes(self.scan.target_keys.unwrap_or(0));
             let deleting = key.difference == Difference::Extra;
-            if deleting && !scan.approved && (nothing || too_many) {
-                return Err(Why::PruneGuard);
+            if deleting && !scan.approved && (is_source_empty || too_many) {
+                return Err(CountReason::PruneGuard);
             }
             let op = if self.scan.vacant { op.unconditional() } else { op };
             pending.push_back((key.key, op, counts));
@@ -294,25 +304,25 @@ impl Machine {
     fn write_page(&mut self, scan: &Scan) {
         let Some(bound) = self.scan.bound.clone() else { return };
         if self.scan.pending.is_empty() {
-            return self.passed(&bound, scan);
+            return self.move_cursor(&bound, scan);
         }
         let count = fitting(self.scan.pending.iter().map(|(_, op, _)| op), &self.limits);
         let ops: Vec<Op> = self.scan.pending.iter().take(count).map(|(_, op, _)| op.clone()).collect();
         let deleted = self.scan.pending.iter().take(count).filter(|(.., counts)| *counts).count() as u64;
         let scan = Scan { deleted: scan.deleted + deleted, ..scan.clone() };
         if ops.iter().any(|op| matches!(op, Op::Add { .. })) {
-            let position = self.at(scan);
+            let position = self.position_with(scan);
             return self.commit(ops, position, Effect::Added(count));
         }
-        let effect = if self.scan.vacant { Effect::Settled(count) } else { Effect::Page(count) };
+        let effect = if self.scan.vacant { Effect::FilledEmptyRange(count) } else { Effect::Page(count) };
         match (self.scan.pending.get(count), bound) {
-            (None, Bound::End) => self.finish(ops, scan.revision, effect),
+            (None, Bound::End) => self.finish_scan(ops, scan.revision, effect),
             (None, Bound::Key(key)) => {
-                let position = self.at(Scan { cursor: Some(key), ..scan });
+                let position = self.position_with(Scan { cursor: Some(key), ..scan });
                 self.commit(ops, position, effect);
             }
             (Some((key, ..)), _) => {
-                let position = self.at(Scan { cursor: Some(key.clone()), ..scan });
+                let position = self.position_with(Scan { cursor: Some(key.clone()), ..scan });
                 self.commit(ops, position, effect);
             }
         }
@@ -340,10 +350,10 @@ impl Machine {
         }
     }
 
-    /// All differences before `bound` are written.
-    fn passed(&mut self, bound: &Bound, scan: &Scan) {
+    /// Moves the cursor to `bound`, or ends the scan, once all differences before `bound` are written.
+    fn move_cursor(&mut self, bound: &Bound, scan: &Scan) {
         match bound {
-            Bound::End => self.finish(Vec::new(), scan.revision, Effect::Moved),
+            Bound::End => self.finish_scan(Vec::new(), scan.revision, Effect::PositionOnly),
             Bound::Key(key) => {
                 self.scan.bound = None;
                 self.drop_compared();
@@ -353,16 +363,16 @@ impl Machine {
                     let added = self.scan.added.take();
                     scan.written.retain(|revision| Some(*revision) != added);
                 }
-                self.go_on_with_pages();
+                self.advance_scan();
             }
         }
     }
 
     fn drop_compared(&mut self) {
-        self.scan.page.take_if(|page| matches!(page.there, There::Compared));
+        self.scan.page.take_if(|page| matches!(page.target, TargetPart::Compared));
     }
 
-    fn finish(&mut self, ops: Vec<Op>, revision: i64, effect: Effect) {
+    fn finish_scan(&mut self, ops: Vec<Op>, revision: i64, effect: Effect) {
         self.commit(ops, Position::Stream { revision, offset: 0 }, effect);
     }
 
@@ -374,7 +384,7 @@ impl Machine {
                 if let Position::First(scan) | Position::Resync(scan) = &mut self.position {
                     scan.cursor = Some(key);
                 }
-                self.go_on_with_pages();
+                self.advance_scan();
             }
             Bound::End => {
                 let Stage::Counting(why) = self.stage.clone() else { return };
@@ -383,11 +393,13 @@ impl Machine {
                 let deleted = self.stored.as_ref().and_then(|(stored, _)| stored.position.scan());
                 let deleted = deleted.map_or(0, |scan| scan.deleted);
                 self.stop(match why {
-                    Why::DryRun => Stop::Counted { counts, plan },
-                    Why::TargetDiffers => Stop::TargetDiffers(counts),
-                    Why::PruneGuard => Stop::PruneGuard { counts, deleted, plan },
-                    Why::SourceChanged(stored, seen) => Stop::SourceChanged { stored, seen, counts, plan },
-                    Why::SourceRewound(what) => Stop::SourceRewound { what, counts, plan },
+                    CountReason::DryRun => Stop::Counted { counts, plan },
+                    CountReason::TargetDiffers => Stop::TargetDiffers(counts),
+                    CountReason::PruneGuard => Stop::PruneGuard { counts, deleted, plan },
+                    CountReason::SourceChanged(stored, seen) => {
+                        Stop::SourceChanged { stored, seen, counts, plan }
+                    }
+                    CountReason::SourceRewound(what) => Stop::SourceRewound { what, counts, plan },
                 });
             }
         }

@@ -1,13 +1,13 @@
 //! The source: samples, the watch and its events.
 //!
 //! Before each watch the machine takes a sample of the source on the connection that the watch will use. Only a
-//! linearizable read followed by the applied index tells a restored source from a member that lags behind.
+//! linearizable read followed by the applied index distinguishes a restored source from a member that lags behind.
 
 use quorate_etcd::error::EtcdError;
 
 use super::{
-    Asked, Assembler, Canceled, Command, Event, Floor, Link, Machine, Response, Revision, SourceSample,
-    Stage, Stop, Watchers, Why,
+    Assembler, Baseline, Canceled, Command, CountReason, Link, Machine, Response, Revision, SourceSample,
+    Stage, Stop, TargetRequest, Watchers,
 };
 use crate::client::quirks::progress_is_exact;
 use crate::engine::batch::KeyChange;
@@ -20,18 +20,18 @@ const SAMPLE_TICKS: u32 = 10;
 const CONFIRM_TICKS: u32 = 100;
 /// The revision of an empty etcd. A watch from 0 would begin at the current revision.
 const EMPTY_REVISION: i64 = 1;
-/// Ticks without an answer after which a watch that should have events is given up: 15 seconds, three times the worst
+/// Ticks without an answer after which a watch that should have events is replaced: 15 seconds, three times the worst
 /// leader election.
-const SILENT_TICKS: u32 = 150;
+const WATCH_TIMEOUT_TICKS: u32 = 150;
 
 impl Machine {
-    pub(super) fn go_on_at_source(&mut self) {
-        if self.link == Link::Down && self.probing.is_none() && self.has_read_own_keys() {
-            let elsewhere = std::mem::take(&mut self.elsewhere);
-            self.probe(elsewhere);
+    pub(super) fn advance_source(&mut self) {
+        if self.link == Link::Down && self.pending_sample.is_none() && self.has_read_own_keys() {
+            let elsewhere = std::mem::take(&mut self.switches_endpoint);
+            self.request_sample(elsewhere);
         }
-        if self.link == Link::Up && self.stage == Stage::Running && !self.compacted {
-            self.open();
+        if self.link == Link::Up && self.stage == Stage::Running && !self.needs_scan {
+            self.open_watch();
         }
         let scans = matches!(self.stage, Stage::Counting(_)) || self.position.scan().is_some();
         if self.link != Link::Down && scans && matches!(self.stage, Stage::Running | Stage::Counting(_)) {
@@ -44,17 +44,19 @@ impl Machine {
         self.stage != Stage::ReadingOwnKeys || self.own.cluster != 0
     }
 
-    fn probe(&mut self, elsewhere: bool) {
+    fn request_sample(&mut self, elsewhere: bool) {
         // The limit at the time of the request: the watch may deliver newer revisions before the sample arrives.
-        self.base =
-            self.base.max(self.assembler.known()).max(self.sample.as_ref().map_or(0, |sample| sample.head));
+        self.highest_source_revision = self
+            .highest_source_revision
+            .max(self.assembler.known())
+            .max(self.sample.as_ref().map_or(0, |sample| sample.head));
         let identity = self.sample.as_ref().map(|sample| sample.identity);
-        self.probing = Some(Floor { head: self.base, identity });
+        self.pending_sample = Some(Baseline { head: self.highest_source_revision, identity });
         self.commands.push(Command::Probe { elsewhere });
     }
 
     pub(super) fn on_sample(&mut self, sample: SourceSample) {
-        let Some(floor) = self.probing.take() else { return };
+        let Some(baseline) = self.pending_sample.take() else { return };
         if self.stage == Stage::ReadingOwnKeys {
             // The sample may have been requested before the target was read again.
             if self.has_read_own_keys() {
@@ -63,12 +65,12 @@ impl Machine {
             return;
         }
         if self.stage == Stage::Running {
-            // First, as at the start: a plan for a source that was restored across a switch could not be carried out.
+            // Checked first, as at the start: a plan for a source that was restored across a switchover could not be carried out.
             if let Some(problem) = self.site_problem(&sample) {
                 return self.stop(Stop::Site(problem));
             }
-            if let Some(why) = why_source_is_not_the_same(floor, &sample) {
-                self.count(why);
+            if let Some(why) = source_mismatch(baseline, &sample) {
+                self.start_counting(why);
             }
             let known = self.sample.as_ref().and_then(|sample| sample.claims.as_ref());
             if known != sample.claims.as_ref() {
@@ -83,18 +85,18 @@ impl Machine {
             Link::Down => self.link = Link::Up,
             Link::Up => {}
             Link::Watching => {
-                if self.assembler.ready() && self.believes_progress() {
+                if self.assembler.ready() && self.trusts_progress() {
                     self.commands.push(Command::Progress);
                 }
-                self.checkpoint_when_quiet = self.others || self.settings.observed;
+                self.checkpoint_when_quiet = self.has_unmirrored_changes || self.settings.observed;
             }
         }
     }
 
-    pub(super) fn open(&mut self) {
+    pub(super) fn open_watch(&mut self) {
         let fresh = self.position.scan().is_some_and(|scan| scan.cursor.is_none());
         let mut known = self.assembler.known();
-        if fresh && self.flight.is_some() {
+        if fresh && self.in_flight.is_some() {
             // Running requests belong to the pages in memory.
             return;
         }
@@ -107,21 +109,25 @@ impl Machine {
         let stale = self.assembler.stale;
         self.assembler = Assembler::new(known);
         self.assembler.stale = stale;
-        self.watch += 1;
+        self.watch_number += 1;
         self.silent_ticks = 0;
         self.link = Link::Watching;
         self.stats.watches += 1;
         let watchers = self.watchers();
         // The watch does not begin at the next revision, because history may be compacted up to that one, and some
-        // releases (`quirks.rs`) lose the deletes of the compacted revision. Of the last known revision nothing can
-        // be missed; its events are dropped when they come again.
-        self.commands.push(Command::Watch { number: self.watch, from: known.max(EMPTY_REVISION), watchers });
+        // releases (`quirks.rs`) lose the deletes of the compacted revision. All events of the last known revision have
+        // arrived already, so they are dropped when they come again.
+        self.commands.push(Command::Watch {
+            number: self.watch_number,
+            from: known.max(EMPTY_REVISION),
+            watchers,
+        });
     }
 
     /// Several windows need exact progress answers, because a window without changes of mirrored keys ends only by
     /// them. During a scan the watch is close to the current revision, and needs no windows.
     fn watchers(&self) -> Watchers {
-        match (self.ranges, self.position.scan().is_none() && self.believes_progress()) {
+        match (self.watches_each_range, self.position.scan().is_none() && self.trusts_progress()) {
             (true, _) => Watchers::Ranges,
             (false, true) => Watchers::Windows,
             (false, false) => Watchers::One,
@@ -129,7 +135,7 @@ impl Machine {
     }
 
     /// Whether the checkpoint may move because of the source's progress answers.
-    pub(super) fn believes_progress(&self) -> bool {
+    pub(super) fn trusts_progress(&self) -> bool {
         self.position.scan().is_some()
             || self.sample.as_ref().is_some_and(|sample| progress_is_exact(&sample.version))
     }
@@ -139,13 +145,14 @@ impl Machine {
         self.waiting_bytes = 0;
     }
 
-    pub(super) fn on_source_silent(&mut self) {
+    /// Abandons the connection with its watch and its requests. The next sample uses another endpoint.
+    pub(super) fn drop_source_connection(&mut self) {
         self.link = Link::Down;
-        self.elsewhere = true;
-        self.probing = None;
+        self.switches_endpoint = true;
+        self.pending_sample = None;
         // Answers of the old watch no longer count, including an incomplete revision.
-        self.watch += 1;
-        self.scan.asked = None;
+        self.watch_number += 1;
+        self.scan.requested = None;
     }
 
     /// The user's role may not read the keys between the mapped ranges.
@@ -156,44 +163,44 @@ impl Machine {
             let release = if version.is_empty() { "which reports its status to root only" } else { version };
             return self.stop(Stop::Apart(format!("etcd {release}")));
         }
-        if several && !self.ranges {
-            self.ranges = true;
-            self.watch += 1;
+        if several && !self.watches_each_range {
+            self.watches_each_range = true;
+            self.watch_number += 1;
             self.link = Link::Up;
         } else {
-            self.on_source_silent();
+            self.drop_source_connection();
         }
     }
 
-    pub(super) fn on_watched(&mut self, response: Response) {
+    pub(super) fn on_watch_answer(&mut self, response: Response) {
         self.silent_ticks = 0;
         let known = self.sample.as_ref().map_or(0, |sample| sample.identity.cluster.0);
         if response.cluster != known {
             // `etcd grpc-proxy` gives no ID where it has joined watches of several clients.
-            self.unanswered |= response.cluster == 0;
-            return self.on_source_silent();
+            self.lacks_progress_answers |= response.cluster == 0;
+            return self.drop_source_connection();
         }
-        self.unanswered &= response.created;
+        self.lacks_progress_answers &= response.created;
         if let Some(Canceled { compacted, reason }) = &response.canceled {
             let gone = *compacted > 0 || EtcdError::of(reason) == Some(EtcdError::Compacted);
-            self.on_source_silent();
+            self.drop_source_connection();
             if gone {
-                self.compacted = true;
-                self.elsewhere = false;
+                self.needs_scan = true;
+                self.switches_endpoint = false;
             }
             return;
         }
         let was_ready = self.assembler.ready();
         for revision in self.assembler.take(response) {
-            self.keep(revision);
+            self.enqueue(revision);
         }
-        if !was_ready && self.assembler.ready() && self.believes_progress() {
+        if !was_ready && self.assembler.ready() && self.trusts_progress() {
             self.commands.push(Command::Progress);
         }
     }
 
-    /// Keeps the mirrored changes of a revision.
-    fn keep(&mut self, revision: Revision) {
+    /// Queues the mirrored changes of a revision for the target.
+    fn enqueue(&mut self, revision: Revision) {
         if revision.revision <= self.position.known() {
             return;
         }
@@ -203,11 +210,11 @@ impl Machine {
                 Fate::Mirrored(_) => changes.push(change),
                 Fate::Ignored => {
                     self.stats.ignored += 1;
-                    self.others = true;
+                    self.has_unmirrored_changes = true;
                 }
-                Fate::Outside => self.others = true,
+                Fate::Outside => self.has_unmirrored_changes = true,
                 Fate::Nameless if change.value.is_some() => return self.stop(Stop::Nameless(change.key)),
-                Fate::Own | Fate::Nameless => {}
+                Fate::OwnKey | Fate::Nameless => {}
             }
         }
         if !changes.is_empty() {
@@ -217,7 +224,7 @@ impl Machine {
     }
 
     /// Removes the oldest waiting revision.
-    pub(super) fn done_with_first(&mut self) -> Option<Revision> {
+    pub(super) fn pop_waiting(&mut self) -> Option<Revision> {
         let first = self.waiting.pop_front()?;
         self.waiting_bytes -= first.changes.iter().map(KeyChange::bytes).sum::<usize>();
         Some(first)
@@ -226,9 +233,9 @@ impl Machine {
     pub(super) fn on_tick(&mut self) {
         self.ticks = self.ticks.wrapping_add(1);
         self.keep_leases();
-        let idle = self.stage == Stage::Running && self.asked.is_none() && self.flight.is_none();
+        let idle = self.stage == Stage::Running && self.target_request.is_none() && self.in_flight.is_none();
         if idle && self.ticks.is_multiple_of(CONFIRM_TICKS) {
-            self.ask(Asked::Own, Command::ReadOwn);
+            self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
         }
         if self.link == Link::Down {
             return;
@@ -237,63 +244,49 @@ impl Machine {
             // A watch that is not read is not silent.
             self.silent_ticks += u32::from(!self.is_held_up());
             let behind = self.sample.as_ref().is_some_and(|sample| sample.head > self.assembler.known());
-            if self.silent_ticks > SILENT_TICKS && behind {
-                self.unanswered = self.believes_progress();
-                return self.on_source_silent();
+            if self.silent_ticks > WATCH_TIMEOUT_TICKS && behind {
+                self.lacks_progress_answers = self.trusts_progress();
+                return self.drop_source_connection();
             }
             // etcd does not answer progress requests while watchers catch up, which happens ten times a second.
-            let hurries = self.goal.is_some() && self.believes_progress();
+            let hurries = self.goal.is_some() && self.trusts_progress();
             if (self.scan.waits_for_progress || hurries) && self.assembler.ready() {
                 self.commands.push(Command::Progress);
             }
         }
-        if self.ticks.is_multiple_of(SAMPLE_TICKS) && self.probing.is_none() && self.stage == Stage::Running {
-            self.probe(false);
+        if self.ticks.is_multiple_of(SAMPLE_TICKS)
+            && self.pending_sample.is_none()
+            && self.stage == Stage::Running
+        {
+            self.request_sample(false);
         }
     }
 }
 
 /// Whether the source is a different cluster than before, or its history is shorter.
-pub(super) fn why_source_is_not_the_same(floor: Floor, sample: &SourceSample) -> Option<Why> {
+pub(super) fn source_mismatch(baseline: Baseline, sample: &SourceSample) -> Option<CountReason> {
     let seen = sample.identity;
-    let stored = floor.identity?;
+    let stored = baseline.identity?;
     if stored.cluster != seen.cluster {
-        return Some(Why::SourceChanged(stored.cluster, seen.cluster));
+        return Some(CountReason::SourceChanged(stored.cluster, seen.cluster));
     }
     // A source that does not report its applied index gives 0.
     let applied = (to_signed(seen.applied) > 0)
         .then(|| ("its applied index", to_signed(stored.applied), to_signed(seen.applied)));
     let counters = [
-        Some(("its revision", floor.head, sample.head)),
+        Some(("its revision", baseline.head, sample.head)),
         applied,
         Some(("its term", to_signed(stored.term), to_signed(seen.term))),
     ];
     let fallen = counters.into_iter().flatten().find(|(_, before, now)| now < before);
-    fallen.map(|(what, before, now)| Why::SourceRewound(format!("{what} was {before} and is {now}")))
+    fallen.map(|(what, before, now)| CountReason::SourceRewound(format!("{what} was {before} and is {now}")))
 }
 
-/// The lower limits from a checkpoint.
-pub(super) fn lower_limits(checkpoint: &Checkpoint) -> Floor {
-    Floor { head: checkpoint.position.revision(), identity: Some(checkpoint.source) }
+/// What a checkpoint has recorded about the source.
+pub(super) fn baseline_of(checkpoint: &Checkpoint) -> Baseline {
+    Baseline { head: checkpoint.position.revision(), identity: Some(checkpoint.source) }
 }
 
 fn to_signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
-}
-
-impl Event {
-    /// Whether the source is the reason.
-    pub fn is_of_source(&self) -> bool {
-        matches!(
-            self,
-            Self::Sample(_)
-                | Self::SiteKeyWritten
-                | Self::SourcePage(..)
-                | Self::SourcePageTooLarge(_)
-                | Self::SourceSilent
-                | Self::Watched(..)
-                | Self::WatchEnded(_)
-                | Self::WatchDenied(_)
-        )
-    }
 }

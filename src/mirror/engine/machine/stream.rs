@@ -12,14 +12,14 @@ use crate::store::checkpoint::Position;
 const QUIET_TICKS: u32 = 10;
 
 impl Machine {
-    pub(super) fn go_on_streaming(&mut self) {
+    pub(super) fn advance_stream(&mut self) {
         let Position::Stream { revision, offset } = self.position else { return };
-        let Some(first) = self.waiting.front() else { return self.go_on_quietly(revision, offset) };
+        let Some(first) = self.waiting.front() else { return self.advance_without_changes(revision, offset) };
         if offset > 0 && first.revision != revision {
             // The rest of a partly written revision will not come any more.
-            self.compacted = true;
+            self.needs_scan = true;
             self.link = Link::Down;
-            return self.go_on_at_target();
+            return self.advance_target();
         }
         let leases = self.settings.config.leases;
         let batch = gather(&self.waiting, offset, &self.keyspace, leases, &self.limits);
@@ -30,20 +30,20 @@ impl Machine {
         self.commit(batch.ops, position, Effect::Stream(batch.done));
     }
 
-    /// With [`Mode::Once`], whether only a scan can tell that the target has everything: the progress answers of this
-    /// source are not believed, and the newest revisions change no mirrored key.
-    pub(super) fn needs_proof(&self) -> bool {
+    /// With [`Mode::Once`], whether only a scan can confirm that the target has everything: the progress answers of this
+    /// source are unreliable, and the newest revisions change no mirrored key.
+    pub(super) fn needs_confirming_scan(&self) -> bool {
         let Position::Stream { revision, offset: 0 } = self.position else { return false };
         let known = self.assembler.known().max(revision);
         let is_quiet = self.waiting.is_empty() && self.silent_ticks >= QUIET_TICKS;
         is_quiet
             && self.link == Link::Watching
-            && !self.believes_progress()
+            && !self.trusts_progress()
             && self.goal.is_some_and(|goal| known < goal)
     }
 
-    /// No mirrored key has changed.
-    fn go_on_quietly(&mut self, revision: i64, offset: usize) {
+    /// Moves the position while no mirrored key changes.
+    fn advance_without_changes(&mut self, revision: i64, offset: usize) {
         let known = self.assembler.known();
         if offset > 0 || self.link == Link::Down {
             return;
@@ -52,9 +52,13 @@ impl Machine {
         let stored = self.stored.as_ref().map_or(revision, |(stored, _)| stored.position.revision());
         let far = known - stored >= QUIET_REVISIONS;
         if known > stored && (far || self.checkpoint_when_quiet || reached) {
-            return self.commit(Vec::new(), Position::Stream { revision: known, offset: 0 }, Effect::Moved);
+            return self.commit(
+                Vec::new(),
+                Position::Stream { revision: known, offset: 0 },
+                Effect::PositionOnly,
+            );
         }
-        // Not worth a write: after a crash the mirror learns it again.
+        // The new position is not worth a write: after a crash the mirror learns it again.
         self.position = Position::Stream { revision: known.max(revision), offset: 0 };
         if reached && self.settings.mode == Mode::Once {
             self.stop(Stop::Done);

@@ -14,7 +14,7 @@ use etcd_client::{Client, Error, GetOptions, LeaseGrantOptions, ResponseHeader};
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
-use super::listing::{CONCURRENT_REQUESTS, describe_all, list_ids, read_lease_details};
+use super::listing::{MAX_CONCURRENT_REQUESTS, describe_all, list_ids, read_lease_details};
 use super::order;
 use super::queues::{Contenders, RecordedOrder};
 use crate::client::changes::Changes;
@@ -23,7 +23,8 @@ use crate::client::target::{HOLDING_SECONDS, with_deadline};
 use crate::config::MirrorId;
 use crate::keyspace::{Keyspace, Side};
 
-/// How long writers wait for the renewal of the contenders' leases. It only matters if the agent ends right after the promotion.
+/// How long writers wait for the renewal of the contenders' leases. The renewal matters only if the agent ends right after the
+/// promotion.
 const MAX_RENEWAL_UNDER_FENCE: Duration = Duration::from_millis(300);
 /// etcd's client notices up to a second late that its lease is over.
 const CLIENT_DELAY: Duration = Duration::from_secs(2);
@@ -31,7 +32,7 @@ const CLIENT_DELAY: Duration = Duration::from_secs(2);
 /// The leases and contenders of the active site.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActiveLeases {
-    /// A revision from before they were read.
+    /// A revision from before the leases were read.
     pub(crate) revision: i64,
     /// Granted TTLs by lease.
     ttls: BTreeMap<i64, i64>,
@@ -55,7 +56,7 @@ impl ActiveLeases {
         RecordedOrder::of(&self.contenders, keyspace, is_final)
     }
 
-    /// Takes over the changes since `revision`.
+    /// Applies the changes since `revision`.
     pub(crate) fn apply(&mut self, changes: &Changes) {
         changes.events.iter().for_each(|event| self.contenders.apply(event));
     }
@@ -76,7 +77,7 @@ impl ActiveLeases {
             .extend(read_lease_details(active, new).await?.iter().map(|lease| (lease.id, lease.granted_ttl)));
         let missing: Vec<_> = self.copied_leases().filter(|(lease, _)| !copied.contains(lease)).collect();
         let grants = futures::stream::iter(missing).map(|(lease, ttl)| grant_copy(follower, lease, ttl));
-        grants.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
+        grants.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
     }
 
     /// All leases with their TTLs, except the holding leases of other mirrors.
@@ -125,7 +126,7 @@ async fn grant_copy(follower: &Client, lease: i64, ttl: i64) -> Result<(), Error
     }
 }
 
-/// Leases that no longer exist are left out, and so are those with a key that this user may not write.
+/// Renews these leases, except those that no longer exist, and those with a key that this user may not write.
 async fn renew_each(site: &Client, leases: Vec<i64>) -> Result<(), Error> {
     let renewals = futures::stream::iter(leases).map(|lease| async move {
         match with_deadline(renew_lease(&mut site.lease_client(), lease)).await {
@@ -133,5 +134,5 @@ async fn renew_each(site: &Client, leases: Vec<i64>) -> Result<(), Error> {
             renewed => renewed.map(drop),
         }
     });
-    renewals.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
+    renewals.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
 }

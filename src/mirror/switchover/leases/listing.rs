@@ -1,4 +1,4 @@
-//! Reads the leases of a site with their keys. That costs a request for each lease, but does not depend on the number of keys.
+//! Reads the leases of a site with their keys, at the cost of one request for each lease, whatever the number of keys.
 
 use etcd_client::{Client, Error, LeaseStatus, LeaseTimeToLiveOptions};
 use futures::{StreamExt, TryStreamExt};
@@ -8,14 +8,14 @@ use crate::client::target::with_deadline;
 use crate::config::MirrorId;
 use crate::keyspace::{Fate, Keyspace, Side};
 
-/// Requests at the same time: 10,000 take about a second at a distance of 30 ms.
-pub(super) const CONCURRENT_REQUESTS: usize = 256;
+/// Limit of the requests that run at the same time: 10,000 take about a second at a distance of 30 ms.
+pub(super) const MAX_CONCURRENT_REQUESTS: usize = 256;
 
 /// A lease that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
     pub id: i64,
-    /// The TTL in seconds that it gets with each renewal.
+    /// The TTL in seconds that the lease gets with each renewal.
     pub granted_ttl: i64,
     pub keys: AttachedKeys,
 }
@@ -24,14 +24,14 @@ pub struct LeaseInfo {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttachedKeys {
     Listed(Vec<Vec<u8>>),
-    /// They do not fit into an answer.
+    /// The keys do not fit into an answer.
     TooMany,
-    /// The user may not read one of them, which is therefore not mirrored.
+    /// The user may not read one of the keys, which is therefore not mirrored.
     Denied,
 }
 
 impl LeaseInfo {
-    /// Its keys, as far as they are known.
+    /// The lease's keys, as far as they are known.
     pub fn listed_keys(&self) -> &[Vec<u8>] {
         match &self.keys {
             AttachedKeys::Listed(keys) => keys,
@@ -39,7 +39,7 @@ impl LeaseInfo {
         }
     }
 
-    /// Those of them that the mirror copies, if the lease is at this side.
+    /// The lease's keys that the mirror copies. `side` says whether the lease is in the source or the target.
     pub fn mirrored_keys<'a>(&'a self, keyspace: &'a Keyspace, side: Side) -> impl Iterator<Item = &'a [u8]> {
         self.listed_keys().iter().map(Vec::as_slice).filter(move |key| {
             let fate = if side == Side::Source { keyspace.of_source(key) } else { keyspace.of_target(key) };
@@ -60,10 +60,10 @@ pub(crate) fn is_unlistable(error: &Error) -> bool {
     matches!(classify(error), Some(EtcdError::PermissionDenied | EtcdError::ResponseTooLarge))
 }
 
-/// Those of the leases that still exist, in any order.
+/// Reads the leases with these IDs that still exist, in any order.
 pub(crate) async fn read_lease_details(client: &Client, ids: Vec<i64>) -> Result<Vec<LeaseInfo>, Error> {
     let described = futures::stream::iter(ids).map(|id| describe_one(client, id));
-    let described: Vec<_> = described.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
+    let described: Vec<_> = described.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
     Ok(described.into_iter().flatten().collect())
 }
 

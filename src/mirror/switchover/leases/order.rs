@@ -6,7 +6,7 @@
 use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, KeyValue, PutOptions, Txn, TxnOp};
 use futures::{StreamExt, TryStreamExt};
 
-use super::listing::{CONCURRENT_REQUESTS, LeaseInfo, describe_all, is_unlistable};
+use super::listing::{LeaseInfo, MAX_CONCURRENT_REQUESTS, describe_all, is_unlistable};
 use super::queues::{Contender, Contenders, RecordedOrder, queue_of};
 use crate::client::target::with_deadline;
 use crate::config::MirrorId;
@@ -36,7 +36,7 @@ async fn read_keys(client: &Client, keys: Vec<Vec<u8>>) -> Result<Contenders, Er
         let found = read.kvs().first();
         Ok::<_, Error>(found.map(|kv| Contender { key, lease: kv.lease(), created: kv.create_revision() }))
     });
-    let found: Vec<_> = reads.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
+    let found: Vec<_> = reads.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
 
@@ -54,8 +54,8 @@ pub(crate) async fn store_order(
     with_deadline(kv.put(id.key(RECORD), serde_json::to_vec(order).unwrap_or_default(), None)).await.map(drop)
 }
 
-/// Puts the queues of a promoted site in order, before its clients come. `side` is that site's in `keyspace`. It can be repeated:
-/// once the record is deleted, it only looks for ties.
+/// Puts the queues of a promoted site in order, before its clients come. `side` says whether that site is the source or the
+/// target of `keyspace`. A repetition is safe: once the record is deleted, it only looks for ties.
 pub(crate) async fn restore_order(
     client: &Client,
     id: &MirrorId,
@@ -82,11 +82,11 @@ pub(crate) async fn restore_order(
     };
     let misplaced = order.misplaced(stored.map_or(0, KeyValue::mod_revision), &contenders);
     let moves: Vec<_> = misplaced.iter().map(|waiters| move_to_the_end(client, id, waiters)).collect();
-    futures::stream::iter(moves).buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
+    futures::stream::iter(moves).buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect::<()>().await?;
     with_deadline(kv.delete(id.key(RECORD), None)).await.map(drop)
 }
 
-/// A failover must not wait for a permission that the mirror does not need otherwise.
+/// All leases, or `None` if they cannot be listed. A failover must not wait for a permission that is not needed otherwise.
 async fn describe_if_listable(client: &Client, id: &MirrorId) -> Result<Option<Vec<LeaseInfo>>, Error> {
     match describe_all(client, id).await {
         Err(error) if is_unlistable(&error) => Ok(None),

@@ -1,4 +1,4 @@
-//! The order of the contenders for a lock or an election. Pure.
+//! The order of the contenders for a lock or an election. This module makes no requests.
 //!
 //! etcd's `concurrency` package and its lock and election services give each contender the key `PREFIX/<its lease in hex>`. The
 //! key with the lowest `create_revision` holds the lock, and so does every key that has the same one. A mirror writes many keys in
@@ -17,7 +17,7 @@ use crate::text::{read, shown};
 pub const MAX_QUEUE_LENGTH: usize = 256;
 /// Limit of a record, which is stored in one key.
 const MAX_RECORD_BYTES: usize = 512 << 10;
-/// What a lease ID takes in a record at most.
+/// The most bytes that a lease ID takes in a record.
 const LEASE_BYTES: usize = 21;
 
 /// The prefix of the queue, with its slash, if this is the key of a contender.
@@ -31,7 +31,7 @@ pub fn queue_of(key: &[u8], lease: i64) -> Option<&[u8]> {
 pub struct Contender {
     pub key: Vec<u8>,
     pub lease: i64,
-    /// Its `create_revision`.
+    /// The key's `create_revision`.
     pub created: i64,
 }
 
@@ -77,7 +77,7 @@ impl Contenders {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordedOrder {
-    /// Whether it was read under the fence, so that no contender has come or gone since.
+    /// Whether the order was read under the fence, so that no contender has come or gone since.
     pub is_final: bool,
     /// The leases of each queue that has waiters, by its prefix at the follower.
     pub queues: BTreeMap<String, Vec<i64>>,
@@ -101,7 +101,7 @@ impl RecordedOrder {
         Self { is_final, queues }
     }
 
-    /// The keys of all contenders in it.
+    /// The keys of all recorded contenders.
     pub fn keys(&self) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
         for (prefix, leases) in &self.queues {

@@ -11,7 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_client::error::{EtcdError, classify};
 
 use super::listing::{
-    AttachedKeys, CONCURRENT_REQUESTS, LeaseInfo, describe_all, list_ids, read_lease_details,
+    AttachedKeys, LeaseInfo, MAX_CONCURRENT_REQUESTS, describe_all, list_ids, read_lease_details,
 };
 use super::queues::queue_of;
 use crate::client::target::{HOLDING_SECONDS, with_deadline};
@@ -20,20 +20,20 @@ use crate::keyspace::{Keyspace, Side};
 
 /// Name of the key with the list.
 const LIST: &str = "sessions";
-/// Leases in the list, which is stored in one key.
+/// Limit of the leases in the list, which is stored in one key.
 const MAX_LISTED: usize = 50_000;
 
 /// What to do about a listed lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     Revoke,
-    /// It still has mirrored keys.
+    /// The lease still has mirrored keys.
     Wait,
-    /// It has keys outside the mirror, which must stay.
+    /// The lease has keys outside the mirror, which must stay.
     Keep,
 }
 
-/// `keyspace` is that of the reverse mirror, whose target has the lease.
+/// Decides what to do about a lease. `keyspace` is that of the reverse mirror, whose target has the lease.
 pub fn ending_of(lease: &LeaseInfo, keyspace: &Keyspace) -> Ending {
     match &lease.keys {
         AttachedKeys::Listed(keys) if keys.is_empty() => Ending::Revoke,
@@ -85,7 +85,7 @@ pub(crate) async fn revoke_empty(
     };
     let (mut waiting, others): (Vec<i64>, Vec<i64>) = listed.iter().partition(|lease| in_use.contains(lease));
     let endings = futures::stream::iter(others).map(|lease| end_session(follower, lease, keyspace));
-    let unfinished: Vec<_> = endings.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
+    let unfinished: Vec<_> = endings.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
     waiting.extend(unfinished.into_iter().flatten());
     // A list of leases in use shrinks slowly, and each version of it would stay in etcd's history.
     if waiting.len() * 2 <= listed.len() {
@@ -98,7 +98,8 @@ pub(crate) async fn revoke_empty(
     Ok(waiting.is_empty())
 }
 
-/// Returns the lease if it must be looked at again. etcd cannot revoke on a condition, so that follows the look at once.
+/// Revokes a lease if it is empty, and returns it if it must be checked again. etcd cannot revoke on a condition, so the
+/// revocation follows the check at once.
 async fn end_session(follower: &Client, lease: i64, keyspace: &Keyspace) -> Result<Option<i64>, Error> {
     let Some(found) = read_lease_details(follower, vec![lease]).await?.pop() else { return Ok(None) };
     match ending_of(&found, keyspace) {

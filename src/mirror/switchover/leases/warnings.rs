@@ -1,4 +1,4 @@
-//! Says beforehand what a switchover does to leased keys, and which locks it cannot protect. Pure.
+//! Reports beforehand what a switchover does to leased keys, and which locks it cannot protect. This module makes no requests.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::text::shown;
 /// What keeps the old site's clients from renewing their leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewals {
-    /// The fence of roles does.
+    /// The fence of roles denies renewals.
     Denied,
-    /// Nothing, because there is no such fence.
+    /// Renewals succeed, because there is no fence of roles.
     Unfenced,
-    /// Nothing, because this release of etcd does not check them.
+    /// Renewals succeed, because this release of etcd does not check their permissions.
     Unchecked,
 }
 
