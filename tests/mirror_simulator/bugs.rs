@@ -1,5 +1,5 @@
 //! Mirrors that break an invariant: the real machine with wrappers around its events and commands. The search must find
-//! each bug, or its judge is useless. Each of them is a bug that a mirror once had, or that its design must prevent.
+//! each bug, or its checker is useless. Each is a bug that a mirror once had, or that its design must prevent.
 
 use quorate_mirror::config::{Config, LeasePolicy, MirrorId};
 use quorate_mirror::engine::assembler::{Response, STREAM};
@@ -110,7 +110,7 @@ impl Bug {
         }
     }
 
-    /// The leases that it sees in the target.
+    /// Changes the leases that the machine sees in a page of the target.
     pub(super) fn leases_of(self, page: &mut Page, source: &Etcd, config: &Config) {
         if self != Self::LeaseOrNone || config.leases != LeasePolicy::Recreate {
             return;
@@ -126,11 +126,11 @@ impl Bug {
     }
 
     /// How often an answer or a request is lost: more often if the bug shows only when keys are added.
-    pub(super) fn loses(self) -> f64 {
+    pub(super) fn loss_chance(self) -> f64 {
         if self == Self::SilenceIsSuccess { 0.2 } else { 0.03 }
     }
 
-    /// The event that it gets for a lost answer.
+    /// The event that the machine gets for a lost answer.
     pub(super) fn silence(self, command: &Command, silent: Event) -> Event {
         match (self, command) {
             (Self::SilenceIsSuccess, Command::Commit(_)) => {
@@ -140,7 +140,7 @@ impl Bug {
         }
     }
 
-    /// First revision of its watches.
+    /// The revision at which the machine's watches really begin.
     pub(super) fn watch_from(self, from: i64) -> i64 {
         from + i64::from(self == Self::AfterTheKnown) + 2 * i64::from(self == Self::OneLate)
     }
@@ -149,10 +149,10 @@ impl Bug {
     pub(super) fn transactions(self, transaction: Transaction, again: bool) -> Vec<Transaction> {
         let key = MirrorId::new("default").unwrap().key("checkpoint");
         if self == Self::CheckpointAlone && put_of(&transaction.then, &key).is_some() {
-            let (last, data) = (transaction.then.len() - 1, transaction.when.clone());
+            let last = transaction.then.len() - 1;
             let mut nodes = transaction.then.clone();
             let checkpoint = nodes.split_off(last);
-            let first = Transaction { when: data, then: nodes, otherwise: Vec::new() };
+            let first = Transaction { when: transaction.when.clone(), then: nodes, otherwise: Vec::new() };
             return vec![first, Transaction { then: checkpoint, ..transaction }];
         }
         if self == Self::NoCompareOnRetry && again {

@@ -30,7 +30,7 @@ pub(super) struct Value {
 
 /// One change in the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Happened {
+pub(super) struct Change {
     pub(super) key: Vec<u8>,
     pub(super) value: Option<Vec<u8>>,
     /// 0: none.
@@ -42,7 +42,7 @@ pub(super) struct Happened {
 pub(super) struct Granted {
     /// TTL in seconds.
     pub(super) seconds: u32,
-    /// Ticks until it expires.
+    /// Ticks until the lease expires.
     left: u32,
 }
 
@@ -59,8 +59,8 @@ pub(super) struct Etcd {
     pub(super) leases: BTreeMap<i64, Granted>,
     /// Keys that were deleted with a lease, and not written since.
     pub(super) lapsed: BTreeSet<Vec<u8>>,
-    /// Changes of each revision, including compacted ones, for the judge.
-    pub(super) history: Vec<Vec<Happened>>,
+    /// Changes of each revision, including compacted ones, for the checker.
+    pub(super) history: Vec<Vec<Change>>,
     /// Whether the mirror's holding leases exist.
     pub(super) holding: bool,
     pub(super) max_operations: usize,
@@ -85,7 +85,7 @@ impl Etcd {
     }
 
     /// Applies writes and deletes in one revision; deletes without effect make none.
-    pub(super) fn write(&mut self, changes: Vec<Happened>) -> i64 {
+    pub(super) fn write(&mut self, changes: Vec<Change>) -> i64 {
         self.identity.applied += 1;
         let next = self.revision + 1;
         let mut happened = Vec::new();
@@ -130,14 +130,15 @@ impl Etcd {
     }
 
     /// Changes of one revision inside of a span.
-    pub(super) fn changes(&self, revision: i64, span: &Span) -> Vec<Happened> {
+    pub(super) fn changes(&self, revision: i64, span: &Span) -> Vec<Change> {
         let at = usize::try_from(revision).unwrap();
         let changes = self.history.get(at).into_iter().flatten();
         changes.filter(|change| span.contains(&change.key)).cloned().collect()
     }
 
-    /// The same changes for a watch that begins at this revision. A running watch gets them as they happen.
-    pub(super) fn remembered(&self, revision: i64, span: &Span) -> Vec<Happened> {
+    /// Changes of one revision as a watch that begins there gets them: a compaction may have lost the deletes. A running watch
+    /// gets all changes as they happen.
+    pub(super) fn remembered(&self, revision: i64, span: &Span) -> Vec<Change> {
         let mut changes = self.changes(revision, span);
         let forgets = self.forgets_deletes && revision == self.compacted;
         changes.retain(|change| !forgets || change.value.is_some());
@@ -166,7 +167,7 @@ impl Etcd {
         self.leases.remove(&id);
         let keys: Vec<Vec<u8>> =
             self.keys.iter().filter(|(_, value)| value.lease == id).map(|(key, _)| key.clone()).collect();
-        let delete = |key: &Vec<u8>| Happened { key: key.clone(), value: None, lease: 0 };
+        let delete = |key: &Vec<u8>| Change { key: key.clone(), value: None, lease: 0 };
         self.write(keys.iter().map(delete).collect());
         self.lapsed.extend(keys);
     }
@@ -201,7 +202,8 @@ impl Etcd {
         if bytes(transaction) > self.max_bytes {
             return Err(Refusal::TooLarge);
         }
-        let (mut puts, mut deletes) = (BTreeSet::new(), BTreeSet::new());
+        let mut puts = BTreeSet::new();
+        let mut deletes = BTreeSet::new();
         collect(&transaction.then, &mut puts, &mut deletes);
         if !self.has_leases(&transaction.then) {
             return Err(Refusal::NoLease);
@@ -214,7 +216,7 @@ impl Etcd {
         Ok(answer)
     }
 
-    fn run(&self, transaction: &Transaction, changes: &mut Vec<Happened>) -> TxnAnswer {
+    fn run(&self, transaction: &Transaction, changes: &mut Vec<Change>) -> TxnAnswer {
         let succeeded = transaction.when.iter().all(|guard| self.holds(guard));
         let nodes = if succeeded { &transaction.then } else { &transaction.otherwise };
         let mut results = Vec::new();
@@ -226,11 +228,11 @@ impl Etcd {
                         Lease::Parking => holding().of(key),
                         Lease::Same(id) => *id,
                     };
-                    changes.push(Happened { key: key.clone(), value: Some(value.clone()), lease });
+                    changes.push(Change { key: key.clone(), value: Some(value.clone()), lease });
                     Outcome::Written
                 }
                 Node::Delete(key) => {
-                    changes.push(Happened { key: key.clone(), value: None, lease: 0 });
+                    changes.push(Change { key: key.clone(), value: None, lease: 0 });
                     Outcome::Written
                 }
                 Node::Get(_) => Outcome::Read(None),
@@ -263,7 +265,7 @@ impl Etcd {
     }
 }
 
-/// The leases on which the mirror parks keys.
+/// The leases that hold the mirror's copies of leased keys.
 pub(super) fn holding() -> HoldingLeases {
     MirrorId::new("default").unwrap().parking()
 }

@@ -8,7 +8,7 @@ use quorate_mirror::engine::transaction::Lease;
 use quorate_mirror::keyspace::{Fate, Keyspace, OWN_KEYS};
 use quorate_mirror::store::checkpoint::{Checkpoint, Position, Scan};
 
-use super::etcd::{Etcd, Happened, holding};
+use super::etcd::{Change, Etcd, holding};
 use super::keyspace;
 use super::pair::Pair;
 
@@ -31,7 +31,8 @@ pub(super) fn transaction(pair: &mut Pair, before: &Etcd) -> Result<(), String> 
         return Ok(());
     }
     let parse = |etcd: &Etcd| etcd.stored(&key).map(|stored| Checkpoint::parse(&stored.value).unwrap());
-    let (old, new) = (parse(before), parse(&pair.target).unwrap());
+    let old = parse(before);
+    let new = parse(&pair.target).unwrap();
     if let Some(old) = &old {
         counter(old, &new)?;
         forward(old, &new)?;
@@ -103,7 +104,7 @@ fn own_keys_only(
 fn came_later(before: &Etcd, keyspace: &Keyspace, scan: &Scan, key: &[u8], source: &[u8]) -> bool {
     let modified = |key: &[u8]| before.stored(key).map(|stored| stored.modified);
     let newest = modified(&MirrorId::new("default").unwrap().key("checkpoint"));
-    let is_later = |change: &Happened| matches!(keyspace.of_target(&change.key), Fate::Mirrored(other) if *other > *source);
+    let is_later = |change: &Change| matches!(keyspace.of_target(&change.key), Fate::Mirrored(other) if *other > *source);
     let added_later = |revision: i64| before.history[usize::try_from(revision).unwrap()].iter().any(is_later);
     let mut added = scan.written.iter().copied().chain(newest);
     added.any(|revision| modified(key).is_some_and(|made| revision < made) && added_later(revision))
@@ -121,7 +122,7 @@ fn exact(pair: &Pair, keyspace: &Keyspace, new: &Checkpoint) -> Result<(), Strin
     // Keys deleted with an expired target lease are missing until they are written again, at the latest by the end.
     let stays = |key: &[u8]| match keyspace.of_source(key) {
         Fate::Mirrored(target) => !pair.target.lapsed.contains(&target),
-        Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => true,
+        Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => true,
     };
     let at = |etcd: &Etcd, revision| {
         let mut state = source(etcd, revision, keyspace, &new.config, pair);
@@ -138,7 +139,8 @@ fn exact(pair: &Pair, keyspace: &Keyspace, new: &Checkpoint) -> Result<(), Strin
         }
         Position::Stream { revision, .. } => {
             let either = |etcd: &Etcd| {
-                let (one, other) = (at(etcd, revision - 1), at(etcd, *revision));
+                let one = at(etcd, revision - 1);
+                let other = at(etcd, *revision);
                 held.iter().all(|(key, value)| one.get(key) == Some(value) || other.get(key) == Some(value))
             };
             if sources().any(either) { Ok(()) } else { Err(format!("I4 whole: at {revision}, in part")) }
@@ -166,7 +168,7 @@ fn exact(pair: &Pair, keyspace: &Keyspace, new: &Checkpoint) -> Result<(), Strin
 }
 
 /// Whether another client has written this target key.
-fn beside(pair: &Pair, target: &[u8]) -> bool {
+fn is_written_by_others(pair: &Pair, target: &[u8]) -> bool {
     pair.foreign.contains(target) || pair.meddled.contains(target)
 }
 
@@ -174,7 +176,7 @@ fn beside(pair: &Pair, target: &[u8]) -> bool {
 fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair: &Pair) -> State {
     let copied = etcd.state_at(revision).into_iter().filter_map(|(key, (value, lease))| {
         let Fate::Mirrored(target) = keyspace.of_source(&key) else { return None };
-        let kept = !beside(pair, &target) && (lease == 0 || config.leases != LeasePolicy::Skip);
+        let kept = !is_written_by_others(pair, &target) && (lease == 0 || config.leases != LeasePolicy::Skip);
         let lease = match config.leases.of(lease) {
             Lease::None => 0,
             Lease::Parking => holding().of(&target),
@@ -187,10 +189,10 @@ fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair
 
 /// Mirrored target keys, by their source names.
 fn target(etcd: &Etcd, keyspace: &Keyspace, pair: &Pair) -> State {
-    let kept = etcd.keys.iter().filter(|(key, _)| !beside(pair, key));
+    let kept = etcd.keys.iter().filter(|(key, _)| !is_written_by_others(pair, key));
     let named = kept.filter_map(|(key, value)| match keyspace.of_target(key) {
         Fate::Mirrored(source) => Some((source, (value.bytes.clone(), value.lease))),
-        Fate::Ignored | Fate::Own | Fate::Outside | Fate::Nameless => None,
+        Fate::Ignored | Fate::OwnKey | Fate::Outside | Fate::Nameless => None,
     });
     named.collect()
 }
@@ -239,7 +241,7 @@ pub(super) fn streams(pair: &Pair) -> bool {
     checkpoint(pair).is_some_and(|checkpoint| matches!(checkpoint.position, Position::Stream { .. }))
 }
 
-/// Whether it has ended with the current configuration.
+/// Whether the first sync has ended, and the checkpoint has the current configuration.
 pub(super) fn follows(pair: &Pair) -> bool {
     streams(pair) && checkpoint(pair).is_some_and(|checkpoint| checkpoint.config == pair.config)
 }

@@ -32,19 +32,19 @@ const BUG_SEEDS: u64 = 2_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// As released.
+    /// The old site's leases are never revoked, as in an earlier release.
     NeverRevokes,
     /// The old site's leases are revoked while they have keys.
     RevokesAtOnce,
-    /// The copies begin to expire at the promotion, as released.
+    /// The copies begin to expire at the promotion, as in an earlier release.
     ExpiresFirst,
-    /// The copies of the leases are not renewed for the switchover, as released.
+    /// The copies of the leases are not renewed for the switchover, as in an earlier release.
     CopiesNotRenewed,
     /// The lease of a holder that has moved expires at the old site, where a waiter has stayed.
     OriginalsNotRenewed,
-    /// As released.
+    /// The readiness check warns of nothing, as in an earlier release.
     NeverWarns,
-    /// The waiters stay as the mirror has written them, as released.
+    /// The waiters stay as the mirror has written them, as in an earlier release.
     NotReordered,
     /// The copies wait until every lease of the old site is gone.
     WaitsForSharedLease,
@@ -86,10 +86,10 @@ struct Site {
 struct Client {
     lease: i64,
     site: usize,
-    /// The `create_revision` that it was told.
+    /// The `create_revision` that etcd has returned to the client.
     created: i64,
     renewed_at: i64,
-    /// Whether it follows the active site with its lease.
+    /// Whether the client follows the active site with its lease.
     moves: bool,
 }
 
@@ -141,10 +141,11 @@ impl World {
         let ttl = [9, 30, 60, 120][random.random_range(0..4)];
         let mut leases: Vec<i64> = (1..=random.random_range(1..6)).collect();
         leases.shuffle(&mut random);
-        let (mut sites, mut clients) =
-            ([Site { is_open: true, ..Site::default() }, Site::default()], Vec::new());
+        let mut sites = [Site { is_open: true, ..Site::default() }, Site::default()];
+        let mut clients = Vec::new();
         for &lease in &leases {
-            let (created, renewed_at) = (sites[OLD].append(lease), -random.random_range(0..ttl / 3));
+            let created = sites[OLD].append(lease);
+            let renewed_at = -random.random_range(0..ttl / 3);
             sites[OLD].leases.insert(lease, renewed_at + ttl);
             clients.push(Client { lease, site: OLD, created, renewed_at, moves: random.random_bool(0.5) });
         }
@@ -162,8 +163,6 @@ impl World {
         });
         let keyspace = Config { ignore: vec!["/local".to_owned()], ..Config::whole() }.keyspace().unwrap();
         let shared = random.random_bool(0.2).then_some(leases[0]);
-        let (order, warnings) = Default::default();
-        let (steps, follower, violation) = (steps.into(), Some(NEW), None);
         Self {
             random,
             bug,
@@ -174,11 +173,11 @@ impl World {
             sites,
             clients,
             shared,
-            steps,
-            order,
-            follower,
-            warnings,
-            violation,
+            steps: steps.into(),
+            order: RecordedOrder::default(),
+            follower: Some(NEW),
+            warnings: String::new(),
+            violation: None,
         }
     }
 
@@ -264,7 +263,8 @@ impl World {
         {
             self.violate("L3: the contenders have another order at the new site");
         }
-        (self.follower, self.sites[NEW].is_open) = (None, true);
+        self.follower = None;
+        self.sites[NEW].is_open = true;
         self.sites[NEW].leases.insert(NEWCOMER, self.now + self.ttl);
         let created = self.sites[NEW].append(NEWCOMER);
         self.clients.push(Client { lease: NEWCOMER, site: NEW, created, renewed_at: self.now, moves: false });
@@ -311,13 +311,15 @@ impl World {
             return false;
         }
         if moves {
-            (client.site, client.created) = (NEW, self.sites[NEW].keys[&client.lease].created);
+            client.site = NEW;
+            client.created = self.sites[NEW].keys[&client.lease].created;
         }
         let site = &mut self.sites[client.site];
         let may_renew = site.is_open || site.keys.values().all(|key| key.lease != client.lease);
         if may_renew && (moves || self.now >= client.renewed_at + self.ttl / 3) {
             let Some(expiry) = site.leases.get_mut(&client.lease) else { return false };
-            (*expiry, client.renewed_at) = (self.now + self.ttl, self.now);
+            *expiry = self.now + self.ttl;
+            client.renewed_at = self.now;
         }
         // Holders at the new site resign after a while.
         if client.site == NEW && self.leads(client) && self.random.random_bool(0.1) {
@@ -348,7 +350,8 @@ impl World {
         {
             self.violate("L1: two clients believe that they hold the lock");
         }
-        (self.clients, self.now) = (clients, self.now + 1);
+        self.clients = clients;
+        self.now += 1;
     }
 }
 

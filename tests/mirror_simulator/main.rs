@@ -1,5 +1,5 @@
 //! Runs the mirror's machine between two simulated etcds (`etcd`), with delayed, lost and repeated messages (`pair`),
-//! and checks every transaction (`judge`). Histories are generated from seeds; mirrors with a planted bug (`bugs`) must
+//! and checks every transaction (`judge`). Histories are generated from seeds; each planted bug (`bugs`) must
 //! be found.
 //!
 //! To repeat one seed with its journal: `QUORATE_MIRROR_SEED=17 cargo test --test mirror_simulator no_history`.
@@ -43,10 +43,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Seeds among which each bug must be found.
 const BUG_SEEDS: u64 = 2_000;
 /// Number of random actions in a history before it settles.
-const ACTS: usize = 260;
+const ACTIONS: usize = 260;
 /// Rounds that suffice for a small first sync.
 const WARM_UP: usize = 150;
-/// Rounds within which it must settle: several times the longest observed.
+/// Rounds within which a history must settle: several times the longest observed.
 const ROUNDS: usize = 4_000;
 /// Further rounds in which leases of the target must be kept alive: ten times their TTL, and longer than the interval
 /// at which the source is asked for them.
@@ -58,17 +58,17 @@ const CONFIGS: usize = 9;
 struct Report {
     violation: Option<String>,
     journal: Vec<String>,
-    seen: Seen,
+    seen: Coverage,
 }
 
 /// Counts of what happened, to prove that the search covers everything.
 #[derive(Default, Debug)]
-struct Seen {
+struct Coverage {
     crashes: u64,
     late: u64,
     lost: u64,
     compactions: u64,
-    set_back: u64,
+    rollbacks: u64,
     scans: u64,
     streams: u64,
     splits: u64,
@@ -128,32 +128,36 @@ fn history_of(mut pair: Pair, seed: u64) -> Report {
     }
     pair.repair = pair.chance(0.15);
     pair.source.forgets_deletes = seed.is_multiple_of(2);
-    furnish(&mut pair);
+    create_initial_keys(&mut pair);
     if pair.chance(0.5) {
         // Faults of a stream need a stream first.
         pair.start(Mode::Follow, None);
         for round in 0..WARM_UP {
-            calm(&mut pair, round);
+            calm_round(&mut pair, round);
         }
     }
-    let mut seen = Seen::default();
-    for _ in 0..ACTS {
+    let mut seen = Coverage::default();
+    for _ in 0..ACTIONS {
         act(&mut pair, &mut seen);
         if pair.violation.is_some() {
             break;
         }
     }
     if pair.violation.is_none() {
-        meddle(&mut pair, &mut seen);
+        write_as_other_client(&mut pair, &mut seen);
         pair.violation = settle(&mut pair, &mut seen).err();
     }
-    (seen.lost, seen.splits, seen.leases) = (pair.lost, pair.divided, pair.ended);
-    (seen.taken, seen.refused, seen.touched) = (pair.taken, pair.refused, pair.touched);
+    seen.lost = pair.lost;
+    seen.splits = pair.divided;
+    seen.leases = pair.ended;
+    seen.taken = pair.taken;
+    seen.refused = pair.refused;
+    seen.touched = pair.touched;
     Report { violation: pair.violation.take(), journal: pair.journal, seen }
 }
 
 /// Creates the keys that exist before the first agent runs.
-fn furnish(pair: &mut Pair) {
+fn create_initial_keys(pair: &mut Pair) {
     for _ in 0..pair.below(14) {
         write(pair);
     }
@@ -173,7 +177,7 @@ fn furnish(pair: &mut Pair) {
 }
 
 fn put_in_target(pair: &mut Pair, key: &str) {
-    let change = etcd::Happened { key: key.into(), value: Some(b"own".to_vec()), lease: 0 };
+    let change = etcd::Change { key: key.into(), value: Some(b"own".to_vec()), lease: 0 };
     pair.target.write(vec![change]);
 }
 
@@ -207,8 +211,9 @@ fn make_foreign(pair: &mut Pair, key: &str) {
 }
 
 /// Another client changes, creates or deletes a mirrored key of the target, where a scan will repair it.
-fn meddle(pair: &mut Pair, seen: &mut Seen) {
-    let (number, is_put) = (pair.below(10), pair.chance(0.5));
+fn write_as_other_client(pair: &mut Pair, seen: &mut Coverage) {
+    let number = pair.below(10);
+    let is_put = pair.chance(0.5);
     let Some(first) = pair.config.mappings.first() else { return };
     let prefix = if first.target.is_empty() { "/a/" } else { &first.target };
     let key = format!("{prefix}k{number}").into_bytes();
@@ -219,7 +224,7 @@ fn meddle(pair: &mut Pair, seen: &mut Seen) {
     pair.note(format!("meddled {}", key.escape_ascii()));
     pair.meddled.insert(key.clone());
     let value = is_put.then(|| b"meddled".to_vec());
-    pair.target.write(vec![etcd::Happened { key, value, lease: 0 }]);
+    pair.target.write(vec![etcd::Change { key, value, lease: 0 }]);
     seen.meddled += 1;
 }
 
@@ -263,7 +268,8 @@ fn write(pair: &mut Pair) {
     if !may_change(pair) {
         return;
     }
-    let (often, same) = if recreates(pair) { (0.35, 0.15) } else { (0.1, 0.0) };
+    let lease_chance = if recreates(pair) { 0.35 } else { 0.1 };
+    let same_value_chance = if recreates(pair) { 0.15 } else { 0.0 };
     let prefix = ["/a/k", "/a/k", "/a/k", "/a/locks/", "/c/", "/d/"];
     let mut changes: Vec<(String, Option<String>, i64)> = Vec::new();
     for _ in 0..*[1, 1, 1, 2, 3, 7].get(pair.below(6)).unwrap() {
@@ -271,12 +277,12 @@ fn write(pair: &mut Pair) {
         if changes.iter().all(|(other, ..)| *other != key) {
             let mut value = pair.chance(0.7).then(|| pair.below(1000).to_string());
             if let Some(old) = pair.source.keys.get(key.as_bytes()).map(|value| value.bytes.clone())
-                && pair.chance(same)
+                && pair.chance(same_value_chance)
             {
                 // Only the lease changes.
                 value = Some(String::from_utf8(old).unwrap());
             }
-            let lease = if value.is_some() && pair.chance(often) { 1 + pair.below(4) } else { 0 };
+            let lease = if value.is_some() && pair.chance(lease_chance) { 1 + pair.below(4) } else { 0 };
             let lease = i64::try_from(lease).unwrap();
             if lease != 0 {
                 let seconds = [2, 3, 4][pair.below(3)];
@@ -294,7 +300,7 @@ fn write(pair: &mut Pair) {
     pair.note(format!("{revision}: {shown}"));
 }
 
-fn act(pair: &mut Pair, seen: &mut Seen) {
+fn act(pair: &mut Pair, seen: &mut Coverage) {
     let running = pair.agents.len();
     pair.frozen &= pair.agents.iter().any(|agent| agent.over.is_none());
     let agent = if running == 0 { 0 } else { pair.below(running) };
@@ -321,7 +327,7 @@ fn act(pair: &mut Pair, seen: &mut Seen) {
         }
         91..93 => {
             seen.late += 1;
-            pair.haunt();
+            pair.deliver_late();
         }
         93 => {
             seen.crashes += 1;
@@ -329,11 +335,11 @@ fn act(pair: &mut Pair, seen: &mut Seen) {
         }
         94 if running < 2 => drop(pair.start(Mode::Follow, None)),
         95 if pair.chance(0.3) => pair.deny(agent),
-        96 if pair.chance(0.15) => set_back(pair, seen),
+        96 if pair.chance(0.15) => roll_back_source(pair, seen),
         97 if pair.chance(0.2) => reconfigure(pair),
         98 if pair.chance(0.1) => restore_target(pair),
         99 if pair.chance(0.15) => foreign(pair),
-        99 if pair.chance(0.5) => meddle(pair, seen),
+        99 if pair.chance(0.5) => write_as_other_client(pair, seen),
         100..102 => end_lease(pair),
         102 if pair.chance(0.3) => lose_lease(pair),
         _ => {
@@ -346,7 +352,7 @@ fn act(pair: &mut Pair, seen: &mut Seen) {
 }
 
 /// Restores the source: the same IDs and term, an older state, and a new log.
-fn set_back(pair: &mut Pair, seen: &mut Seen) {
+fn roll_back_source(pair: &mut Pair, seen: &mut Coverage) {
     if judge::applied(pair).is_none_or(|applied| applied <= 4) {
         return;
     }
@@ -366,12 +372,12 @@ fn set_back(pair: &mut Pair, seen: &mut Seen) {
     pair.before.push(old);
     pair.source = restored;
     // Earlier messages are lost, and so are all connections and answers of the old process.
-    pair.bury();
+    pair.drop_abandoned();
     pair.frozen = true;
     for agent in 0..pair.agents.len() {
         pair.cut_all(agent);
     }
-    seen.set_back += 1;
+    seen.rollbacks += 1;
 }
 
 fn reconfigure(pair: &mut Pair) {
@@ -404,17 +410,18 @@ fn restore_target(pair: &mut Pair) {
 }
 
 /// Without further faults a single agent must make both sides equal.
-fn settle(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
+fn settle(pair: &mut Pair, seen: &mut Coverage) -> Result<(), String> {
     pair.note("settle");
     pair.frozen = false;
     while !pair.agents.is_empty() {
         pair.crash(0);
     }
-    pair.bury();
-    let (mut approved, mut starts) = (None, 0);
+    pair.drop_abandoned();
+    let mut approved = None;
+    let mut starts = 0;
     pair.start(Mode::Follow, None);
     for round in 0..ROUNDS {
-        calm(pair, round);
+        calm_round(pair, round);
         if let Some(violation) = pair.violation.take() {
             return Err(violation);
         }
@@ -422,7 +429,7 @@ fn settle(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
         if let Some(stop) = pair.agents[0].over.clone() {
             starts += 1;
             *seen.stops.entry(stop.reason()).or_default() += 1;
-            approved = cured(pair, &stop, approved)?;
+            approved = remedy(pair, &stop, approved)?;
             if starts > 8 {
                 return Err(format!("stuck: stops again and again, {}", stop.reason()));
             }
@@ -436,9 +443,9 @@ fn settle(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
             seen.scans += view.stats.scans;
             seen.streams += u64::from(view.stats.scans == 0);
             if pair.repair {
-                made_good(pair, seen)?;
+                check_repair(pair, seen)?;
             }
-            return if recreates(pair) && !awaits_approval(pair) { keep(pair) } else { Ok(()) };
+            return if recreates(pair) && !awaits_approval(pair) { check_leases(pair) } else { Ok(()) };
         }
     }
     let view = pair.agents[0].machine.view();
@@ -451,14 +458,14 @@ fn awaits_approval(pair: &Pair) -> bool {
     matches!(pair.agents[0].over, Some(Stop::PruneGuard { .. }))
 }
 
-/// Only another client's write happens, and the mirror must notice it by itself.
-fn made_good(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
-    meddle(pair, seen);
+/// Checks that the mirror notices and repairs another client's write by itself, while nothing else happens.
+fn check_repair(pair: &mut Pair, seen: &mut Coverage) -> Result<(), String> {
+    write_as_other_client(pair, seen);
     for round in 0..ROUNDS {
         if awaits_approval(pair) || judge::end(pair).is_ok() {
             return Ok(());
         }
-        calm(pair, round);
+        calm_round(pair, round);
         if let Some(violation) = pair.violation.take() {
             return Err(violation);
         }
@@ -466,14 +473,14 @@ fn made_good(pair: &mut Pair, seen: &mut Seen) -> Result<(), String> {
     judge::end(pair)
 }
 
-/// Only a lease of the target changes: its keys must return, other leases' keys must stay, and leases that the source
-/// does not have must end.
-fn keep(pair: &mut Pair) -> Result<(), String> {
+/// Checks that the keys of a lost target lease return, that other leases' keys stay, and that leases end which the source
+/// does not have.
+fn check_leases(pair: &mut Pair) -> Result<(), String> {
     for round in 0..LEASE_ROUNDS {
         if round == LEASE_ROUNDS / 4 {
             lose_lease(pair);
         }
-        calm(pair, round);
+        calm_round(pair, round);
     }
     if let Some(violation) = pair.violation.take() {
         return Err(violation);
@@ -488,7 +495,7 @@ fn keep(pair: &mut Pair) -> Result<(), String> {
 }
 
 /// One round without faults.
-fn calm(pair: &mut Pair, round: usize) {
+fn calm_round(pair: &mut Pair, round: usize) {
     pair.advance(0, false);
     pair.serve_watch(0);
     pair.hear(0);
@@ -499,7 +506,7 @@ fn calm(pair: &mut Pair, round: usize) {
 }
 
 /// What a user does about a stop; returns the plan that they approve.
-fn cured(pair: &mut Pair, stop: &Stop, approved: Option<String>) -> Result<Option<String>, String> {
+fn remedy(pair: &mut Pair, stop: &Stop, approved: Option<String>) -> Result<Option<String>, String> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "whatever else stops a mirror here is a defect")]
     match stop {
         Stop::SourceRewound { plan, .. } if !pair.before.is_empty() => Ok(Some(plan.clone())),
@@ -535,11 +542,11 @@ fn keyspace(config: &Config) -> Rc<Keyspace> {
 fn search(
     seeds: std::ops::Range<u64>,
     bug: Bug,
-    total: &Mutex<Seen>,
+    total: &Mutex<Coverage>,
     over: impl Fn() -> bool + Sync,
 ) -> (u64, Option<(u64, Report)>) {
     let found = Mutex::new(None::<(u64, Report)>);
-    let told = each(seeds, |seed| {
+    let histories_run = each(seeds, |seed| {
         let report = history(seed, bug);
         add(&mut total.lock().unwrap(), &report.seen);
         let breaks = report.violation.is_some();
@@ -548,16 +555,16 @@ fn search(
         }
         breaks || over()
     });
-    (told, found.into_inner().unwrap())
+    (histories_run, found.into_inner().unwrap())
 }
 
-fn add(total: &mut Seen, seen: &Seen) {
-    let Seen {
+fn add(total: &mut Coverage, seen: &Coverage) {
+    let Coverage {
         crashes,
         late,
         lost,
         compactions,
-        set_back,
+        rollbacks,
         scans,
         streams,
         splits,
@@ -576,7 +583,7 @@ fn add(total: &mut Seen, seen: &Seen) {
     total.late += late;
     total.lost += lost;
     total.compactions += compactions;
-    total.set_back += set_back;
+    total.rollbacks += rollbacks;
     total.scans += scans;
     total.streams += streams;
     total.splits += splits;
@@ -597,21 +604,25 @@ fn no_history_breaks_an_invariant() {
         (None, Some(minutes)) => (rand::random::<u32>().into()..u64::MAX, Duration::from_mins(minutes)),
         (None, None) => (0..histories, Duration::MAX),
     };
-    let (total, begun) = (Mutex::new(Seen::default()), Instant::now());
-    let (told, found) = search(seeds, Bug::None, &total, || begun.elapsed() > end);
+    let total = Mutex::new(Coverage::default());
+    let begun = Instant::now();
+    let (histories_run, found) = search(seeds, Bug::None, &total, || begun.elapsed() > end);
     if let Some((seed, report)) = found {
         panic!("seed {seed}: {}\n{}", report.violation.unwrap(), report.journal.join("\n"));
     }
     let total = total.into_inner().unwrap();
-    println!("measured: {told} histories of mirrors, 0 violations, {:.0} s", begun.elapsed().as_secs_f64());
+    println!(
+        "measured: {histories_run} histories of mirrors, 0 violations, {:.0} s",
+        begun.elapsed().as_secs_f64()
+    );
     println!("{total:?}");
     // The rarest of them, a divided revision, happens in about one of sixty histories.
-    if told >= 1_000 {
+    if histories_run >= 1_000 {
         for count in [
             total.crashes,
             total.late,
             total.compactions,
-            total.set_back,
+            total.rollbacks,
             total.scans,
             total.streams,
             total.splits,
@@ -621,7 +632,7 @@ fn no_history_breaks_an_invariant() {
             total.refused,
             total.touched,
         ] {
-            assert!(count > told / 200, "something hardly happens: {total:?}");
+            assert!(count > histories_run / 200, "something hardly happens: {total:?}");
         }
     }
 }
@@ -630,7 +641,7 @@ fn no_history_breaks_an_invariant() {
 fn every_planted_bug_is_found() {
     let mut table = String::new();
     for (bug, last, what) in bugs::ALL {
-        let among = |seeds| search(seeds, bug, &Mutex::new(Seen::default()), || false).1;
+        let among = |seeds| search(seeds, bug, &Mutex::new(Coverage::default()), || false).1;
         let found = among(last..last + 1).or_else(|| among(0..BUG_SEEDS));
         let (seed, report) = found.unwrap_or_else(|| panic!("{bug:?} was not found among {BUG_SEEDS} seeds"));
         let violation = report.violation.unwrap();
@@ -644,7 +655,8 @@ fn every_planted_bug_is_found() {
 /// Claims of this many mirrors into the source, each from an etcd of its own.
 fn upstream(mirrors: usize) -> Claims {
     let claim = |number: usize| {
-        let (mirror, source) = (format!("up-{number}"), ClusterId(0xc0 + number as u64));
+        let mirror = format!("up-{number}");
+        let source = ClusterId(0xc0 + number as u64);
         let path = vec![Hop { mirror: mirror.clone(), source }];
         let origins = vec![Origin { path, from: "/a/".to_owned(), to: "/a/".to_owned() }];
         (mirror, Claim { prefixes: vec!["/a/".to_owned()], source, origins })
@@ -661,11 +673,11 @@ fn origins_are_passed_on_despite_lost_messages() {
             let faults = round < 1_500;
             if faults && round % 60 == 0 {
                 pair.upstream = upstream(round / 60 % 4);
-                pair.haunt();
+                pair.deliver_late();
                 write(&mut pair);
             }
             pair.advance(0, faults);
-            calm(&mut pair, round);
+            calm_round(&mut pair, round);
         }
         let claims = parse_claims(&pair.target.stored(&claims_key()).unwrap().value).unwrap();
         let expected = pair.upstream.len() + 1;
@@ -677,24 +689,24 @@ fn origins_are_passed_on_despite_lost_messages() {
 /// The agent has taken over but written nothing yet, so the restored target has the same checkpoint. Only the old owner
 /// shows the difference.
 #[test]
-fn a_target_that_is_set_back_to_before_a_run_is_no_takeover() {
-    let reason = |set_back: bool| {
+fn a_target_that_is_rolled_back_to_before_a_run_is_no_takeover() {
+    let reason = |is_rolled_back: bool| {
         let mut pair = Pair::new(1, config(0), Bug::None);
         write(&mut pair);
         pair.start(Mode::Follow, None);
-        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+        (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
         pair.crash(0);
         let before = pair.target.clone();
         pair.start(Mode::Follow, None);
-        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
-        if set_back {
+        (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
+        if is_rolled_back {
             pair.target = before;
         } else {
             pair.start(Mode::Follow, None);
             (0..WARM_UP).for_each(|_| pair.advance(1, false));
         }
         write(&mut pair);
-        (0..WARM_UP).for_each(|round| calm(&mut pair, round));
+        (0..WARM_UP).for_each(|round| calm_round(&mut pair, round));
         pair.agents[0].over.as_ref().map(Stop::reason)
     };
     assert_eq!((reason(true), reason(false)), (Some("CheckpointChanged"), Some("Fenced")));
@@ -711,9 +723,9 @@ fn a_plan_counts_only_the_differences_of_its_own_scan() {
     assert!(report.violation.is_none() && plan.contains("extra: 1 "), "{:?}: {plan}", report.violation);
 }
 
-/// A page of a restored source after pages of the old one; a first sync that begins again behind another client's key; a
-/// late transaction whose repetition was refused; a page that a later agent wrote before the target was restored; and a page
-/// whose lease expired and was granted again.
+/// The seeds cover: a page of a restored source after pages of the old one; a first sync that begins again behind another
+/// client's key; a late transaction whose repetition was refused; a page that a later agent wrote before the target was
+/// restored; and a page whose lease expired and was granted again.
 #[test]
 fn histories_that_once_broke_an_invariant_do_not() {
     for seed in [861_624_438, 2_173_654_693, 2_832_461_324, 3_561_156_767, 3_494_660_598] {
@@ -724,7 +736,7 @@ fn histories_that_once_broke_an_invariant_do_not() {
 /// Only the history uses its random generator, so a seed must always give the same history.
 #[test]
 fn a_history_is_the_same_every_time() {
-    let told = |seed| history(seed, Bug::None).journal;
+    let journal = |seed| history(seed, Bug::None).journal;
     let seed = rand::rng().random_range(0..1_000);
-    assert_eq!(told(seed), told(seed), "seed {seed}");
+    assert_eq!(journal(seed), journal(seed), "seed {seed}");
 }

@@ -19,21 +19,21 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::bugs::Bug;
-use super::etcd::{Etcd, Happened};
+use super::etcd::{Change, Etcd};
 use super::{judge, keyspace};
 
 /// Revisions in one answer while a watch catches up; real etcd sends 1,000.
-const CATCH_UP: usize = 4;
+const CATCH_UP_REVISIONS: usize = 4;
 /// Number of events above which an answer is fragmented.
-const FRAGMENT: usize = 2;
+const FRAGMENT_EVENTS: usize = 2;
 /// TTL in seconds of a target lease that the source no longer has.
-const PASSING: u32 = 4;
+const EXPIRED_LEASE_SECONDS: u32 = 4;
 
 /// A watch at the source.
 struct Watch {
     number: u64,
     watchers: Vec<Watcher>,
-    /// Joins them, if there are several.
+    /// Joins the watchers, if there are several.
     ranges: Ranges,
     /// Answers that have not arrived yet.
     sent: VecDeque<Response>,
@@ -69,10 +69,10 @@ pub(super) struct Agent {
     requests: Vec<Request>,
     watch: Option<Watch>,
     pub(super) over: Option<Stop>,
-    /// A transaction that it has already sent once.
+    /// A transaction that the agent has already sent once.
     resent: Option<Transaction>,
     ranges: Vec<Span>,
-    /// The parts of the target that it has read.
+    /// The parts of the target that the agent has read.
     read: Vec<Span>,
 }
 
@@ -86,16 +86,16 @@ pub(super) struct Pair {
     /// Claims in the source.
     pub(super) upstream: Claims,
     pub(super) agents: Vec<Agent>,
-    /// Transactions whose sender has given them up, but which may still be executed.
-    ghosts: Vec<Transaction>,
+    /// Transactions that their sender no longer waits for, but which may still be executed.
+    abandoned: Vec<Transaction>,
     pub(super) config: Config,
     pub(super) policy: InitialSyncPolicy,
     pub(super) limits: Limits,
-    /// Transactions of more bytes are late.
-    pub(super) line: Option<u64>,
+    /// Transactions of more bytes than this are late.
+    pub(super) max_timely_bytes: Option<u64>,
     /// Target keys that no mirror has written.
     pub(super) foreign: BTreeSet<Vec<u8>>,
-    /// Those of them that were created where a running agent had already read, and that no later read has returned.
+    /// The `foreign` keys that were created where a running agent had already read, and that no later read has returned.
     pub(super) unseen: BTreeSet<Vec<u8>>,
     /// Whether the mirrors repair other clients' writes.
     pub(super) repair: bool,
@@ -108,7 +108,7 @@ pub(super) struct Pair {
     pub(super) frozen: bool,
     /// A backup of the target.
     pub(super) backup: Option<Etcd>,
-    /// How often the target was restored from it.
+    /// How often the target was restored from `backup`.
     pub(super) restored: u32,
     /// How often the configuration changed.
     pub(super) reconfigured: u32,
@@ -137,11 +137,11 @@ impl Pair {
             target: Etcd::new(0xb),
             upstream: Claims::new(),
             agents: Vec::new(),
-            ghosts: Vec::new(),
+            abandoned: Vec::new(),
             config,
             policy: InitialSyncPolicy::default(),
             limits: Limits { page_keys: 4, ..Limits::default() },
-            line: None,
+            max_timely_bytes: None,
             foreign: BTreeSet::new(),
             unseen: BTreeSet::new(),
             repair: false,
@@ -216,7 +216,7 @@ impl Pair {
         let agent = self.agents.remove(agent);
         for request in agent.requests {
             if let (Command::Commit(transaction), None) = (request.command, request.answer) {
-                self.ghosts.push(transaction);
+                self.abandoned.push(transaction);
             }
         }
         self.note("crash");
@@ -237,19 +237,19 @@ impl Pair {
         added.flatten().map(|key| String::from_utf8(key).unwrap()).collect()
     }
 
-    /// Possibly executes a transaction that its sender has given up.
-    pub(super) fn haunt(&mut self) {
-        if self.ghosts.is_empty() {
+    /// Executes one of the abandoned transactions, if there is any.
+    pub(super) fn deliver_late(&mut self) {
+        if self.abandoned.is_empty() {
             return;
         }
-        let at = self.below(self.ghosts.len());
-        let ghost = self.ghosts.remove(at);
+        let at = self.below(self.abandoned.len());
+        let transaction = self.abandoned.remove(at);
         self.note("late");
-        drop(self.transact(&ghost));
+        drop(self.transact(&transaction));
     }
 
-    pub(super) fn bury(&mut self) {
-        self.ghosts.clear();
+    pub(super) fn drop_abandoned(&mut self) {
+        self.abandoned.clear();
     }
 
     pub(super) fn deliver(&mut self, agent: usize, event: Event) {
@@ -327,7 +327,8 @@ impl Pair {
 
     /// etcd answers only if the watcher of the stream is created and up to date.
     fn progress(&mut self, agent: usize) {
-        let (head, cluster) = (self.source.revision, self.source.identity.cluster.0);
+        let head = self.source.revision;
+        let cluster = self.source.identity.cluster.0;
         let Some(watch) = &mut self.agents[agent].watch else { return };
         for index in 0..watch.watchers.len() {
             if watch.watchers[index].created && watch.watchers[index].next == head + 1 {
@@ -353,17 +354,19 @@ impl Pair {
             watcher.created = true;
             watch.send(index, Response { created: true, ..empty });
         } else if watcher.next <= head {
-            let (mut events, mut revisions) = (Vec::new(), 0);
-            while watcher.next <= head && revisions < CATCH_UP {
-                let (source, begins) = (&self.source, watcher.next == watcher.from);
+            let mut events = Vec::new();
+            let mut revisions = 0;
+            while watcher.next <= head && revisions < CATCH_UP_REVISIONS {
+                let source = &self.source;
+                let begins = watcher.next == watcher.from;
                 let changes = if begins { Etcd::remembered } else { Etcd::changes };
                 let changes = changes(source, watcher.next, &watcher.span);
                 revisions += usize::from(!changes.is_empty());
                 events.extend(changes.into_iter().map(|change| event(watcher.next, change)));
                 watcher.next += 1;
             }
-            while events.len() > FRAGMENT {
-                let rest = events.split_off(FRAGMENT);
+            while events.len() > FRAGMENT_EVENTS {
+                let rest = events.split_off(FRAGMENT_EVENTS);
                 watch.send(index, Response { fragment: true, events, ..empty.clone() });
                 events = rest;
             }
@@ -413,12 +416,12 @@ impl Pair {
             return;
         }
         let at = self.below(count);
-        let often = self.bug.loses();
-        let lost = faults && self.chance(often);
+        let loss_chance = self.bug.loss_chance();
+        let lost = faults && self.chance(loss_chance);
         self.lost += u64::from(lost);
         if self.agents[agent].requests[at].answer.is_none() {
-            let late = |line| matches!(&self.agents[agent].requests[at].command, Command::Commit(sent) if sent.size().1 > line);
-            if lost || self.line.is_some_and(late) {
+            let late = |limit| matches!(&self.agents[agent].requests[at].command, Command::Commit(sent) if sent.size().1 > limit);
+            if lost || self.max_timely_bytes.is_some_and(late) {
                 return self.lose(agent, at);
             }
             let command = self.agents[agent].requests[at].command.clone();
@@ -434,13 +437,13 @@ impl Pair {
         self.deliver(agent, request.answer.unwrap());
     }
 
-    /// An agent gives a request up; a transaction may still be executed later.
+    /// An agent stops waiting for a request; a transaction may still be executed later.
     fn lose(&mut self, agent: usize, at: usize) {
         let request = self.agents[agent].requests.remove(at);
         let silent = self.bug.silence(&request.command, silent(&request.command));
         if let Command::Commit(transaction) = request.command {
             self.agents[agent].resent = Some(transaction.clone());
-            self.ghosts.push(transaction);
+            self.abandoned.push(transaction);
             self.note("given up");
         }
         self.deliver(agent, silent);
@@ -513,7 +516,7 @@ impl Pair {
         {
             self.note("claims touched");
             self.touched += 1;
-            self.target.write(vec![Happened { key: claims_key(), value: Some(stored.value), lease: 0 }]);
+            self.target.write(vec![Change { key: claims_key(), value: Some(stored.value), lease: 0 }]);
         }
     }
 
@@ -521,19 +524,19 @@ impl Pair {
     fn check_gap(&self, from: i64, through: i64) -> GapCheck {
         let keyspace = keyspace(&self.config);
         let checkpoint = MirrorId::new("default").unwrap().key("checkpoint");
-        let mut check_gap = GapCheck::default();
+        let mut gap = GapCheck::default();
         for revision in from..=through {
             let changes = self.target.history.get(usize::try_from(revision).unwrap());
             let changes = changes.filter(|changes| changes.iter().all(|change| change.key != checkpoint));
             for change in changes.into_iter().flatten() {
                 if let Fate::Mirrored(_) = keyspace.of_target(&change.key) {
-                    check_gap.writes += 1;
-                    check_gap.first.get_or_insert(revision);
-                    check_gap.keys.push(change.key.clone());
+                    gap.writes += 1;
+                    gap.first.get_or_insert(revision);
+                    gap.keys.push(change.key.clone());
                 }
             }
         }
-        check_gap
+        gap
     }
 
     /// Executes a request about leases.
@@ -543,7 +546,8 @@ impl Pair {
             LeaseRequest::Grant(ids) => {
                 if self.bug != Bug::GrantSkipped {
                     for id in ids {
-                        let seconds = self.source.leases.get(id).map_or(PASSING, |lease| lease.seconds);
+                        let seconds =
+                            self.source.leases.get(id).map_or(EXPIRED_LEASE_SECONDS, |lease| lease.seconds);
                         self.target.grant(*id, seconds);
                     }
                     return LeaseAnswer::Granted(
@@ -617,7 +621,7 @@ impl Pair {
 
     /// A client writes to the source.
     pub(super) fn write(&mut self, changes: Vec<(String, Option<String>, i64)>) {
-        let changes = changes.into_iter().map(|(key, value, lease)| Happened {
+        let changes = changes.into_iter().map(|(key, value, lease)| Change {
             key: key.into_bytes(),
             value: value.map(String::into_bytes),
             lease,
@@ -635,8 +639,8 @@ fn of_source(command: &Command) -> bool {
     matches!(command, Command::Probe { .. } | Command::ReadSource(..))
 }
 
-fn event(revision: i64, change: Happened) -> WatchEvent {
-    let Happened { key, value, lease } = change;
+fn event(revision: i64, change: Change) -> WatchEvent {
+    let Change { key, value, lease } = change;
     WatchEvent { revision, change: KeyChange { key, value, lease } }
 }
 

@@ -10,7 +10,7 @@ use quorate_mirror::switchover::loss::taken_over;
 
 use super::{Bug, LIFTING, NAMES, World};
 
-/// Stand for each site's local keys in a plan.
+/// The numbers that stand for each site's local keys in a plan.
 const LOCAL_KEYS: [u64; 2] = [u64::MAX, u64::MAX - 1];
 
 pub(super) struct Agent {
@@ -20,7 +20,7 @@ pub(super) struct Agent {
     agreed: Option<u64>,
     attempt: Option<u64>,
     duty: Duty,
-    /// Whether a change of its duty must wait, as during a switch.
+    /// Whether a change of the agent's duty must wait, as during a switchover.
     is_switching: bool,
     /// Whether the steps go on because of an approval.
     is_approved: bool,
@@ -30,7 +30,7 @@ pub(super) struct Agent {
     approval: Option<(u64, BTreeSet<u64>)>,
 }
 
-/// One request to a site. If it fails, the agent reads both sites again.
+/// One request to a site. If the request fails, the agent reads both sites again.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Read,
@@ -50,15 +50,15 @@ pub(super) enum Step {
     Sends,
     Promote,
     Raise,
-    /// Goes on only if neither a switch nor its retirement has begun since the site became active.
+    /// Goes on only if neither a switchover nor its retirement has begun since the site became active.
     BeginOpening,
-    /// Ends the opening of this site, if it is active in an earlier term than that.
+    /// Ends the opening of this site, if it is active in a term before the given one.
     Retire(u64),
     EndOpening,
     ForgetUnsent,
     /// Goes on only if the follower is still one.
     TakeBack,
-    /// Goes on only if this agent's word is still in the key `unsent`.
+    /// Goes on only if this agent's token is still in the key `unsent`.
     IsUnsent,
     /// Goes on only with an approval of this site's own writes, or if it has none after a planned promotion.
     List,
@@ -89,17 +89,16 @@ impl Agent {
     }
 
     fn started(config: AgentConfig, published: Option<ActiveSite>, agreed: Option<u64>) -> Self {
-        let (sights, steps, duty) = (Default::default(), VecDeque::new(), Duty::Observe);
         Self {
             config,
-            sights,
+            sights: Default::default(),
             published,
             agreed,
             attempt: None,
-            duty,
+            duty: Duty::Observe,
             is_switching: false,
             is_approved: false,
-            steps,
+            steps: VecDeque::new(),
             plan: None,
             approval: None,
         }
@@ -113,7 +112,7 @@ impl Agent {
         }
     }
 
-    /// The site that its applications are sent to.
+    /// The site that this agent's applications are sent to.
     pub(super) fn publishes(&self) -> Option<usize> {
         self.published.as_ref().filter(|_| !self.situation().is_withdrawn()).map(|active| index(&active.site))
     }
@@ -130,7 +129,7 @@ impl Agent {
         self.config.ignore.is_empty()
     }
 
-    /// Whether this plan is approved. Otherwise it waits for that.
+    /// Returns whether this plan is approved. Otherwise the agent keeps the plan, and waits for its approval.
     fn has_approval(&mut self, plan: (u64, BTreeSet<u64>)) -> bool {
         self.is_approved = self.approval.as_ref() == Some(&plan);
         self.plan = (!self.is_approved).then_some(plan);
@@ -146,7 +145,8 @@ impl Agent {
 impl World {
     /// A declaration gets the newest commit.
     pub(super) fn sync(&mut self, side: usize) {
-        let (active, gives_up) = (NAMES[self.commit.0].to_owned(), self.commit.1.clone());
+        let active = NAMES[self.commit.0].to_owned();
+        let gives_up = self.commit.1.clone();
         let config = AgentConfig { active, gives_up, ..self.agents[side].config.clone() };
         if self.sites[side].is_up && config != self.agents[side].config {
             self.journal.push(format!("{} gets the commit", NAMES[side]));
@@ -171,22 +171,22 @@ impl World {
         self.abandon(side);
         let old = &self.agents[side];
         let remembers = self.clock.is_multiple_of(2);
-        let (published, agreed) =
-            (old.published.clone().filter(|_| remembers), old.agreed.filter(|_| remembers));
+        let published = old.published.clone().filter(|_| remembers);
+        let agreed = old.agreed.filter(|_| remembers);
         self.agents[side] = Agent::started(old.config.clone(), published, agreed);
     }
 
-    /// A promotion that was sent may still arrive.
+    /// Interrupts an agent's steps. A promotion that was sent may still arrive.
     pub(super) fn abandon(&mut self, side: usize) {
         let agent = &mut self.agents[side];
         if let (Some((site, Step::Promote)), Some(attempt)) = (agent.steps.front(), agent.attempt) {
-            self.ghosts.push((*site, attempt));
+            self.abandoned.push((*site, attempt));
         }
         agent.interrupt();
     }
 
-    pub(super) fn haunt(&mut self) {
-        if let Some((site, attempt)) = self.ghosts.pop().filter(|(site, _)| self.sites[*site].is_up) {
+    pub(super) fn deliver_late(&mut self) {
+        if let Some((site, attempt)) = self.abandoned.pop().filter(|(site, _)| self.sites[*site].is_up) {
             self.journal.push("a promotion arrives late".to_owned());
             self.promote(site, attempt);
         }
@@ -265,7 +265,8 @@ impl World {
     }
 
     fn decide(&mut self, side: usize) {
-        let (agent, other) = (&mut self.agents[side], 1 - side);
+        let agent = &mut self.agents[side];
+        let other = 1 - side;
         let records =
             agent.sights.each_ref().map(|sight| sight.records().map(|records| records.keys.clone()));
         agent.agreed = agreed_term(&agent.config, &records).or(agent.agreed);
@@ -286,7 +287,8 @@ impl World {
                 vec![(1 - index(&site), Step::Copy)]
             }
             Duty::Realign { site, term } => {
-                let (new, old) = (index(&site), 1 - index(&site));
+                let new = index(&site);
+                let old = 1 - new;
                 agent.is_switching = true;
                 let record = records[new].clone().map(|keys| keys.site);
                 let promoted = vec![(new, Step::Realign(record, term))];
@@ -309,13 +311,15 @@ impl World {
                     vec![(1 - index(&by.active), Step::Copy)]
                 }
                 NextAction::TakeBack { to, .. } => {
-                    let (new, old) = (index(&to), 1 - index(&to));
+                    let new = index(&to);
+                    let old = 1 - new;
                     let first =
                         if records[new].is_some() { (new, Step::TakeBack) } else { (old, Step::IsUnsent) };
                     vec![first, (old, Step::GiveBack)]
                 }
                 NextAction::Switch { to, .. } => {
-                    let (new, old) = (index(&to), 1 - index(&to));
+                    let new = index(&to);
+                    let old = 1 - new;
                     agent.is_switching = true;
                     let fenced = [Step::NoteUnsent, Step::GiveBack, Step::NoteFence, Step::Close]
                         .map(|step| (old, step));
@@ -329,7 +333,8 @@ impl World {
                     vec![(1 - index(&to), Step::Reverse(term - 1, term))]
                 }
                 NextAction::Reverse { to, term, .. } | NextAction::Return { to, term, .. } => {
-                    let (new, old) = (index(&to), 1 - index(&to));
+                    let new = index(&to);
+                    let old = 1 - new;
                     agent.is_switching = true;
                     let retire = (self.bug != Bug::NotRetired).then_some((old, Step::Retire(term)));
                     [
@@ -348,21 +353,28 @@ impl World {
     /// Returns whether the agent goes on with its next step.
     #[expect(clippy::match_same_arms, reason = "each step has its own arms, in the order of the protocol")]
     fn carry_out(&mut self, side: usize, at: usize, step: Step) -> bool {
-        let (now, attempt) = (self.tick(), self.agents[side].attempt);
-        let (other, site) = (self.sites[1 - at].clone(), &mut self.sites[at]);
+        let now = self.tick();
+        let attempt = self.agents[side].attempt;
+        let other = self.sites[1 - at].clone();
+        let site = &mut self.sites[at];
         match step {
             Step::Read => self.read(side, at),
             Step::Decide => self.decide(side),
             Step::Copy => return self.copy(side, at),
             Step::Attempt if site.is_active() || !site.has_record => return false,
-            Step::Attempt => (site.switch, self.agents[side].attempt) = (Some(now), Some(now)),
+            Step::Attempt => {
+                site.switch = Some(now);
+                self.agents[side].attempt = Some(now);
+            }
             Step::NoteUnsent if site.unsent == Some(LIFTING) => return false,
             Step::NoteUnsent => {
-                (site.unsent, site.opening) = (attempt, None);
+                site.unsent = attempt;
+                site.opening = None;
                 return other.switch == attempt;
             }
             Step::GiveBack if site.fenced_at > 0 && site.is_active() => {
-                let (fence, steps) = (site.fenced_at, &mut self.agents[side].steps);
+                let fence = site.fenced_at;
+                let steps = &mut self.agents[side].steps;
                 steps.push_front((at, Step::DeleteFence(fence)));
                 steps.push_front((at, Step::Grant));
             }
@@ -372,12 +384,15 @@ impl World {
             Step::DeleteFence(_) => site.fenced_at = 0,
             Step::NoteFence if site.fenced_at == 0 => site.fenced_at = now.cast_signed(),
             Step::NoteFence => {}
-            // It writes the record again, or restores the permissions if that is gone. The real agent needs a second request for
-            // that, so a crash between the two, while the other agent lifts the same fence, is not covered.
+            // The step writes the record again, or restores the permissions if the record is gone. The real agent needs a second
+            // request for that, so a crash between the two, while the other agent lifts the same fence, is not covered.
             Step::Close if site.fenced_at == 0 => return false,
-            Step::Close => (site.is_closed, site.fenced_at) = (true, now.cast_signed()),
+            Step::Close => {
+                site.is_closed = true;
+                site.fenced_at = now.cast_signed();
+            }
             Step::Holds => return site.fenced_at > 0 && site.is_closed && site.writes == other.writes,
-            Step::Sends => return site.unsent.take_if(|word| Some(*word) == attempt).is_some(),
+            Step::Sends => return site.unsent.take_if(|token| Some(*token) == attempt).is_some(),
             Step::IsUnsent => return site.unsent.is_some() && site.unsent == attempt,
             Step::Promote => return attempt.is_some_and(|attempt| self.promote(at, attempt)),
             Step::Raise => {
@@ -391,7 +406,8 @@ impl World {
             Step::BeginOpening if site.opening.is_none() || site.switch.is_some() => return false,
             Step::BeginOpening => site.unsent = Some(LIFTING),
             Step::EndOpening => {
-                (site.opening, site.unsent) = (None, site.unsent.filter(|word| *word != LIFTING));
+                site.opening = None;
+                site.unsent = site.unsent.filter(|token| *token != LIFTING);
             }
             Step::ForgetUnsent => site.unsent = None,
             Step::TakeBack if site.is_active() => return false,
@@ -400,7 +416,8 @@ impl World {
                 let is_planned =
                     other.record.handled_active == NAMES[1 - at] && site.writes.is_subset(&other.writes);
                 if is_planned || self.bug == Bug::NoApproval {
-                    (self.agents[side].plan, self.agents[side].is_approved) = (None, false);
+                    self.agents[side].plan = None;
+                    self.agents[side].is_approved = false;
                     return true;
                 }
                 let plan = (other.record.term, self.losses(side, at));
@@ -417,7 +434,9 @@ impl World {
             }
             Step::Realign(_, term) => {
                 site.record = SiteRecord::new(term, SiteRole::Active, String::new(), String::new());
-                (site.has_record, site.unsent, site.switch) = (true, None, None);
+                site.has_record = true;
+                site.unsent = None;
+                site.switch = None;
                 site.opening = Some(Opening { term, above: None });
                 self.seen.realignments += 1;
             }
@@ -430,13 +449,16 @@ impl World {
                 site.copied_history = other.history;
                 site.record =
                     SiteRecord::new(term, SiteRole::Follower, String::new(), NAMES[1 - at].to_owned());
-                (site.is_exact, site.is_raised, site.switch) = (false, false, None);
+                site.is_exact = false;
+                site.is_raised = false;
+                site.switch = None;
                 self.seen.returns += u64::from(other.record.handled_active.is_empty());
             }
             Step::TakeOver(seen, _) | Step::Rejoin(seen, _) if site.record != seen => return false,
             Step::TakeOver(seen, term) => self.take_over(side, at, &seen, term),
             Step::Rejoin(_, term) => {
-                (site.record.term, site.switch) = (term, None);
+                site.record.term = term;
+                site.switch = None;
                 self.seen.rejoins += 1;
             }
             Step::Refuse => self.refuse(side, at),
@@ -464,7 +486,8 @@ impl World {
 
     /// The engine copies only from an active site into its follower of the same term.
     fn copy(&mut self, side: usize, at: usize) -> bool {
-        let (source, target) = (self.sites[1 - at].clone(), self.sites[at].clone());
+        let source = self.sites[1 - at].clone();
+        let target = self.sites[at].clone();
         let is_new = source.is_active() && !target.has_record;
         if !(is_new || target.follows(&source)) || !self.reaches(side, 1 - at) {
             return false;
@@ -489,14 +512,17 @@ impl World {
             site.record =
                 SiteRecord::new(source.record.term, SiteRole::Follower, String::new(), String::new());
         }
-        (site.has_record, site.is_exact) = (true, true);
-        (site.writes, site.copied_history) = (source.writes, source.history);
+        site.has_record = true;
+        site.is_exact = true;
+        site.writes = source.writes;
+        site.copied_history = source.history;
         true
     }
 
     /// What a site loses if it follows the other one, by this agent's file.
     fn losses(&self, side: usize, at: usize) -> BTreeSet<u64> {
-        let (site, other) = (&self.sites[at], &self.sites[1 - at]);
+        let site = &self.sites[at];
+        let other = &self.sites[1 - at];
         let mut losses: BTreeSet<u64> = site.writes.difference(&other.writes).copied().collect();
         if site.has_local_keys && self.agents[side].mirrors_local_keys() && self.bug != Bug::OwnsUnlistedKeys
         {
@@ -506,14 +532,16 @@ impl World {
     }
 
     fn promote(&mut self, at: usize, attempt: u64) -> bool {
-        let (old, site) = (self.sites[1 - at].clone(), &mut self.sites[at]);
+        let old = self.sites[1 - at].clone();
+        let site = &mut self.sites[at];
         if site.is_active() || site.switch != Some(attempt) {
             return false;
         }
         let is_of_this_term = old.record.term == site.record.term;
         let term = site.record.term + 1;
         site.record = SiteRecord::new(term, SiteRole::Active, String::new(), NAMES[at].to_owned());
-        (site.switch, site.opening) = (None, Some(Opening { term, above: Some(1) }));
+        site.switch = None;
+        site.opening = Some(Opening { term, above: Some(1) });
         self.seen.promotions += 1;
         // A user who has given up this site has accepted two active ones.
         if is_of_this_term && (!old.is_closed || old.writes != self.sites[at].writes) {
@@ -531,7 +559,9 @@ impl World {
         if self.bug != Bug::KeepsTerm || !site.is_active() {
             site.record = taken_over(seen, term);
         }
-        (site.opening, site.unsent, site.switch) = (Some(Opening { term, above: Some(1) }), None, None);
+        site.opening = Some(Opening { term, above: Some(1) });
+        site.unsent = None;
+        site.switch = None;
         self.seen.failovers += 1;
     }
 

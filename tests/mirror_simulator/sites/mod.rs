@@ -28,12 +28,12 @@ use self::agent::{Agent, Step};
 
 const NAMES: [&str; 2] = ["north", "south"];
 /// Random actions in a history before it settles.
-const ACTS: usize = 900;
+const ACTIONS: usize = 900;
 /// Rounds of both agents within which a healed pair must settle.
 const ROUNDS: usize = 1_500;
 /// Seeds among which each bug must be found.
 const BUG_SEEDS: u64 = 20_000;
-/// The word of an observer in the key `unsent`. Those of attempts are higher.
+/// The token of an observer in the key `unsent`. The tokens of attempts are higher.
 const LIFTING: u64 = 0;
 
 /// A mistake that the checks must find.
@@ -42,7 +42,7 @@ enum Bug {
     None,
     /// Each agent is responsible for both sites.
     BothAct,
-    /// An agent publishes the source of the follower's record, as released.
+    /// An agent publishes the source of the follower's record, as in an earlier release.
     PublishesByFollower,
     /// A refusal is not recorded.
     RefusalForgotten,
@@ -58,11 +58,12 @@ enum Bug {
     OpensAtOnce,
     /// A site that has taken over may still open while it returns.
     NotRetired,
-    /// Records that do not fit get no plan, as released.
+    /// Records that do not fit get no plan, as in an earlier release.
     NoRealignment,
     /// A realignment overwrites the other site without approval.
     RealignsUnasked,
-    /// A site that begins to follow gives the mirror all keys of the current file, also those that no plan has counted, as released.
+    /// A site that begins to follow gives the mirror all keys of the current file, also those that no plan has counted, as in an
+    /// earlier release.
     OwnsUnlistedKeys,
 }
 
@@ -84,7 +85,7 @@ const BUGS: [(Bug, &str); 10] = [
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 struct Site {
     is_up: bool,
-    /// Whether it has the mirror's own keys. `record` counts only then.
+    /// Whether the site has the mirror's own keys. `record` counts only then.
     has_record: bool,
     record: SiteRecord,
     /// When the key `fence` was written; 0 without one.
@@ -96,19 +97,19 @@ struct Site {
     opening: Option<Opening>,
     refusals: Refusals,
     is_exact: bool,
-    /// The acknowledged writes that it has.
+    /// The acknowledged writes that the site has.
     writes: BTreeSet<u64>,
     /// Whether applications were ever sent here.
     has_clients: bool,
-    /// Whether its revision is above the other site's since it last followed.
+    /// Whether the site's revision is above the other site's since it last followed.
     is_raised: bool,
     /// Changes with every restore.
     history: u64,
     /// The other site's `history` in the checkpoint.
     copied_history: u64,
-    /// Whether it has the keys that are its own as long as the file ignores them.
+    /// Whether the site has its local keys, which stay its own as long as the file ignores them.
     has_local_keys: bool,
-    /// Whether the checkpoint lets the mirror delete them.
+    /// Whether the checkpoint lets the mirror delete the local keys.
     owns_local_keys: bool,
 }
 
@@ -122,8 +123,8 @@ struct World {
     /// The newest commit, which each declaration gets at its own time.
     commit: (usize, Option<GivesUp>),
     earlier_commits: Vec<(usize, Option<GivesUp>)>,
-    /// Promotions whose sender has given up on them, by site and attempt.
-    ghosts: Vec<(usize, u64)>,
+    /// Promotions that their sender no longer waits for, by site and attempt.
+    abandoned: Vec<(usize, u64)>,
     /// Writes that a user has agreed to lose.
     approved: BTreeSet<u64>,
     /// The decisions that were carried out or refused: the remaining site, the term and the attempt.
@@ -135,13 +136,13 @@ struct World {
     /// A counter for writes, attempts and revisions.
     clock: u64,
     /// How often each duty was begun.
-    seen: Seen,
+    seen: Coverage,
     journal: Vec<String>,
     violation: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct Coverage {
     promotions: u64,
     failovers: u64,
     refusals: u64,
@@ -188,12 +189,13 @@ impl Site {
         if !self.has_record {
             return Sight::Empty;
         }
-        let (fenced, begun) = (self.fenced_at > 0, self.switch.is_some());
+        let fenced = self.fenced_at > 0;
+        let begun = self.switch.is_some();
         let unsent = self.unsent.is_some() && self.unsent == attempt;
         Sight::Recorded(Records {
             keys: SiteKeys { site: self.record.clone(), fenced, begun, unsent },
             fenced_at: self.fenced_at,
-            unsent: self.unsent.map(|word| if word == LIFTING { Unsent::Lifting } else { Unsent::Attempt }),
+            unsent: self.unsent.map(|token| if token == LIFTING { Unsent::Lifting } else { Unsent::Attempt }),
             opening: self.opening.filter(|opening| opening.term == self.record.term),
             refusals: self.refusals.clone(),
             is_exact: self.is_exact,
@@ -211,13 +213,13 @@ impl World {
             cut: [false; 2],
             commit: (0, None),
             earlier_commits: Vec::new(),
-            ghosts: Vec::new(),
+            abandoned: Vec::new(),
             approved: BTreeSet::new(),
             decided: BTreeSet::new(),
             backups: [0, 1].map(|site| vec![Site::before_the_mirror(site)]),
             was_restored: false,
             clock: 0,
-            seen: Seen::default(),
+            seen: Coverage::default(),
             journal: Vec::new(),
             violation: None,
         }
@@ -249,7 +251,7 @@ impl World {
             750..850 => self.write(side),
             850..900 => self.sync(side),
             900..915 => self.approve(side),
-            915..925 => self.haunt(),
+            915..925 => self.deliver_late(),
             925..940 => self.give_up(side),
             940..952 => self.commit((side, None)),
             952..955 if !self.earlier_commits.is_empty() => {
@@ -344,7 +346,8 @@ impl World {
                 self.approve(side);
                 self.step(side);
             }
-            let (source, target) = (&self.sites[active], &self.sites[1 - active]);
+            let source = &self.sites[active];
+            let target = &self.sites[1 - active];
             let follows = target.follows(source);
             let is_published = |agent: &Agent| agent.publishes() == Some(active) && agent.is_calm();
             let is_settled = follows && !source.is_closed && source.writes == target.writes;
@@ -358,7 +361,7 @@ impl World {
 
 fn history(seed: u64, bug: Bug) -> World {
     let mut world = World::new(seed, bug);
-    for _ in 0..ACTS {
+    for _ in 0..ACTIONS {
         world.act(!seed.is_multiple_of(2));
         world.check_duties();
         if world.violation.is_some() {
@@ -378,10 +381,12 @@ fn no_history_of_two_agents_breaks_an_invariant() {
         (None, Some(minutes)) => (rand::random::<u32>().into()..u64::MAX, Duration::from_mins(minutes)),
         (None, None) => (0..quick_or_thorough(3_000, 100_000), Duration::MAX),
     };
-    let (total, found, begun) = (Mutex::new([0; 7]), Mutex::new(None), Instant::now());
-    let told = each(seeds, |seed| {
+    let total = Mutex::new([0; 7]);
+    let found = Mutex::new(None);
+    let begun = Instant::now();
+    let histories_run = each(seeds, |seed| {
         let World { seen, journal, violation, .. } = history(seed, Bug::None);
-        let Seen { promotions, failovers, refusals, lifts, returns, rejoins, realignments } = seen;
+        let Coverage { promotions, failovers, refusals, lifts, returns, rejoins, realignments } = seen;
         let counts = [promotions, failovers, refusals, lifts, returns, rejoins, realignments];
         total.lock().unwrap().iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         let Some(violation) = violation else { return begun.elapsed() > end };
@@ -393,11 +398,14 @@ fn no_history_of_two_agents_breaks_an_invariant() {
     }
     let total = total.into_inner().unwrap();
     println!(
-        "measured: {told} histories of two agents, 0 violations, {:.0} s",
+        "measured: {histories_run} histories of two agents, 0 violations, {:.0} s",
         begun.elapsed().as_secs_f64()
     );
     println!("promotions, failovers, refusals, lifts, returns, rejoins and realignments: {total:?}");
-    assert!(told < 1_000 || total.iter().all(|count| *count > 20), "something hardly happens: {total:?}");
+    assert!(
+        histories_run < 1_000 || total.iter().all(|count| *count > 20),
+        "something hardly happens: {total:?}"
+    );
 }
 
 /// An agent has ended while it lifted a fence, and the other site has taken over in an earlier term.
@@ -407,12 +415,15 @@ fn an_unfinished_lift_does_not_hold_up_the_return_of_the_other_site() {
     let [north, south] = &mut world.sites;
     north.record = SiteRecord::new(3, SiteRole::Active, String::new(), String::new());
     south.record = SiteRecord::new(4, SiteRole::Active, String::new(), String::new());
-    (south.fenced_at, south.is_closed, south.unsent, south.is_raised) = (1, true, Some(LIFTING), true);
+    south.fenced_at = 1;
+    south.is_closed = true;
+    south.unsent = Some(LIFTING);
+    south.is_raised = true;
     world.settle();
     assert_eq!(world.violation, None);
 }
 
-/// Lets one agent work until its next step is such a one.
+/// Lets one agent work until its next step matches `until`. Returns whether that has happened.
 fn run(world: &mut World, side: usize, until: fn(&Step) -> bool) -> bool {
     (0..ROUNDS).any(|_| {
         world.step(side);
@@ -428,7 +439,9 @@ fn a_slow_failover_does_not_lift_the_fence_of_its_return() {
         let [north, south] = &mut world.sites;
         north.record = SiteRecord::new(3, SiteRole::Active, String::new(), String::new());
         south.record = SiteRecord::new(4, SiteRole::Active, String::new(), String::new());
-        (north.opening, south.is_raised, world.cut[0]) = (Some(Opening { term: 3, above: None }), true, true);
+        north.opening = Some(Opening { term: 3, above: None });
+        south.is_raised = true;
+        world.cut[0] = true;
         assert!(run(&mut world, 1, |step| matches!(step, Step::List)));
         world.step(1);
         world.approve(1);
@@ -443,7 +456,7 @@ fn a_slow_failover_does_not_lift_the_fence_of_its_return() {
     assert_eq!(violation(Bug::None), None);
 }
 
-/// North has given up its follower, and is slow to finish. South returns, and fences north for a switch.
+/// North has given up its follower, and is slow to finish. South returns, and fences north for a switchover.
 #[test]
 fn a_slow_failover_does_not_lift_the_fence_of_a_later_switch() {
     let violation = |bug| {

@@ -42,9 +42,9 @@ impl World {
         }
         let record = data.has_record.then_some(&data.record);
         self.journal.push(format!("{} is restored to {record:?} with {:?}", NAMES[side], data.writes));
-        // That takes longer than the deadline of any step.
+        // A restore takes longer than the deadline of any step.
         (0..2).for_each(|agent| self.abandon(agent));
-        self.ghosts.clear();
+        self.abandoned.clear();
         self.sites[side] = Site { is_up: self.sites[side].is_up, history: self.tick(), ..data };
         self.was_restored = true;
     }
