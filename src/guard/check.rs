@@ -1,4 +1,4 @@
-//! In the Pod that tries a backup: finds out whether etcd goes on running with it.
+//! In the Pod that verifies a backup: finds out whether etcd keeps running with the backup's data.
 //!
 //! etcd is ready before it has finished the compaction that a restore leaves to it, and it is ready on a database that takes no
 //! write. So this Pod's readiness probe asks a port that opens only after a write, a compaction and another write.
@@ -16,10 +16,10 @@ use crate::log;
 use crate::probe::is_ready;
 use crate::supervise::Event;
 
-/// etcd may take so long to read its database.
+/// How long etcd may take to read its database.
 const START_TIMEOUT: Duration = Duration::from_hours(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// So often a request is tried.
+/// How often a request is tried.
 const MAX_ATTEMPTS: usize = 3;
 
 /// Runs the check beside etcd, if the Pod asks for it. The thread ends with the process.
@@ -28,7 +28,9 @@ pub fn start_check(config: &Config, sender: &Sender<Event>) {
     let etcdctl = config.programs.path("etcdctl");
     let sender = sender.clone();
     thread::spawn(move || {
-        if let Err(why) = check.run(&etcdctl).and_then(|()| check.pass().map_err(|error| error.to_string())) {
+        if let Err(why) =
+            check.run(&etcdctl).and_then(|()| check.open_readiness_port().map_err(|error| error.to_string()))
+        {
             drop(sender.send(Event::CheckFailed(why)));
         }
     });
@@ -48,15 +50,15 @@ impl Check {
             return Ok(());
         }
         let write = || {
-            self.ask(
+            self.run_etcdctl(
                 etcdctl,
                 &["put", "/__quorate/check", "", "--write-out=fields", "--command-timeout=1m"],
                 "\"Revision\" : ",
             )
         };
         let revision = write().map_err(|why| format!("etcd takes no write with the backup: {why}"))?;
-        // It waits for the compaction before it.
-        self.ask(
+        // This compaction waits for the one that the restore has left to etcd.
+        self.run_etcdctl(
             etcdctl,
             &["compaction", "--physical", &revision, "--command-timeout=30m"],
             "compacted revision",
@@ -67,8 +69,9 @@ impl Check {
         Ok(())
     }
 
-    /// Runs etcdctl, and returns the rest of the line that begins with `success`. Its exit code goes to the supervisor, which reaps all.
-    fn ask(&self, etcdctl: &Path, arguments: &[&str], success: &str) -> Result<String, String> {
+    /// Runs etcdctl, and returns the rest of the line that begins with `success`. The exit code is not available here, because the
+    /// supervisor reaps all children.
+    fn run_etcdctl(&self, etcdctl: &Path, arguments: &[&str], success: &str) -> Result<String, String> {
         let mut output = String::new();
         for _ in 0..MAX_ATTEMPTS {
             output = self.output(etcdctl, arguments).unwrap_or_else(|error| error.to_string());
@@ -100,8 +103,8 @@ impl Check {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Takes the kubelet's connections, on IPv6 and IPv4 or on IPv4 alone.
-    fn pass(&self) -> io::Result<()> {
+    /// Reports success by accepting the kubelet's connections, on IPv6 and IPv4 or on IPv4 alone.
+    fn open_readiness_port(&self) -> io::Result<()> {
         let addresses: [SocketAddr; 2] =
             [(Ipv6Addr::UNSPECIFIED, self.port).into(), (Ipv4Addr::UNSPECIFIED, self.port).into()];
         TcpListener::bind(addresses.as_slice())?.incoming().for_each(drop);

@@ -37,23 +37,23 @@ pub struct Config {
     pub cluster_id: Option<HexId>,
     /// The expected member ID, once it is known.
     pub member_id: Option<HexId>,
-    /// Whether an earlier Pod may have left data. Then the volume must have them.
+    /// Whether an earlier Pod may have left data. If so, the volume must have them.
     pub expect_stamp: bool,
-    /// The minor version that etcd must have, such as `3.6`, in the Pod that tries a spec.
+    /// In a canary Pod: the minor version that etcd must have, such as `3.6`.
     pub minor: Option<String>,
     /// The log position that this member has reached, as far as the operator knows.
     pub high_water: Option<Position>,
-    /// Size of the leader's database, which decides whether there is room to keep old data.
+    /// Size of the leader's database, which decides whether there is enough free space to keep old data.
     pub leader_db_bytes: Option<u64>,
     /// How long the data of a wiped member are kept; without a value, for ever.
     pub keep_old_data: Option<Duration>,
-    /// While this file says `true`, they are kept longer.
+    /// While this file says `true`, the data of a wiped member are kept longer.
     pub hold_file: Option<PathBuf>,
-    /// The file in which the operator orders that an ill etcd is stopped.
+    /// The file in which the operator orders that an etcd is stopped which does not serve.
     pub order_file: Option<PathBuf>,
-    /// The data from which the member's first start begins.
+    /// The data with which the member bootstraps.
     pub restore: Option<Source>,
-    /// In the Pod that tries a backup: how it is checked.
+    /// In the Pod that verifies a backup: how the backup is checked.
     pub check: Option<Check>,
     /// The DNS name that peers use for the member.
     pub name: Option<OwnName>,
@@ -74,7 +74,7 @@ pub struct Config {
     pub programs: Programs,
 }
 
-/// Data for a first start.
+/// The data with which a member bootstraps.
 #[derive(Debug, Clone)]
 pub enum Source {
     /// A snapshot on the member's volume.
@@ -82,12 +82,12 @@ pub enum Source {
     Survivor(Survivor),
 }
 
-/// A member of the cluster that the user has given up.
+/// A member of the cluster that the user has discarded.
 #[derive(Debug, Clone)]
 pub struct Survivor {
-    /// The root of its volume.
+    /// The root of the survivor's volume.
     pub volume: PathBuf,
-    /// The ID that was given up.
+    /// The ID of the discarded cluster.
     pub cluster_id: HexId,
 }
 
@@ -103,7 +103,7 @@ pub struct OwnName {
 /// What the Pod says about the check of a backup (`check.rs`).
 #[derive(Debug, Clone)]
 pub struct Check {
-    /// The port that opens when it has passed.
+    /// The port that opens when the check has passed.
     pub port: u16,
     /// etcd's URL for clients, and its port for `/readyz`.
     pub endpoint: String,
@@ -120,7 +120,7 @@ pub struct BadConfiguration {
     problem: String,
 }
 
-/// Path of the termination message. It is read first, because every later error is reported there.
+/// Path of the termination message. This variable is read first, because every later error is reported there.
 pub fn termination_log(lookup: Lookup<'_>) -> PathBuf {
     read_path(lookup, "QUORATE_TERMINATION_LOG", DEFAULT_TERMINATION_LOG)
 }
@@ -165,7 +165,7 @@ impl Config {
         })
     }
 
-    /// Those of etcd's arguments that set one of these flags.
+    /// The arguments of etcd that set one of these flags.
     pub fn flags(&self, names: &[&str]) -> Vec<&str> {
         let is_named = |argument: &&str| {
             argument.trim_start_matches('-').split_once('=').is_some_and(|(flag, _)| names.contains(&flag))
@@ -184,8 +184,9 @@ impl Config {
         })
     }
 
-    /// etcd and its arguments for a database of this size. For the check at its start every peer, the leader too, reads its whole
-    /// database, and meanwhile answers no client and renews no lease. A database grows while its Pod stays, so the guard decides.
+    /// etcd and its arguments for a database of this size: a large one starts without the initial corruption check. For that check
+    /// every peer, the leader too, reads its whole database, and meanwhile answers no client and renews no lease. A database grows
+    /// while its Pod stays, so the guard decides.
     pub fn command_for(&self, database_bytes: u64) -> Vec<OsString> {
         let is_large = self.checked_bytes.is_some_and(|most| database_bytes > most);
         if !is_large {
@@ -300,7 +301,7 @@ fn read_optional<T: FromStr<Err: Display>>(
     read_text(lookup, name)?.map(parse).transpose()
 }
 
-/// An empty variable counts as missing, because manifests cannot always omit one.
+/// Reads a variable. An empty one counts as missing, because manifests cannot always omit a variable.
 fn read_text(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, BadConfiguration> {
     match lookup(name).map(OsString::into_string) {
         None => Ok(None),

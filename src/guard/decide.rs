@@ -21,7 +21,7 @@ pub enum Decision {
     Refuse(Refusal),
 }
 
-/// Decides what to do. `Wipe` is checked before the data are judged, because lost or damaged data are its purpose.
+/// Decides what to do. `Wipe` is considered before the data are checked, because a wipe is the remedy for lost or damaged data.
 pub fn decide(config: &Config, volume: &Volume) -> Decision {
     let stamp = match &volume.stamp {
         Found::Value(stamp) => stamp,
@@ -43,7 +43,7 @@ pub fn decide(config: &Config, volume: &Volume) -> Decision {
     }
 }
 
-/// A volume without a stamp is new, has lost its stamp, or belongs to another member.
+/// Decides about a volume without a stamp, which is new, has lost its stamp, or belongs to another member.
 fn decide_unstamped(config: &Config, volume: &Volume) -> Decision {
     if let Some(reason) = reason_for_data(config, volume, None) {
         let seen = if volume.data { "lacks the file quorate.json" } else { "has no data" };

@@ -1,8 +1,8 @@
 //! Stops an etcd that does not serve, when the operator orders it. Clients stay with a member as long as it answers pings, and
 //! etcd sends them away only when it stops.
 //!
-//! The operator knows that the other members have quorum without this one. Its order is an annotation of the Pod, which the kubelet
-//! shows in a file.
+//! The operator knows that the other members have quorum without this one. The order is an annotation of the Pod, which the
+//! kubelet shows in a file.
 //!
 //! **Invariant (G-7):** etcd is stopped only by an order that was given after the guard's start and has not expired, and only if it
 //! fails its readiness check for the time that the order names.
@@ -23,10 +23,10 @@ use crate::log;
 use crate::probe::is_ready;
 use crate::stop::Stopper;
 
-/// Interval at which the file is read, and etcd is asked.
+/// Interval at which the file is read, and etcd's readiness is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// An etcd that still listens this long after SIGTERM does not run, and is killed. But a process that waits for its
-/// disk would then keep its sockets open.
+/// An etcd that still listens this long after SIGTERM is stuck, and is killed. An etcd that waits for its disk is not
+/// killed, because it would then keep its sockets open.
 const SIGTERM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The part of the annotation that concerns the guard (`src/plan/observed/silence.rs`). Times are seconds of the Unix epoch.
@@ -55,8 +55,8 @@ struct Orders {
     started: u64,
     metrics: SocketAddr,
     clients: SocketAddr,
-    /// Whether gRPC has its own server. That sends no client away while one connection has not ended its handshake, for up to two
-    /// minutes (`stop` in grpc-go's server.go), so its closed port proves nothing.
+    /// Whether gRPC has its own server. Such a server sends no client away while one connection has not ended its handshake, for up
+    /// to two minutes (`stop` in grpc-go's server.go), so its closed port proves nothing.
     has_grpc_server: bool,
     stopper: Arc<Stopper>,
 }
@@ -82,8 +82,8 @@ pub fn start_waiting_for_orders(config: &Config, stopper: &Arc<Stopper>) {
     thread::spawn(move || {
         while !orders.stopper.has_disconnected() {
             thread::sleep(POLL_INTERVAL);
-            if orders.current().is_some_and(|order| orders.stays_ill(order)) {
-                orders.obey();
+            if orders.current().is_some_and(|order| orders.stays_unready(order)) {
+                orders.stop_etcd();
             }
         }
     });
@@ -94,7 +94,7 @@ impl Orders {
         Order::valid(&fs::read(&self.file).ok()?, self.started, unix_time())
     }
 
-    fn stays_ill(&self, order: Order) -> bool {
+    fn stays_unready(&self, order: Order) -> bool {
         let end = Instant::now() + order.check_time();
         let before = self.disk_activity();
         while let Some(left) = end.checked_duration_since(Instant::now()) {
@@ -110,7 +110,7 @@ impl Orders {
         self.stopper.etcd().map(DiskActivity::of_process).unwrap_or_default()
     }
 
-    fn obey(&self) {
+    fn stop_etcd(&self) {
         log::warn(
             "etcd does not serve, and the other members have quorum: it is stopped, so that its clients move to them",
         );

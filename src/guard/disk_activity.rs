@@ -1,4 +1,4 @@
-//! Tells a process that is busy with its disk from one whose disk has stalled, by the kernel's counters in `/proc`.
+//! Distinguishes a process that is busy with its disk from one whose disk has stalled, by the kernel's counters in `/proc`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +9,7 @@ use rustix::process::Pid;
 /// An etcd that reads or writes this many bytes during a check is busy with its database.
 const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
-/// The counters of a process at one moment. Those that the kernel does not provide are zero.
+/// The counters of a process at one point in time. A counter that the kernel does not provide is zero.
 #[derive(Debug, Default)]
 pub(crate) struct DiskActivity {
     bytes_read: u64,
@@ -22,7 +22,7 @@ pub(crate) struct DiskActivity {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Wait {
     thread: PathBuf,
-    /// How often the thread has gone to sleep. Its next wait has a higher number.
+    /// How often the thread has gone to sleep. The thread's next wait has a higher number.
     number: u64,
 }
 
@@ -42,7 +42,7 @@ impl DiskActivity {
     }
 
     /// Whether the process has worked with its disk since `earlier`. A frozen file system or a full thin pool still completes reads, so
-    /// those count only if no thread has been blocked for the whole time.
+    /// reads count only if no thread has been blocked for the whole time.
     pub(crate) fn has_progressed_since(&self, earlier: &Self) -> bool {
         let mut bytes = self.bytes_written.saturating_sub(earlier.bytes_written);
         if self.waits.is_disjoint(&earlier.waits) {

@@ -52,7 +52,7 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Does all three steps at once.
+/// Writes the temporary file, renames it, and syncs the directory.
 pub fn replace_atomically(directory: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
     let path = directory.join(name);
     write_temporary(&path, value)?;

@@ -19,7 +19,7 @@ use crate::restore::restore;
 use crate::stamp::{Phase, Stamp};
 use crate::steps::{perform_step, steps};
 use crate::stop::Stopper;
-use crate::supervise::{Ended, Event, Status, Supervisor};
+use crate::supervise::{CheckedVolume, Ended, Event, Status, Supervisor};
 use crate::tail::Tail;
 use crate::volume::{self, LogFound, Volume};
 use crate::{check, disconnect, lock, log, version};
@@ -28,7 +28,7 @@ use crate::{check, disconnect, lock, log, version};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
     Exit(u8),
-    /// By the same signal as etcd.
+    /// By this signal, which has also ended etcd.
     Signal(i32),
 }
 
@@ -96,7 +96,8 @@ fn run_guard(config: &Config) -> (Report, Ending) {
     }
     check::start_check(config, &sender);
     disconnect::start_waiting_for_orders(config, &stopper);
-    let mut supervisor = Supervisor::new(config, (&events, &sender), &stopper, (stamp, tail, mark));
+    let mut supervisor =
+        Supervisor::new(config, &events, &sender, &stopper, CheckedVolume { stamp, tail, mark });
     let result = supervisor.run();
     after_etcd(Report { disconnected: stopper.has_disconnected(), ..report }, &supervisor, result)
 }

@@ -1,4 +1,4 @@
-//! Tells what a member's volume holds, for `kubectl quorate recover`. It only reads, and takes no lock: etcd may run there.
+//! Reports what a member's volume holds, for `kubectl quorate recover`. It only reads, and takes no lock: etcd may run there.
 
 use std::path::Path;
 use std::{fs, io};
@@ -16,7 +16,7 @@ pub const LOG: &str = "data/member/wal";
 /// Path of etcd's database on a volume.
 pub const DATABASE: &str = "data/member/snap/db";
 
-/// What was found. Positions are those of the log as far as it can be read, and 0 without one.
+/// What a volume holds. Positions are those of the log as far as it can be read, and 0 without a log.
 #[derive(Debug, Serialize)]
 pub struct Evidence {
     /// UID of the EtcdCluster, by the stamp.
@@ -31,7 +31,7 @@ pub struct Evidence {
     pub index: u64,
     /// The last index that the member knew to be committed.
     pub commit: u64,
-    /// Whether there is a database. Its pages are not checked.
+    /// Whether there is a database. The database's pages are not checked.
     pub database: bool,
     /// What is wrong with the log.
     pub damage: Option<String>,

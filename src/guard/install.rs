@@ -27,7 +27,7 @@ pub fn install(directory: &Path) -> Result<(), InstallError> {
     copy_atomically(&path).map_err(|source| InstallError { path, source })
 }
 
-/// Renames a temporary copy, because a running program cannot be overwritten and a half-copied one must not be started.
+/// Copies through a temporary file, because a running program cannot be overwritten and a half-copied one must not be started.
 fn copy_atomically(path: &Path) -> io::Result<()> {
     let draft = path.with_extension("tmp");
     let mut target = File::create(&draft)?;

@@ -1,6 +1,6 @@
 //! `quorate-guard` starts etcd inside a member's container, after proving that the volume is this member's.
 //!
-//! etcd trusts its data directory. It starts without complaint on an empty directory under an ID that has already
+//! etcd trusts its data directory: it starts without complaint on an empty directory under an ID that has already
 //! voted, on another member's data, and on last week's copy of its own. Each of these can lose acknowledged writes
 //! without any warning. So the guard runs at every start of the container, and for as long as etcd does.
 //!
@@ -8,10 +8,10 @@
 //!
 //! | what | where | says |
 //! |---|---|---|
-//! | stamp | volume, `quorate.json` | the member that owns the volume, and the progress of its first boot |
+//! | stamp (the identity file) | volume, `quorate.json` | the member that owns the volume, and the progress of its first boot |
 //! | etcd's data | volume, `data/` | |
 //! | old data | volume, `bak-<n>/` | data of members that were wiped in place; `discarded/` is being deleted |
-//! | mark | the Pod's emptyDir, `mark.json` | the highest position seen *on disk* in the log by this Pod |
+//! | mark (the high-water mark) | the Pod's emptyDir, `mark.json` | the highest position seen *on disk* in the log by this Pod |
 //! | note | the Pod's emptyDir, `wipe.json` | this Pod was told to wipe, so it expects data to be missing |
 //!
 //! # Phases of the stamp
@@ -63,10 +63,9 @@
 //! | … (`discarded` deleted) | old stamp, a part of `discarded` | deletes it, stamps |
 //! | … draft, publish, sync | `fresh` at the new incarnation | a first boot; it cannot wipe again, the incarnation is equal |
 //! | old data that have expired: `bak-<n>` → `discarded`, sync, delete | a part of `discarded` | deletes it |
-//!
 //! | copying a survivor ([`salvage`]) | no log, a part of `salvaging/` | deletes it, copies again |
 //! | restoring a backup ([`restore`]): `restoring/` is being made | no log, a part of `restoring/` | deletes it, restores again |
-//! | … `starting` | no log, a whole `restoring/` | the same |
+//! | … `starting` | no log, a whole `restoring/` | deletes it, restores again |
 //! | … `restoring` → `data`, sync | `starting`, a log | takes the log for its own, deletes the snapshot or `salvaging/` |
 //!
 //! Not detectable from inside a node: a rollback of the whole node, including its emptyDirs.

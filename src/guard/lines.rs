@@ -35,7 +35,7 @@ impl Lines {
                 self.snapshot = Some(Instant::now());
             }
         }
-        if is_last_word(text) {
+        if explains_end(text) {
             self.kept.push_back(text.to_owned());
             while self.kept.len() > KEPT_LINES {
                 self.kept.pop_front();
@@ -43,8 +43,8 @@ impl Lines {
         }
     }
 
-    /// Since when etcd has had another member's snapshot without publishing its own name. Until it does, it serves no
-    /// client.
+    /// Since when etcd has had another member's snapshot without publishing its own name. Until etcd has published its name, it
+    /// serves no client.
     pub fn unpublished_since(&self) -> Option<Instant> {
         if self.published { None } else { self.snapshot }
     }
@@ -74,7 +74,7 @@ pub fn refuses_flags(line: &str) -> bool {
         || line.contains("\"msg\":\"failed to verify flags\"")
 }
 
-/// Whether the line says why etcd could not cut a torn record off its log. That reason is in a warning; the fatal line
+/// Whether the line says why etcd could not cut a torn record off its log. etcd logs the reason as a warning; the fatal line
 /// after it names only the record, as if the log were damaged (server/storage/wal/repair.go).
 fn is_failed_repair(line: &str) -> bool {
     line.contains("\"level\":\"warn\"") && line.contains("\"caller\":\"wal/repair.go:")
@@ -83,7 +83,7 @@ fn is_failed_repair(line: &str) -> bool {
 /// Whether the line explains etcd's end: zap's fatal and panic levels; Go's own panics and crashes (a signal within the
 /// runtime has another format: seen on 3.7, when the garbage collector got no memory); rejected flags; and the two
 /// lines with which a removed member exits with code 0.
-fn is_last_word(line: &str) -> bool {
+fn explains_end(line: &str) -> bool {
     const BEGINNINGS: [&str; 5] = ["panic: ", "fatal error: ", "[signal ", "SIGSEGV: ", "SIGBUS: "];
     const PARTS: [&str; 4] = [
         "\"level\":\"fatal\"",
@@ -139,8 +139,8 @@ mod tests {
     }
 
     #[test]
-    fn every_way_to_refuse_a_command_line_is_a_last_word() {
-        let said = [
+    fn every_way_to_refuse_a_command_line_is_kept() {
+        let logged = [
             "invalid value \"many\" for flag -snapshot-count: parse error",
             "invalid boolean value \"maybe\" for -strict-reconfig-check: parse error",
             "flag provided but not defined: -no-such-flag",
@@ -149,30 +149,30 @@ mod tests {
             r#"{"level":"warn","msg":"failed to verify flags","error":"unknown auto-compaction-mode \"never\""}"#,
         ];
         let mut lines = Lines::default();
-        for line in said {
+        for line in logged {
             assert!(refuses_flags(line), "{line}");
             lines.note(line.as_bytes());
         }
         lines.note(b"Usage:");
-        assert_eq!(lines.kept(), said[1..]);
+        assert_eq!(lines.kept(), logged[1..]);
     }
 
     #[test]
-    fn why_a_log_was_not_repaired_is_a_last_word() {
+    fn why_a_log_was_not_repaired_is_kept() {
         let mut lines = Lines::default();
-        let said = [
+        let logged = [
             r#"{"level":"info","ts":"2026-03-01T10:00:00Z","caller":"wal/repair.go:40","msg":"repairing","path":"0.wal"}"#,
             r#"{"level":"warn","ts":"2026-03-01T10:00:00Z","caller":"wal/repair.go:80","msg":"failed to copy","error":"write 0.wal.broken: no space left on device"}"#,
             r#"{"level":"fatal","ts":"2026-03-01T10:00:00Z","caller":"etcdserver/bootstrap.go:650","msg":"failed to repair WAL","error":"unexpected EOF"}"#,
         ];
-        for line in said {
+        for line in logged {
             lines.note(line.as_bytes());
         }
-        assert_eq!(lines.kept(), said[1..]);
+        assert_eq!(lines.kept(), logged[1..]);
     }
 
     #[test]
-    fn a_crash_within_the_runtime_is_a_last_word() {
+    fn a_crash_within_the_runtime_is_kept() {
         let mut lines = Lines::default();
         for line in
             ["SIGSEGV: segmentation violation", "PC=0x43799d m=7 sigcode=1 addr=0x0", "goroutine 0 [idle]:"]

@@ -15,7 +15,7 @@ use crate::refusal::{Cause, Refusal};
 #[derive(Debug)]
 pub struct Lock(#[expect(dead_code, reason = "held, never used")] OwnedFd);
 
-/// Takes the lock or refuses. It does not wait, because the other process may hold the lock for ever.
+/// Takes the lock, or refuses at once, because the other process may hold the lock for ever.
 pub fn take_lock(volume: &Path) -> Result<Lock, Refusal> {
     let directory = open(volume, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())
         .map_err(|error| unusable_volume(volume, error))?;

@@ -1,4 +1,4 @@
-//! The guard's program. It uses no other crate, because the test cluster links it without cargo.
+//! The guard's program. This file uses no crate but the guard's library, because the test cluster links it without cargo.
 
 fn main() -> std::process::ExitCode {
     quorate_guard::command::main()

@@ -1,6 +1,6 @@
 //! The high-water mark in the Pod's emptyDir: the highest log position known to be on disk.
 //!
-//! It is not on the volume, because a rollback of the volume would roll the mark back, too.
+//! The mark is not on the volume, because a rollback of the volume would roll the mark back, too.
 
 use serde::{Deserialize, Serialize};
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 /// Enough for the stack traces of a crash, and for many seconds of etcd's debug log.
 const BUFFER_BYTES: usize = 4 << 20;
-/// How long the guard's end waits for each stream.
-const LAST_WRITE: Duration = Duration::from_secs(1);
+/// How long the guard waits for each stream when it ends.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub static STDOUT: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::before(io::stdout()));
-pub static STDERR: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::before(io::stderr()));
+pub static STDOUT: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::writing_to(io::stdout()));
+pub static STDERR: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::writing_to(io::stderr()));
 
 /// Bytes that wait for a stream.
 #[derive(Debug, Default)]
@@ -28,15 +28,15 @@ struct State {
     is_writing: bool,
 }
 
-/// Waits a moment until everything is written.
+/// Waits briefly until everything is written.
 pub fn flush() {
     STDERR.wait_until_empty();
     STDOUT.wait_until_empty();
 }
 
 impl Queue {
-    /// Starts the thread that writes to `sink`. It ends with the process.
-    fn before(mut sink: impl Write + Send + 'static) -> Arc<Self> {
+    /// Creates a queue, and starts the thread that writes it to `sink`. The thread ends with the process.
+    fn writing_to(mut sink: impl Write + Send + 'static) -> Arc<Self> {
         let queue = Arc::new(Self::default());
         let own = Arc::clone(&queue);
         thread::spawn(move || {
@@ -52,7 +52,7 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Never waits for the stream.
+    /// Queues a line, or drops it if the queue is full. Never waits for the stream.
     pub fn push(&self, line: &[u8]) {
         let mut state = self.state();
         if state.bytes.len() + line.len() > BUFFER_BYTES {
@@ -80,7 +80,7 @@ impl Queue {
 
     fn wait_until_empty(&self) {
         let is_busy = |state: &mut State| state.is_writing || !state.bytes.is_empty();
-        drop(self.changed.wait_timeout_while(self.state(), LAST_WRITE, is_busy));
+        drop(self.changed.wait_timeout_while(self.state(), FLUSH_TIMEOUT, is_busy));
     }
 }
 
@@ -98,22 +98,26 @@ mod tests {
     #[test]
     fn a_stream_that_is_not_read_holds_nobody_up_and_the_loss_is_logged() {
         let (reader, writer) = io::pipe().unwrap();
-        let queue = Queue::before(writer);
+        let queue = Queue::writing_to(writer);
         let sent = 3 * BUFFER_BYTES / 1024;
         for _ in 0..sent {
             queue.push(format!("{}\n", "x".repeat(1023)).as_bytes());
         }
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
-        let mut counted = (0, 0);
-        while counted.0 + counted.1 < sent {
+        let mut passed = 0;
+        let mut dropped = 0;
+        while passed + dropped < sent {
             let line = lines.next().unwrap();
             match line.split_once("\"msg\":\"") {
                 Some((_, message)) => {
-                    counted.1 += message.split(' ').next().unwrap().parse::<usize>().unwrap();
+                    dropped += message.split(' ').next().unwrap().parse::<usize>().unwrap();
                 }
-                None => counted.0 += line.len() / 1023,
+                None => passed += line.len() / 1023,
             }
         }
-        assert!(counted.0 >= BUFFER_BYTES / 1024 && counted.1 >= BUFFER_BYTES / 1024 - 128, "{counted:?}");
+        assert!(
+            passed >= BUFFER_BYTES / 1024 && dropped >= BUFFER_BYTES / 1024 - 128,
+            "{passed} passed, {dropped} dropped"
+        );
     }
 }

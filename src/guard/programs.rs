@@ -25,7 +25,7 @@ impl Programs {
         self.directories.iter().map(|directory| directory.join(&name)).find(|path| path.is_file())
     }
 
-    /// The same, or else the path at which it is missing.
+    /// The path of a program; if the image lacks the program, the path beside etcd.
     pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         let beside = || self.directories.first().map(|directory| directory.join(&name)).unwrap_or_default();
         self.find(&name).unwrap_or_else(beside)

@@ -1,6 +1,6 @@
 //! Waits until the member's DNS name resolves to its Pod's IP.
 //!
-//! Peers check a connecting address against the DNS names in its certificate. They reject an etcd that starts before
+//! Peers check a connecting address against the DNS names in its certificate. So peers reject an etcd that starts before
 //! its name is published, and log errors that look like a bad certificate.
 
 use std::net::{IpAddr, ToSocketAddrs};
@@ -15,7 +15,7 @@ use crate::supervise::Event;
 /// Timeout and interval of the DNS queries.
 #[derive(Debug, Clone, Copy)]
 pub struct Patience {
-    /// Give up after this time.
+    /// Limit of the whole wait.
     pub limit: Duration,
     /// Shortest time between two queries.
     pub shortest: Duration,
@@ -31,7 +31,7 @@ impl Patience {
 }
 
 /// The name is usually published a tenth of a second after the Pod has its IP; after a minute something is wrong. The
-/// kubelet looks at a member once a second, so one that starts a few milliseconds later can be Ready a second later.
+/// kubelet probes a member once a second, so one that starts a few milliseconds later can be Ready a second later.
 pub const PATIENCE: Patience = Patience {
     limit: Duration::from_mins(1),
     shortest: Duration::from_millis(10),
@@ -43,7 +43,7 @@ pub const PATIENCE: Patience = Patience {
 pub enum Waited {
     /// The name resolves.
     Resolved,
-    /// This signal told the guard to end.
+    /// The guard has received this signal, and must end.
     Stopped(i32),
 }
 

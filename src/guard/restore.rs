@@ -1,7 +1,7 @@
 //! Fills an empty volume from a backup, before etcd runs on it for the first time.
 //!
 //! `QUORATE_RESTORE` names a snapshot on the volume. etcd's own program `etcdutl` turns it into the data of a new cluster with one
-//! member, which has the IDs that a first start with the same flags would give it. With `QUORATE_SURVIVOR` the snapshot is first
+//! member, which has the IDs that a bootstrap with the same flags would give it. With `QUORATE_SURVIVOR` the snapshot is first
 //! made from the volume of a former member ([`salvage`]).
 //!
 //! **Invariants:**
@@ -25,22 +25,22 @@ use crate::stamp::{Phase, Stamp};
 use crate::steps::{Step, perform_step, steps, steps_to_discard_data, steps_to_write_stamp};
 use crate::volume::Volume;
 
-/// Folder on the volume where the data are made.
+/// Directory on the volume in which etcdutl builds the data.
 const DRAFT: &str = "restoring";
-/// Folder on the volume for the copy of a survivor's data.
+/// Directory on the volume for the copy of a survivor's data.
 const SCRATCH: &str = "salvaging";
 /// etcd's flags that name the new member and cluster. `etcdutl` has the same ones.
-const IDENTITY: [&str; 4] =
+const IDENTITY_FLAGS: [&str; 4] =
     ["name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls"];
-/// Without instructions the revision is raised by this, so that clients discard their caches; at 1,500 writes a second it lasts for a week. All
-/// revisions before count as compacted, so that every watch begins anew.
+/// Without instructions the revision is raised by this number, so that clients discard their caches. It equals a week of 1,500
+/// writes a second. All earlier revisions count as compacted, so that every watch begins anew.
 const DEFAULT_REVISION_BUMP: u64 = 1_000_000_000;
 
 /// What `quorate backup fetch` has written beside the snapshot.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Instructions {
-    /// What takes the revision above all that the cluster is known to have had.
+    /// The increase that takes the revision above all that the cluster is known to have had.
     bump: Option<NonZeroU64>,
     /// The store has no backup, and the user wants an empty cluster then.
     empty: bool,
@@ -122,7 +122,7 @@ fn run_etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) ->
         .args(["snapshot", "restore"])
         .arg(snapshot)
         .arg(format!("--data-dir={}", into.display()))
-        .args(config.flags(&IDENTITY))
+        .args(config.flags(&IDENTITY_FLAGS))
         .args(flags)
         .arg("--mark-compacted")
         .output()
@@ -132,12 +132,12 @@ fn run_etcdutl(config: &Config, snapshot: &Path, into: &Path, flags: &[&str]) ->
         let volume = fs::File::open(&config.volume).map_err(|error| unusable_path(&config.volume, &error))?;
         return sync_file_system(&volume).map_err(|error| unusable_path(&config.volume, &error));
     }
-    let words = String::from_utf8_lossy(&output.stderr);
-    let last = words.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let last = stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it does not say why");
     Err(restore_failure(&format!("the backup could not be restored: {last}")))
 }
 
-/// Deletes what the source takes of the member's own volume.
+/// Deletes the snapshot and its instructions, or the copy of the survivor's data, from the member's own volume.
 fn remove_source_files(config: &Config, source: &Source) -> Result<(), Refusal> {
     let scratch = config.volume.join(SCRATCH);
     let removed = |path: &Path, result: io::Result<()>| match result {

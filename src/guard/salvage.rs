@@ -10,7 +10,7 @@
 //! | missing | is the survivor's |
 //!
 //! **Invariants:**
-//! - The survivor's volume is only read, under its lock, and only if it has the data that the user has given up.
+//! - The survivor's volume is only read, under its lock, and only if it has the data of the cluster that the user has discarded.
 //! - The etcd on the copy has the old IDs, so it talks to no peer and no client.
 //! - All is written below one scratch directory, which [`crate::restore`] deletes after a crash.
 
@@ -31,10 +31,11 @@ use crate::lines::Lines;
 use crate::tail::Tail;
 use crate::{lock, log};
 
-/// Folder with the database, the snapshots that the log refers to, and a database that the leader has sent.
+/// Directory with the database, the snapshots that the log refers to, and a database that the leader has sent.
 const SNAPSHOTS: &str = "data/member/snap";
-/// etcd listens on files in the scratch directory. Without a quota it raises no alarm of its own. [`APPLIED`] needs the log level.
-const ALONE: [&str; 8] = [
+/// Flags of the etcd on the copy, which listens on sockets in the scratch directory. Without a quota it raises no alarm of its
+/// own. [`APPLIED_INDEX_LABEL`] needs the log level.
+const ISOLATION_FLAGS: [&str; 8] = [
     "--data-dir=data",
     "--force-new-cluster",
     "--listen-client-urls=unix://client:0",
@@ -45,18 +46,18 @@ const ALONE: [&str; 8] = [
     "--log-level=debug",
 ];
 /// Flags of the member that decide how entries are applied: the number of learners, and the shortest life of a lease.
-const KEPT: [&str; 3] = ["max-learners", "election-timeout", "heartbeat-interval"];
-/// etcd dials its former peers until it has applied their removal. It does so through this proxy, and nothing can listen on port 0.
-const NO_WAY_OUT: [(&str, &str); 2] =
+const INHERITED_FLAGS: [&str; 3] = ["max-learners", "election-timeout", "heartbeat-interval"];
+/// etcd dials its former peers until it has applied their removal. This proxy stops those calls: nothing can listen on port 0.
+const DEAD_PROXY: [(&str, &str); 2] =
     [("HTTP_PROXY", "http://127.0.0.1:0"), ("HTTPS_PROXY", "http://127.0.0.1:0")];
-/// In etcd's log before the last index that its database has.
-const APPLIED: &str = r#""msg":"restore consistentIndex","index":"#;
-/// In etcd's log before that index, when it refuses a database that is ahead of its log. 3.5 does so before it logs [`APPLIED`], and
-/// may then panic before it prints its final error.
-const AHEAD: &str = r#""adjusted-commit-index":"#;
-/// In etcd's log when it has applied all entries, and stops cleanly on a signal.
-const SERVES: &str = "notifying init daemon";
-/// One run of etcd may take so long.
+/// The text in etcd's log before the last index that its database has.
+const APPLIED_INDEX_LABEL: &str = r#""msg":"restore consistentIndex","index":"#;
+/// The text in etcd's log before the database's last index, when etcd refuses a database that is ahead of its log. 3.5 refuses
+/// before it logs [`APPLIED_INDEX_LABEL`], and may then panic before it prints its final error.
+const AHEAD_INDEX_LABEL: &str = r#""adjusted-commit-index":"#;
+/// The text that etcd logs when it has applied all entries, and would stop cleanly on a signal.
+const SERVING_MESSAGE: &str = "notifying init daemon";
+/// How long one run of etcd may take.
 const RUN_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Makes the database below `scratch`, which does not exist yet. Returns its path, or why there is none.
@@ -86,7 +87,7 @@ pub fn salvage_database(config: &Config, survivor: &Survivor, scratch: &Path) ->
         (Ok(()), None) => log::info(&format!("the survivor's log is applied up to entry {}", found.index)),
         (Err(why), None) => return Err(format!("the survivor's log could not be applied: {why}")),
     }
-    // That makes room for the second copy of the database.
+    // Deleting the log frees space for the second copy of the database.
     fs::remove_dir_all(scratch.join(LOG))
         .map_err(|error| format!("the copy of the survivor's log cannot be deleted: {error}"))?;
     Ok(scratch.join(DATABASE))
@@ -94,20 +95,20 @@ pub fn salvage_database(config: &Config, survivor: &Survivor, scratch: &Path) ->
 
 /// Copies the data. The log ends with its last good record, and then one that commits all entries.
 fn copy_data(volume: &Path, tail: &Tail, scratch: &Path) -> io::Result<()> {
-    let files = |folder: &str, wanted: &dyn Fn(&str) -> bool| -> io::Result<()> {
-        for entry in fs::read_dir(volume.join(folder))? {
+    let copy_files = |directory: &str, wanted: &dyn Fn(&str) -> bool| -> io::Result<()> {
+        for entry in fs::read_dir(volume.join(directory))? {
             let entry = entry?;
             if entry.file_name().to_str().is_some_and(wanted) {
-                fs::copy(entry.path(), scratch.join(folder).join(entry.file_name()))?;
+                fs::copy(entry.path(), scratch.join(directory).join(entry.file_name()))?;
             }
         }
         Ok(())
     };
     fs::create_dir_all(scratch.join(SNAPSHOTS))?;
     fs::create_dir_all(scratch.join(LOG))?;
-    files(SNAPSHOTS, &|name| name == "db" || name.ends_with(".snap") || name.ends_with(".snap.db"))?;
+    copy_files(SNAPSHOTS, &|name| name == "db" || name.ends_with(".snap") || name.ends_with(".snap.db"))?;
     let Some((last, bytes)) = tail.end() else { return Ok(()) };
-    files(LOG, &|name| name.ends_with(".wal") && name < last.as_str())?;
+    copy_files(LOG, &|name| name.ends_with(".wal") && name < last.as_str())?;
     let mut end = File::create(scratch.join(LOG).join(&last))?;
     io::copy(&mut File::open(volume.join(LOG).join(&last))?.take(bytes), &mut end)?;
     end.write_all(&tail.log().commit_of_all())
@@ -116,11 +117,11 @@ fn copy_data(volume: &Path, tail: &Tail, scratch: &Path) -> io::Result<()> {
 /// Runs etcd on the copy. Succeeds if the database had the entry `last` already when etcd started.
 fn run_etcd(config: &Config, scratch: &Path, last: u64) -> io::Result<()> {
     let mut etcd = Command::new(config.command.first().map(OsString::as_os_str).unwrap_or_default())
-        .args(ALONE)
-        .args(config.flags(&KEPT))
+        .args(ISOLATION_FLAGS)
+        .args(config.flags(&INHERITED_FLAGS))
         .current_dir(scratch)
         .env_clear()
-        .envs(NO_WAY_OUT)
+        .envs(DEAD_PROXY)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -148,13 +149,13 @@ fn stop_etcd_when_serving(etcd: &mut Child, last: u64) -> io::Result<()> {
         let index = |label: &str| text.split_once(label)?.1.split(['}', ',']).next()?.parse::<u64>().ok();
         // On a log that ends before its database, etcd may never come to serve. The commit index of the copy is `last`, so only a
         // higher one is the database's.
-        if index(APPLIED) >= Some(last) || index(AHEAD) > Some(last) {
+        if index(APPLIED_INDEX_LABEL) >= Some(last) || index(AHEAD_INDEX_LABEL) > Some(last) {
             return Ok(());
         }
-        if text.contains(SERVES) {
+        if text.contains(SERVING_MESSAGE) {
             kill_process(Pid::from_child(etcd), Signal::TERM)?;
         }
     }
-    let words = lines.kept().pop();
-    Err(io::Error::other(words.unwrap_or_else(|| format!("etcd has not confirmed entry {last}"))))
+    let last_line = lines.kept().pop();
+    Err(io::Error::other(last_line.unwrap_or_else(|| format!("etcd has not confirmed entry {last}"))))
 }

@@ -1,4 +1,5 @@
-//! The stamp `quorate.json` on the volume: which member owns it, and how far its first boot came.
+//! The stamp, which is the identity file `quorate.json` on the volume: which member owns the volume, and how far its first
+//! boot came.
 
 use serde::{Deserialize, Serialize};
 

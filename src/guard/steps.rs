@@ -17,10 +17,10 @@ use crate::volume::{BACKUP, DISCARDED, NOTE, Note, Volume};
 
 /// Old data are kept only if this many times the size of the leader's database stays free: the member will receive a
 /// database as a snapshot beside its current one, and it grows.
-const FREE_DBS: u64 = 3;
+const MIN_FREE_DATABASES: u64 = 3;
 
 /// Additional free space for WAL segments (64 MB each, two of them preallocated).
-const FREE_BYTES: u64 = 256 * 1024 * 1024;
+const MIN_FREE_WAL_BYTES: u64 = 256 * 1024 * 1024;
 
 /// One change on a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum Step {
     Note(Note),
     /// Remove the emptyDir's mark, which belongs to the wiped member.
     RemoveMark,
-    /// Set the data directory's modification time, which tells when the data were put aside.
+    /// Set the data directory's modification time, which records when the data were put aside.
     TouchData,
     /// Rename data.
     Move { from: String, to: String },
@@ -77,7 +77,7 @@ pub fn steps_to_write_stamp(stamp: &Stamp) -> [Step; 3] {
     [Step::DraftStamp(stamp.clone()), Step::PublishStamp, Step::SyncVolume]
 }
 
-/// The steps that delete data. They are moved first, so that partly deleted data never have their old name.
+/// The steps that delete data. The data are moved first, so that partly deleted data never have their old name.
 pub fn steps_to_discard_data(name: &str) -> [Step; 4] {
     let moved = Step::Move { from: name.to_owned(), to: DISCARDED.to_owned() };
     let [delete, sync] = finish_discarding();
@@ -89,10 +89,10 @@ pub fn finish_discarding() -> [Step; 2] {
     [Step::DeleteDiscarded, Step::SyncVolume]
 }
 
-/// Whether there is room to keep old data. If the size of the leader's database is unknown, the member's own is used.
+/// Whether there is space to keep old data. If the size of the leader's database is unknown, the member's own is used.
 fn keeps_old_data(config: &Config, volume: &Volume) -> bool {
     let database = config.leader_db_bytes.unwrap_or(volume.database_bytes);
-    volume.free_bytes >= database.saturating_mul(FREE_DBS).saturating_add(FREE_BYTES)
+    volume.free_bytes >= database.saturating_mul(MIN_FREE_DATABASES).saturating_add(MIN_FREE_WAL_BYTES)
 }
 
 pub fn perform_step(step: &Step, config: &Config) -> Result<(), Refusal> {
@@ -111,12 +111,13 @@ pub fn perform_step(step: &Step, config: &Config) -> Result<(), Refusal> {
         Step::DraftStamp(stamp) => durable::write_temporary(&volume.join(STAMP), stamp),
         Step::PublishStamp => durable::rename_temporary(&volume.join(STAMP)),
     };
-    result
-        .map_err(|error| Refusal::new(Cause::VolumeUnwritable, format!("{}: {error}", step.attempt(config))))
+    result.map_err(|error| {
+        Refusal::new(Cause::VolumeUnwritable, format!("{}: {error}", step.failure_message(config)))
+    })
 }
 
 impl Step {
-    fn attempt(&self, config: &Config) -> String {
+    fn failure_message(&self, config: &Config) -> String {
         let volume = config.volume.display();
         match self {
             Self::Note(_) | Self::RemoveMark => format!("could not write to {}", config.state.display()),

@@ -38,7 +38,7 @@ struct State {
 }
 
 impl Stopper {
-    /// Starts the thread that sends delayed signals. It ends with the process.
+    /// Starts the thread that sends delayed signals. The thread ends with the process.
     pub fn start(config: &Config) -> Arc<Self> {
         let stopper = Arc::new(Self {
             drain: config.drain.min(config.grace / 2),
@@ -72,7 +72,7 @@ impl Stopper {
         }
     }
 
-    /// Notes that etcd was started. Signals that came before are sent now.
+    /// Records that etcd was started. Signals that came before are sent now.
     pub fn watch(&self, etcd: Pid) {
         self.state().etcd = Some(etcd);
         self.changed.notify_one();

@@ -1,6 +1,6 @@
 //! Runs etcd: passes its log on, keeps the mark up to date, and reports its end.
 //!
-//! This thread uses the volume, and so may hang. Others copy etcd's log and [send it signals](crate::stop).
+//! The supervisor's thread uses the volume, and so may hang. Other threads copy etcd's log and [send it signals](crate::stop).
 //!
 //! **Invariant:** as process 1 of the container the guard reaps every orphan, and never misses etcd's own end among
 //! them.
@@ -45,7 +45,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Number of first boots within one container. After that the container ends, because the operator can read the cause
 /// only from ended containers; the kubelet then restarts it.
-const FIRST_BOOTS: u32 = 10;
+const MAX_FIRST_BOOTS: u32 = 10;
 
 /// How long after a snapshot a new member normally publishes its name: ten times the round trip to the leader for which
 /// etcd's default election timeout is made.
@@ -53,10 +53,10 @@ const PUBLICATION_TIME: Duration = Duration::from_secs(1);
 
 /// etcd publishes its name again after about 7 s. A restart is faster only if the database is not larger than this:
 /// etcd took 2.9 s to read 280 MB of small keys.
-const SMALL_DATABASE: u64 = 500_000_000;
+const MAX_QUICK_START_BYTES: u64 = 500_000_000;
 
 /// Interval of the checks whether the name is published.
-const PUBLICATION_LOOK: Duration = Duration::from_millis(200);
+const PUBLICATION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a process that inherited etcd's log may keep it open after etcd has ended.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ pub enum Event {
     LogClosed,
     /// Result of the DNS query: success, or what was found instead.
     Answer(Result<(), String>),
-    /// Why etcd cannot go on with the backup that this Pod tries.
+    /// Why etcd cannot keep running with the backup that this Pod verifies.
     CheckFailed(String),
 }
 
@@ -97,6 +97,15 @@ pub struct Ended {
     pub lines: Vec<String>,
     /// The reason if the guard stopped etcd.
     pub refusal: Option<Refusal>,
+}
+
+/// What is known about a volume on which etcd may start.
+#[derive(Debug)]
+pub struct CheckedVolume {
+    pub stamp: Stamp,
+    /// The log as far as it was read.
+    pub tail: Tail,
+    pub mark: Option<Mark>,
 }
 
 /// A running etcd and its state.
@@ -123,22 +132,24 @@ pub struct Supervisor<'a> {
 /// data, and publishes its name at once. A learner does not vote, so the restart costs no quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Publication {
-    /// Nothing to wait for: this is not the first start on the volume, or the name is published.
+    /// Nothing to wait for: this is not the first boot on the volume, or the name is published.
     Done,
-    /// The first start, whose publication is awaited.
+    /// This is the first boot, and the name is not published yet.
     Awaited,
     /// etcd was stopped, to be restarted once.
     Lost,
 }
 
 impl<'a> Supervisor<'a> {
-    /// Prepares to start etcd on a checked volume, with its stamp, log and mark.
+    /// Prepares to start etcd on a checked volume.
     pub fn new(
         config: &'a Config,
-        (events, sender): (&'a Receiver<Event>, &'a Sender<Event>),
+        events: &'a Receiver<Event>,
+        sender: &'a Sender<Event>,
         stopper: &'a Stopper,
-        (stamp, tail, mark): (Stamp, Tail, Option<Mark>),
+        volume: CheckedVolume,
     ) -> Self {
+        let CheckedVolume { stamp, tail, mark } = volume;
         let lines = Arc::new(Mutex::new(Lines::default()));
         let publication =
             if stamp.phase == Phase::Started { Publication::Done } else { Publication::Awaited };
@@ -170,10 +181,10 @@ impl<'a> Supervisor<'a> {
     /// Runs etcd to its end. If etcd fails before it has a log, the guard retries without the kubelet's back-off.
     pub fn run(&mut self) -> Result<Ended, Refusal> {
         if self.stamp.phase == Phase::Fresh {
-            self.restamp(Stamp { phase: Phase::Starting, ..self.stamp.clone() })?;
+            self.write_stamp(Stamp { phase: Phase::Starting, ..self.stamp.clone() })?;
         }
         self.record_wal_progress();
-        let mut boots_left = FIRST_BOOTS;
+        let mut boots_left = MAX_FIRST_BOOTS;
         loop {
             let ended = self.run_once()?;
             if self.publication == Publication::Lost && !self.stopper.is_ending() && ended.refusal.is_none() {
@@ -181,9 +192,9 @@ impl<'a> Supervisor<'a> {
                 continue;
             }
             boots_left -= 1;
-            let in_vain =
+            let is_retry_useless =
                 ended.status == Status::Exit(0) || ended.lines.last().is_some_and(|line| refuses_flags(line));
-            if in_vain || self.has_started() || self.stopper.is_ending() || boots_left == 0 {
+            if is_retry_useless || self.has_started() || self.stopper.is_ending() || boots_left == 0 {
                 return Ok(ended);
             }
             log::warn("etcd ended before it wrote an entry; it is tried again in a second");
@@ -249,7 +260,7 @@ impl<'a> Supervisor<'a> {
 
     /// Waits for etcd's end. Every path calls `reap` at least every [`MARK_INTERVAL`].
     fn watch(&mut self, etcd: Pid) -> Status {
-        let mut look_at = Instant::now() + self.poll_interval();
+        let mut poll_at = Instant::now() + self.poll_interval();
         let mut prune_at =
             self.config.keep_old_data.map(|kept| Instant::now() + kept.min(MAX_FIRST_PRUNE_DELAY));
         loop {
@@ -257,9 +268,9 @@ impl<'a> Supervisor<'a> {
                 return status;
             }
             let now = Instant::now();
-            if now >= look_at {
+            if now >= poll_at {
                 self.record_wal_progress();
-                look_at = Instant::now() + self.poll_interval();
+                poll_at = Instant::now() + self.poll_interval();
             }
             if prune_at.is_some_and(|prune_at| now >= prune_at) {
                 self.prune();
@@ -269,8 +280,9 @@ impl<'a> Supervisor<'a> {
             if self.refusal.is_some() {
                 self.stopper.send(Signal::KILL);
             }
-            let publication = (self.publication == Publication::Awaited).then(|| now + PUBLICATION_LOOK);
-            let next = publication.map_or(look_at, |at| at.min(look_at));
+            let publication =
+                (self.publication == Publication::Awaited).then(|| now + PUBLICATION_POLL_INTERVAL);
+            let next = publication.map_or(poll_at, |at| at.min(poll_at));
             match self.events.recv_timeout(next.saturating_duration_since(now)) {
                 Ok(Event::LogClosed) => self.open_logs = self.open_logs.saturating_sub(1),
                 Ok(Event::CheckFailed(why)) => self.refusal = Some(Refusal::new(Cause::RestoreFailed, why)),
@@ -302,7 +314,7 @@ impl<'a> Supervisor<'a> {
 
     fn starts_quickly(&self) -> bool {
         let database = fs::metadata(volume::database(self.config));
-        database.is_ok_and(|database| database.len() <= SMALL_DATABASE)
+        database.is_ok_and(|database| database.len() <= MAX_QUICK_START_BYTES)
     }
 
     fn poll_interval(&self) -> Duration {
@@ -368,7 +380,10 @@ impl<'a> Supervisor<'a> {
 
     /// Deletes expired old data. Failures are retried; they are no reason to stop a database.
     fn prune(&self) {
-        let (Some(kept_for), true) = (self.config.keep_old_data, self.has_started()) else { return };
+        let Some(kept_for) = self.config.keep_old_data else { return };
+        if !self.has_started() {
+            return;
+        }
         let volume = self.config.volume.as_path();
         if let Some(file) = &self.config.hold_file
             && !std::fs::read(file).is_ok_and(|text| text != b"true")
@@ -400,7 +415,7 @@ impl<'a> Supervisor<'a> {
             member_id: identity.map(|identity| identity.member),
             ..self.stamp.clone()
         };
-        if let Err(refusal) = self.restamp(stamp) {
+        if let Err(refusal) = self.write_stamp(stamp) {
             log::warn(&refusal.sentence);
             return false;
         }
@@ -421,7 +436,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    fn restamp(&mut self, stamp: Stamp) -> Result<(), Refusal> {
+    fn write_stamp(&mut self, stamp: Stamp) -> Result<(), Refusal> {
         steps_to_write_stamp(&stamp).iter().try_for_each(|step| perform_step(step, self.config))?;
         self.stamp = stamp;
         Ok(())

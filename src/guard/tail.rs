@@ -1,6 +1,6 @@
 //! Follows a log through its segments: reads it once from the beginning, and then only the new records.
 //!
-//! **Invariant:** everything it has read is on disk: each segment with records was synced after the read, unless
+//! **Invariant:** everything that a tail has read is on disk: each segment with records was synced after the read, unless
 //! the tail was made by [`Tail::without_syncs`].
 
 use std::fs::{self, File};
@@ -67,7 +67,7 @@ impl Tail {
         Self { directory, at: None, log: Log::default(), buffer: Vec::new(), syncs: true }
     }
 
-    /// The same for a volume that is only read, where a sync may fail.
+    /// Starts at the beginning of the log on a volume that is only read, where a sync may fail.
     pub fn without_syncs(directory: PathBuf) -> Self {
         Self { syncs: false, ..Self::new(directory) }
     }
@@ -134,7 +134,7 @@ impl Tail {
         .map_err(|problem| segment.damaged(reached, problem))
     }
 
-    /// The file name of a new segment must be durable, too.
+    /// Syncs a segment. The file name of a new segment must be durable, too.
     fn sync(&self, file: &File, new: bool) -> io::Result<()> {
         file.sync_data()?;
         if new { durable::sync_directory(&self.directory) } else { Ok(()) }

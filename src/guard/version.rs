@@ -1,6 +1,6 @@
 //! Compares the etcd in the Pod's image with the version that it must have.
 //!
-//! Only the Pod that tries an edited spec is told a version. Its volume is empty, so an etcd of any version starts there, also
+//! Only a canary Pod is given a version. That Pod's volume is empty, so an etcd of any version starts there, also
 //! one that cannot open the members' data, or that would change their format.
 
 use std::process::Command;
@@ -9,9 +9,9 @@ use crate::config::Config;
 use crate::refusal::{Cause, Refusal};
 
 /// Begins the line with the version in the output of `etcd --version` (`server/etcdmain/config.go`).
-const LINE: &str = "etcd Version: ";
+const VERSION_PREFIX: &str = "etcd Version: ";
 
-/// Refuses an etcd of another minor version than the expected one. If the program does not tell its version, it is not refused.
+/// Refuses an etcd of another minor version than the expected one. A program that does not print its version is not refused.
 pub fn check(config: &Config) -> Result<(), Refusal> {
     let (Some(expected), Some(program)) = (&config.minor, config.command.first()) else { return Ok(()) };
     let output = Command::new(program).arg("--version").output().map_err(|error| {
@@ -20,8 +20,8 @@ pub fn check(config: &Config) -> Result<(), Refusal> {
             format!("could not start {}: {error}", program.to_string_lossy()),
         )
     })?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    let version = said.lines().find_map(|line| line.strip_prefix(LINE));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let version = stdout.lines().find_map(|line| line.strip_prefix(VERSION_PREFIX));
     match version.filter(|version| !version.starts_with(&format!("{expected}."))) {
         None => Ok(()),
         Some(other) => Err(Refusal::new(

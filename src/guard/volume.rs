@@ -32,7 +32,7 @@ const MAX_ENTRIES: usize = 10_000;
 /// Content of the note: this Pod has wiped the volume, or was about to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
-    /// The incarnation that it wiped for.
+    /// The incarnation that the Pod wiped the volume for.
     pub incarnation: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Parses etcd's write-ahead log from bytes. It opens and changes no files.
+//! Parses etcd's write-ahead log from bytes. This module opens and changes no files.
 //!
 //! A segment is a sequence of frames. A frame has a 64-bit little-endian length, the record, and padding. The lower 56
 //! bits of the length are the record's size; if the sign bit is set, bits 56–58 are the padding to 8 bytes. A record is
@@ -26,7 +26,7 @@ const SECTOR_BYTES: u64 = 512;
 const HEADER_BYTES: usize = 24;
 
 /// Bytes that are read of a record beyond the end of its segment, enough to check its header.
-const JUDGED_BYTES: u64 = 2 * SECTOR_BYTES;
+const CUT_RECORD_READ_BYTES: u64 = 2 * SECTOR_BYTES;
 
 /// Largest record that is read into memory. etcd advises against requests above 10 MiB, but limits a record only by its
 /// file.
@@ -46,7 +46,7 @@ pub struct Position {
 pub struct HardState {
     /// The highest term that the member has seen.
     pub term: u64,
-    /// The member it voted for in that term, or 0.
+    /// The member that got this member's vote in that term, or 0.
     pub vote: u64,
     /// The last index known to be committed.
     pub commit: u64,
@@ -95,7 +95,7 @@ pub enum Problem {
         /// The last index in the log.
         last: u64,
     },
-    /// The segments before and after it exist.
+    /// The segment with this number is missing between two others.
     #[error("segment {0} is missing")]
     Missing(u64),
 }
@@ -125,7 +125,7 @@ pub enum End {
 pub struct Log {
     checksum: u32,
     begun: bool,
-    headed: bool,
+    has_metadata: bool,
     identity: Option<Identity>,
     entry: Option<Position>,
     snapshot: Position,
@@ -136,7 +136,7 @@ pub struct Log {
 /// Summary of a log for the guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summary {
-    /// IDs of its member and cluster.
+    /// IDs of the log's member and cluster.
     pub identity: Identity,
     /// The last hard state.
     pub hard: HardState,
@@ -162,12 +162,12 @@ const SNAPSHOT: u64 = 5;
 impl Log {
     /// Call before a segment is read from its beginning.
     pub fn begin_segment(&mut self) {
-        self.headed = false;
+        self.has_metadata = false;
     }
 
     /// Checks the end of a segment that no etcd is writing.
     pub fn check_segment(&self) -> Result<(), Problem> {
-        if self.headed { Ok(()) } else { Err(Problem::Headless) }
+        if self.has_metadata { Ok(()) } else { Err(Problem::Headless) }
     }
 
     /// The current summary; `None` before the first metadata record.
@@ -241,7 +241,7 @@ impl Log {
         }
         self.identity = Some(identity);
         self.begun = true;
-        self.headed = true;
+        self.has_metadata = true;
         Ok(())
     }
 
@@ -333,7 +333,7 @@ fn read_record(
     if record > MAX_RECORD_BYTES && !cut {
         return Err(Problem::Length(record));
     }
-    let wanted = if cut { rest.min(JUDGED_BYTES) } else { record + padding };
+    let wanted = if cut { rest.min(CUT_RECORD_READ_BYTES) } else { record + padding };
     let body = read_body(source, wanted, buffer)?;
     let cut = cut || (body.len() as u64) < wanted;
     let whole = if cut { None } else { usize::try_from(record).ok().and_then(|record| body.get(..record)) };
@@ -381,7 +381,7 @@ fn read_fully(source: &mut impl Read, mut target: &mut [u8]) -> Result<usize, Pr
     Ok(wanted - target.len())
 }
 
-/// Whether a crash while writing explains the bytes: some sectors of the record were never written. It does not explain
+/// Whether a crash while writing explains the bytes: some sectors of the record were never written. A crash does not explain
 /// records that are complete but contradictory.
 fn is_torn(body: &[u8], record: u64, at: u64, cut: bool, problem: &Problem) -> bool {
     let torn_kind = match problem {

@@ -37,7 +37,7 @@ fn start(mut cluster: Cluster) -> (Cluster, Vec<Guard>) {
             .flag("listen-metrics-urls", metrics);
     }
     let guards = cluster.members.iter().map(Member::start).collect();
-    // It needs the other one, whose client port may have no HTTP.
+    // The first member serves only once the second one runs, whose client port may have no HTTP.
     cluster.members[0].wait_until_serving();
     (cluster, guards)
 }

@@ -63,7 +63,7 @@ fn every_part_of_the_data_that_is_missing_is_lost_data() {
 #[test]
 fn a_second_guard_is_refused_while_guard_or_etcd_lives() {
     let cluster = Cluster::new("3.6", 1);
-    // Its log bypasses the guard; otherwise its next line would kill it once the guard is gone.
+    // etcd's log bypasses the guard; otherwise its next line would kill etcd once the guard is gone.
     let log = cluster.members[0].state.join("etcd.log");
     let member = cluster.members[0].clone().flag("log-outputs", log.display());
     let second = member.clone().variable("QUORATE_EXPECT_STAMP", true);
@@ -80,7 +80,7 @@ fn a_second_guard_is_refused_while_guard_or_etcd_lives() {
     drop(second.serve());
 }
 
-/// It would start on the empty volume of a canary Pod, and change the members' data or not open them.
+/// An etcd of another version would start on the empty volume of a canary Pod, and change the members' data or not open them.
 #[test]
 fn an_etcd_of_another_minor_version_than_expected_is_not_started() {
     on_every_minor(|minor| {
@@ -183,7 +183,7 @@ fn an_older_copy_of_the_data_is_rolled_back() {
         replace(&member.data(), old.path());
         member.assert_refused("RolledBack");
 
-        // A new Pod has no mark, but the operator tells it the last known position.
+        // A new Pod has no mark, but the operator gives it the last known position.
         let member = member.in_new_pod();
         let knowing =
             |term: &Value| member.clone().variable("QUORATE_HIGH_WATER", format!("{term}:{}", mark["index"]));

@@ -1,4 +1,4 @@
-//! Members whose first start begins from a backup.
+//! Members that bootstrap from a backup.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,7 +22,7 @@ fn backup(minor: &'static str) -> (Cluster, Member, PathBuf) {
     }
     ctl(&["del", "deleted"]);
     let file = cluster.members[0].state.join("backup.db");
-    // It prints no JSON.
+    // `snapshot save` prints no JSON.
     drop(cluster.ctl(0, &["snapshot", "save", file.to_str().unwrap()]));
     drop(guard.stop());
     let member = cluster.spare(7);

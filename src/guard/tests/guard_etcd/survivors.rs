@@ -1,4 +1,4 @@
-//! Members whose first start begins from the volume of a member that has lost its quorum.
+//! Members that bootstrap from the volume of a member that has lost its quorum.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -69,7 +69,7 @@ fn a_write_above_the_survivors_commit_is_kept_and_the_old_majority_cannot_mix_in
         let earlier = fs::read(&database).unwrap();
         let again = survivor.serve();
         wait_until("a write is acknowledged", || http::put(survivor.client, "tail", "the last one").is_ok());
-        // This one is answered only when the one before it is in the log.
+        // This write is answered only when the one before it is in the log.
         survivor.put_many('b', 1);
         drop((again, running));
         // As if the power had failed while the record behind that write was being written.
