@@ -25,8 +25,8 @@ impl<'a> Cluster<'a> {
         Self { inputs, mode: Mode::of(inputs), roster: Roster::of(inputs) }
     }
 
-    /// The member list, if members may be added, removed or restarted: it has quorum and no unknown member, and nothing stands against
-    /// a handover. Otherwise the rules `health` and `handover` report why.
+    /// The member list, if members may be added, removed or restarted: the list has quorum and no unknown member, and a handover
+    /// in progress is not refused. Otherwise the rules `health` and `handover` report why.
     pub(crate) fn roster_if_changeable(&self) -> Option<&Roster<'a>> {
         let roster = self.roster.as_ref()?;
         let is_refused = self.mode == Mode::Handover
@@ -39,9 +39,11 @@ impl<'a> Cluster<'a> {
         self.mode.permits(work) == Permit::Runs
     }
 
-    /// If the mode defers this work: until when, as the end of a sentence.
+    /// Until when the mode defers this work, as the end of a sentence. `None` if the work is not deferred.
     pub(crate) fn deferred_until(&self, work: Work) -> Option<&'static str> {
-        (self.mode.permits(work) == Permit::Waits).then_some(())?;
+        if self.mode.permits(work) != Permit::Waits {
+            return None;
+        }
         match self.mode {
             Mode::Bootstrap => Some("the bootstrap has finished"),
             Mode::Serving => unfinished_work(self.inputs),
@@ -53,7 +55,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// A sentence for each request of a user that the mode defers. An edit of the spec has the reason for UpToDate, too.
+    /// A sentence for each request of a user that the mode defers. For an edit of the spec, also the reason of the condition UpToDate.
     pub(crate) fn deferral_messages(&self) -> impl Iterator<Item = (Option<Reason>, String)> {
         Work::ALL.into_iter().filter_map(|work| {
             let until = self.deferred_until(work)?;
@@ -99,7 +101,7 @@ impl<'a> Cluster<'a> {
                 (desired.rotation_request.is_some() && desired.rotation_request != ca.handled_request)
                     .then_some((None, "The requested rotation of the CAs"))
             }
-            // The plan reports that the first four wait. No user asks for the others.
+            // The rules themselves report that a stop, a replacement, a repair or an object waits. No user asks for the other work.
             Work::Stop
             | Work::Replacement
             | Work::Repair
@@ -169,7 +171,7 @@ pub(crate) enum Stopped<'a> {
 
 impl From<Stopped<'_>> for Finding {
     fn from(stopped: Stopped) -> Self {
-        // The reason is released for restores, too.
+        // Users rely on this reason during a restore, too.
         Self::waiting(ClusterReason::Hibernated, stopped)
     }
 }

@@ -28,7 +28,7 @@ use crate::observed::member_volume::VolumeState;
 use crate::rules::plan;
 use crate::tls::credentials::{RotationStage, SecretState};
 
-/// Returns the invariant that a plan breaks, if any.
+/// A check, which returns the invariant that a plan breaks, if any.
 type Rule = fn(&Desired, &Observed, &Plan) -> Option<Violation>;
 
 /// Maximum number of learners at the same time (etcd's `--max-learners`).
@@ -58,12 +58,12 @@ pub fn violation(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
 /// Returns the first invariant that a plan breaks.
 pub fn check(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let rules: [Rule; 8] = [
-        no_action,
+        check_inaction,
         check_bootstrap,
-        beside_guests,
+        check_handover,
         check_deletions,
         check_creations,
-        records_on_objects,
+        check_object_changes,
         check_membership,
         check_disconnections,
     ];
@@ -75,7 +75,7 @@ fn violation_if(broken: bool, violation: Violation) -> Option<Violation> {
 }
 
 /// Nothing is done while the cluster is paused or being deleted, and nothing else together with a record.
-fn no_action(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> {
+fn check_inaction(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> {
     let others = !plan.ensure.is_empty() || plan.step.is_some();
     let acts = plan.record.is_some() || others;
     violation_if((desired.deleting || desired.spec.paused) && acts, Violation::ActsWhilePaused)
@@ -125,8 +125,8 @@ fn check_bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
         .or_else(|| violation_if(unverified, Violation::ClusterIdUnverified))
 }
 
-/// H-2 to H-6.
-fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+/// H-2 to H-6: the invariants of a handover, while the member list has guests.
+fn check_handover(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let listed = observed.listed().unwrap_or_default();
     let guests: Vec<&ListedMember> =
         listed.iter().filter(|member| desired.is_guest(&member.peer_urls)).collect();
@@ -177,29 +177,32 @@ fn beside_guests(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<
 /// I-1 and I-3: a deleted object serves no client, contains no member's data, and is the observed one.
 fn check_deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     match plan.step.as_ref()? {
-        Step::DeletePod(precondition) => {
-            deleted_pod(desired, observed, precondition).or_else(|| pod_deletion(observed, precondition))
-        }
-        Step::Restart(precondition) => deleted_pod(desired, observed, precondition)
+        Step::DeletePod(precondition) => check_pod_identity(desired, observed, precondition)
+            .or_else(|| check_pod_deletion(observed, precondition)),
+        Step::Restart(precondition) => check_pod_identity(desired, observed, precondition)
             .or_else(|| check_restart(desired, observed, precondition)),
         Step::Drain { pod, .. } => {
-            deleted_pod(desired, observed, pod).or_else(|| check_drain(desired, observed, pod))
+            check_pod_identity(desired, observed, pod).or_else(|| check_drain(desired, observed, pod))
         }
         Step::Defragment(name) => check_defragmentation(observed, name),
         Step::Stop(precondition) => {
             let asked = desired.stops_members();
-            deleted_pod(desired, observed, precondition)
+            check_pod_identity(desired, observed, precondition)
                 .or_else(|| violation_if(!asked, Violation::StopsRunningCluster))
         }
         Step::DeleteVolume(precondition, unlisted) => {
-            volume_deletion(desired, observed, precondition, unlisted.as_ref())
+            check_volume_deletion(desired, observed, precondition, unlisted.as_ref())
         }
         Step::Resign { .. } | Step::Change(_) => None,
     }
 }
 
-/// Whether a Pod is the observed one, and belongs to this EtcdCluster.
-fn deleted_pod(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+/// Checks that a deleted Pod is the observed one, and belongs to this EtcdCluster.
+fn check_pod_identity(
+    desired: &Desired,
+    observed: &Observed,
+    precondition: &Precondition,
+) -> Option<Violation> {
     let Some(pod) = observed.pods.get(&precondition.name) else {
         return Some(Violation::PodNotObserved);
     };
@@ -210,7 +213,7 @@ fn deleted_pod(desired: &Desired, observed: &Observed, precondition: &Preconditi
         })
 }
 
-fn pod_deletion(observed: &Observed, precondition: &Precondition) -> Option<Violation> {
+fn check_pod_deletion(observed: &Observed, precondition: &Precondition) -> Option<Violation> {
     let pod = observed.pods.get(&precondition.name)?;
     let listed = observed.listed().unwrap_or_default();
     let member = listed.iter().find(|member| member.name == precondition.name);
@@ -237,7 +240,7 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
     })
 }
 
-/// I-1 and I-8: a voter is stopped for its removal only while all serve, one too many vote, and it neither leads nor is needed.
+/// I-1 and I-8: a voter is stopped for its removal only while all voters serve, it is to leave, and it neither leads nor is needed.
 fn check_drain(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
     let listed = observed.listed().unwrap_or_default();
     let healthy = healthy_member_ids(observed);
@@ -311,7 +314,7 @@ fn check_restart(desired: &Desired, observed: &Observed, precondition: &Precondi
         })
 }
 
-fn volume_deletion(
+fn check_volume_deletion(
     desired: &Desired,
     observed: &Observed,
     precondition: &Precondition,
@@ -354,7 +357,7 @@ fn check_creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
         |pod: &Value| !volume(pod).is_some_and(|volume| is_ours(desired, volume) && !volume.deleting);
     let exists = |pod: &Value| observed.pods.contains_key(&name_of(pod));
     // A learner's ID is recorded before etcd has run on the volume. From the first run on the data must be there.
-    let forgets = |pod: &Value| {
+    let expects_no_data = |pod: &Value| {
         let Some(volume) = volume(pod) else { return false };
         let id = volume.identity.map(|(_, id)| id.to_string());
         volume.started && environment_variable(pod, "QUORATE_EXPECT_STAMP") != Some("true")
@@ -366,12 +369,12 @@ fn check_creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
         .or_else(|| violation_if(claims().any(starts_empty), Violation::StartsEmpty))
         .or_else(|| violation_if(pods().any(unusable), Violation::UnusableVolume))
         .or_else(|| violation_if(pods().any(exists), Violation::PodExists))
-        .or_else(|| violation_if(pods().any(forgets), Violation::DataNotExpected))
+        .or_else(|| violation_if(pods().any(expects_no_data), Violation::DataNotExpected))
 }
 
 /// Clients reach only recorded members, and volumes of other owners are not changed.
-fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
-    let learns = |name: &str| {
+fn check_object_changes(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
+    let is_learner = |name: &str| {
         let listed = observed.listed().unwrap_or_default();
         listed.iter().any(|member| member.name == name && member.learner)
     };
@@ -391,7 +394,7 @@ fn records_on_objects(desired: &Desired, observed: &Observed, plan: &Plan) -> Op
                     .and_then(|labels| labels.get(names::ROLE))
                     .is_some_and(|role| role == names::VOTER);
                 let has_identity = volume.is_some_and(|volume| volume.identity.is_some());
-                let recorded = observed.record.cluster_id.is_some() && has_identity && !learns(&name);
+                let recorded = observed.record.cluster_id.is_some() && has_identity && !is_learner(&name);
                 violation_if(serves_clients && !recorded, Violation::UnrecordedMemberServes)
             }
             ObjectKind::PersistentVolumeClaim => {
@@ -457,24 +460,25 @@ fn healthy_member_ids(observed: &Observed) -> BTreeSet<MemberId> {
     observed.serving().map(|answer| answer.member_id).collect()
 }
 
-/// Whether a member leads, as the healthy members say. One that was stopped for a while may still take itself for the
-/// leader.
+/// Whether the healthy members report this member as their leader. A member that was stopped for a while may still take itself for
+/// the leader.
 fn is_leader(observed: &Observed, id: MemberId) -> bool {
     observed.serving().any(|answer| answer.leader == Some(id))
 }
 
-/// The member list after the calls so far.
+/// The member list as it will be after the calls that were checked so far.
 struct List {
     members: Vec<ListedMember>,
     healthy: BTreeSet<MemberId>,
-    was_whole: bool,
+    all_voters_were_healthy: bool,
 }
 
 impl List {
     fn of(observed: &Observed, listed: &[ListedMember]) -> Self {
         let healthy = healthy_member_ids(observed);
-        let was_whole = listed.iter().all(|member| member.learner || healthy.contains(&member.id));
-        Self { members: listed.to_vec(), healthy, was_whole }
+        let all_voters_were_healthy =
+            listed.iter().all(|member| member.learner || healthy.contains(&member.id));
+        Self { members: listed.to_vec(), healthy, all_voters_were_healthy }
     }
 
     fn voters(&self) -> impl Iterator<Item = &ListedMember> {
@@ -508,7 +512,9 @@ impl List {
                 });
                 violation_if(learners >= MAX_LEARNERS, Violation::ThirdLearner)
                     .or_else(|| violation_if(listed, Violation::AddedTwice))
-                    .or_else(|| violation_if(!self.was_whole && grows, Violation::GrowsWhileDegraded))
+                    .or_else(|| {
+                        violation_if(!self.all_voters_were_healthy && grows, Violation::GrowsWhileDegraded)
+                    })
             }
             Call::Promote(id) => {
                 let member = self.members.iter_mut().find(|member| member.id == *id)?;
@@ -540,7 +546,7 @@ impl List {
                     .or_else(|| violation_if(!self.has_quorum(), Violation::RemovalLosesQuorum))
             }
             Call::Update(id, _) => violation_if(
-                !self.was_whole || !self.voters().any(|member| member.id == *id),
+                !self.all_voters_were_healthy || !self.voters().any(|member| member.id == *id),
                 Violation::UnsafePeerUrl,
             ),
             Call::MoveLeader(id) => violation_if(!self.healthy.contains(id), Violation::LeaderMovedToSilent),
@@ -553,7 +559,9 @@ impl List {
                     || observed.known_answers().map(|(_, answer)| answer).chain(observed.serving()).any(full);
                 violation_if(listed && stands, Violation::AlarmNotOver)
             }
-            Call::Downgrade(_) => violation_if(!self.was_whole, Violation::DowngradeWhileDegraded),
+            Call::Downgrade(_) => {
+                violation_if(!self.all_voters_were_healthy, Violation::DowngradeWhileDegraded)
+            }
             Call::Nudge(_) => None,
         }
     }

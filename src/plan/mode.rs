@@ -62,7 +62,7 @@ impl Mode {
         }
     }
 
-    /// What becomes of this work in this mode.
+    /// Whether this work runs in this mode, waits, or is not needed.
     pub fn permits(self, work: Work) -> Permit {
         let [bootstrap, serving, check, handover, stopping, hibernated, stop, test, paused, deleting] =
             permits_by_mode(work);
@@ -103,7 +103,7 @@ pub enum Work {
     Scaling,
     /// Starts an EtcdMemberReplacement.
     Replacement,
-    /// Creates one by itself.
+    /// Creates an EtcdMemberReplacement without a user.
     Repair,
     /// Takes the clients and the leadership from members that are slow or do not serve.
     IllMembers,
@@ -146,7 +146,7 @@ impl Work {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permit {
     Runs,
-    /// It runs after this mode has ended. If a user has asked for it, the status says so.
+    /// The work runs after this mode has ended. If a user has asked for it, the status reports that it waits.
     Waits,
     /// There is no such work in this mode.
     Unneeded,

@@ -17,7 +17,7 @@ use crate::observed::{Inputs, Observed};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interruption {
     Restart,
-    /// In its running Pod.
+    /// A defragmentation in the member's running Pod, without a restart.
     Defragmentation,
 }
 
@@ -27,7 +27,7 @@ impl Blocks {
     }
 }
 
-/// What must wait for a write of the same plan, and what the operator does with that write.
+/// What must wait for a write of the same plan, and the purpose of that write, for [`Wait::OtherWrite`].
 fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
     const NOTHING: (Blocks, &str) = (Blocks::Nothing, "");
     match ensure {
@@ -37,7 +37,7 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
         Ensure::Revocations(_) => (Blocks::Restarts, "writes the revocation list"),
         Ensure::CreateCanary { .. } => (Blocks::Restarts, "creates the canary Pod"),
         Ensure::Auth(_) => (Blocks::Restarts, "turns auth on or off"),
-        // A policy may refuse the note of the loaded files, and the restart may be the remedy.
+        // A policy may refuse the annotation about the loaded files, and the restart may be the remedy.
         Ensure::Annotate { annotation: names::LOADED_FILES, .. }
         | Ensure::DeleteCanary { .. }
         | Ensure::EndAlias { .. }
@@ -91,7 +91,7 @@ pub(crate) fn check_other_work(inputs: Inputs, plan: &Plan, interruption: Interr
     blocker.map_or(Ok(()), |(_, what)| Err(Wait::OtherWrite(what)))
 }
 
-/// Checks that nothing is known against the member's next Pod. The operator finds that out before it carries out a plan with a restart.
+/// Checks that no obstacle is known for the member's next Pod. The operator searches for obstacles before it carries out a restart.
 pub(crate) fn check_next_pod(observed: &Observed, member: &str) -> Result<(), Wait> {
     match observed.checks.next_pods.obstacles.get(member) {
         Some(obstacle) => Err(Wait::NextPod { member: member.to_owned(), obstacle: obstacle.clone() }),
@@ -99,13 +99,13 @@ pub(crate) fn check_next_pod(observed: &Observed, member: &str) -> Result<(), Wa
     }
 }
 
-/// Checks that a restart for another cause would bring no waiting edit to its member.
+/// Checks that no roll-out is pending, because a restart for another cause would apply the edit to its member.
 pub(crate) fn check_no_edit_waits(inputs: Inputs) -> Result<(), Wait> {
     let is_due = inputs.observed.record.members.keys().any(|name| awaits_restart(inputs, name));
     if is_due || inputs.desired.release.next.is_some() { Err(Wait::RollOut) } else { Ok(()) }
 }
 
-/// Checks that members may restart or move for an edit that can wait.
+/// Checks the maintenance window and the slot, which members need to restart or move for an edit that is not urgent.
 pub(crate) fn check_edit(inputs: Inputs) -> Result<(), Wait> {
     let holders = &inputs.observed.checks.slot_holders;
     if awaits_window(inputs) {

@@ -1,4 +1,4 @@
-//! Why a Pod or volume is deleted, for the event. A healthy member restarts for a `RestartCause` instead.
+//! Why a Pod or volume is deleted, as the event reports it. A healthy member restarts for a `RestartCause` instead.
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum PodDeletion<'a> {

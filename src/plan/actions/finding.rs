@@ -11,7 +11,7 @@ use crate::ownership::Holder;
 /// A message for users.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
-    /// The reason, which never changes its name.
+    /// The reason for conditions and events. Users rely on its name.
     pub reason: ClusterReason,
     /// Name of the member that the message is about, if any.
     pub member: Option<String>,
@@ -48,7 +48,8 @@ impl Finding {
         Self::waiting(ClusterReason::ReconcileError, message).about(member)
     }
 
-    /// The operator works with a fallback for a setting. `Stalled` would hide worse problems, and stop Flux.
+    /// A setting is invalid, and the operator works with a fallback. The finding is not stalled, because the condition `Stalled`
+    /// would hide worse problems, and stop Flux.
     pub fn invalid(setting: &InvalidSpec) -> Self {
         Self::waiting(
             ClusterReason::InvalidSpec,
@@ -75,12 +76,12 @@ impl Finding {
         Self::stalled(ClusterReason::NameTaken, message).about(member)
     }
 
-    /// The operator continues by itself.
+    /// A finding that needs no user: the operator continues by itself.
     pub fn waiting(reason: ClusterReason, message: impl Display) -> Self {
         Self { reason, member: None, message: message.to_string(), stalled: false, rank: Rank::Ordinary }
     }
 
-    /// The operator cannot continue until a user acts.
+    /// A finding that needs a user: the operator cannot continue until one acts.
     pub fn stalled(reason: ClusterReason, message: impl Display) -> Self {
         Self { stalled: true, ..Self::waiting(reason, message) }
     }

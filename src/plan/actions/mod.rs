@@ -30,7 +30,7 @@ use crate::tls::rotation;
 /// The operator's next actions, and its messages.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
-    /// A new record. It is stored before anything else, and then everything is observed again.
+    /// A new record for the status. It is stored before anything else is done, and then everything is observed again.
     pub record: Option<Record>,
     /// Objects to create or change, in this order. These actions can be repeated and delete nothing.
     pub ensure: Vec<Ensure>,
@@ -38,8 +38,8 @@ pub struct Plan {
     pub step: Option<Step>,
     /// New status of EtcdMemberReplacements.
     pub replacements: Vec<StatusUpdate>,
-    /// Finished repairs whose EtcdMemberReplacements are deleted.
-    pub forgotten: Vec<String>,
+    /// Names of the EtcdMemberReplacements of old repairs, which are deleted.
+    pub old_repairs: Vec<String>,
     /// Messages for users, worst first.
     pub findings: Vec<Finding>,
 }
@@ -70,7 +70,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// Puts this plan, if there is one, in the place of all that earlier rules have planned. No further rule runs then.
+    /// Replaces everything that earlier rules have planned by `plan`, if there is one. No further rule runs then.
     pub(crate) fn replace(&mut self, plan: Option<Plan>) {
         if let Some(plan) = plan {
             *self = Self { plan, is_final: true, ..Self::default() };
@@ -132,11 +132,11 @@ pub struct StatusUpdate {
 /// An object or a setting that should exist.
 #[derive(Debug, PartialEq)]
 pub enum Ensure {
-    /// The Secret with the CAs. It is created, but never overwritten.
+    /// Creates the Secret with the CAs. An existing one is never overwritten.
     Authority,
-    /// A Secret with leaf certificates.
+    /// Writes a Secret with leaf certificates.
     Leaf(Leaf),
-    /// The next stage in the replacement of the CAs.
+    /// Begins the next stage in the rotation of the CAs.
     ChangeAuthority(rotation::RotationStep),
     /// Sets an annotation of a Pod.
     Annotate { pod: String, uid: String, annotation: &'static str, value: String },
@@ -146,16 +146,16 @@ pub enum Ensure {
     /// Gives a running Pod the resources of the spec.
     Resize {
         pod: Precondition,
-        /// The value of [`crate::names::RESIZE_AFTER`] to set first, unless it marks an earlier change.
+        /// The value to set in the annotation [`crate::names::RESIZE_AFTER`] first. `None` if that annotation marks an earlier change.
         after: Option<i64>,
-        /// Resources of its etcd container.
+        /// Resources of the Pod's etcd container.
         resources: Value,
-        /// Annotations of the Pod after that.
+        /// Annotations to set on the Pod after the resize.
         annotations: Value,
     },
-    /// Creates the Pod that tries the edited spec.
+    /// Creates the canary Pod, which tries the edited spec or a backup.
     CreateCanary { manifest: Value },
-    /// Deletes this Pod.
+    /// Deletes the canary Pod.
     DeleteCanary {
         /// UID of the Pod.
         uid: String,
@@ -178,10 +178,10 @@ pub enum Ensure {
     Patch { kind: ObjectKind, patch: Value },
     /// Server-side apply of a volume's record that only requests more space, because a quota may refuse that.
     Grow {
-        /// The record.
+        /// The volume with its record and the larger request.
         manifest: Value,
     },
-    /// Creates the EtcdMemberReplacement of a member that moves for an edit of the spec. That needs a slot ([`crate::facts::slot`]).
+    /// Creates the EtcdMemberReplacement of a member that moves for an edit of the spec. The move needs a slot ([`crate::facts::slot`]).
     Move { manifest: Value },
     /// Creates an object. An existing object of that name is not changed.
     Create { kind: ObjectKind, manifest: Value },
@@ -195,14 +195,14 @@ impl Ensure {
     }
 }
 
-/// An action that deletes something or changes the member list, with the observation for which it is right.
+/// An action that deletes something or changes the member list, with the observed state on which it depends.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     DeletePod(Precondition),
     /// Deletes the Pod of a healthy member, which is recreated on its volume.
     Restart(Precondition),
-    /// Stops a healthy voter that is removed next, so that its clients' connections end in order. If the PodDisruptionBudget
-    /// `permits_evictions`, it decides between this and the drain of a node.
+    /// Stops a healthy voter that is removed next, so that its clients' connections end in order. With `permits_evictions` the Pod
+    /// is evicted, so that the PodDisruptionBudget decides between this step and the drain of a node.
     Drain {
         pod: Precondition,
         permits_evictions: bool,
@@ -213,7 +213,7 @@ pub enum Step {
     Stop(Precondition),
     /// Deletes a volume that has never contained a member's data, or whose member is proven to have left.
     DeleteVolume(Precondition, Option<Unlisted>),
-    /// Asks a slow member to give up the leadership, if it has it. This needs no member list, since under a slow leader no read may
+    /// Asks a slow member to hand the leadership over, if it leads. This needs no member list, since under a slow leader no read may
     /// end in time, and raft hands over only to a voter that has the whole log.
     Resign {
         member: String,
@@ -225,7 +225,7 @@ pub enum Step {
     Change(MemberChange),
 }
 
-/// The proof that a volume's member has left. It is checked again before the volume is deleted.
+/// The evidence that a volume's member has left the member list. The operator checks it again before it deletes the volume.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unlisted {
     /// The member that is asked for the member list.
@@ -236,8 +236,8 @@ pub struct Unlisted {
     pub id: Option<MemberId>,
 }
 
-/// Calls to etcd, with the member list and the leader for which they are right. They are made directly after each
-/// other, because between two promotions or two removals the number of voters is even.
+/// Calls to etcd, with the member list and the leader on which they depend. The calls are made directly after each other,
+/// because between two promotions or two removals the number of voters is even.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberChange {
     /// The name of the member or the ID of the guest that is asked: the leader, if it is known.
@@ -263,7 +263,7 @@ pub struct Precondition {
 }
 
 impl MemberPod {
-    /// This Pod in its observed version.
+    /// The precondition for a step on this Pod, in its observed version.
     pub(crate) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
         let uid = self.uid.clone();
         let resource_version = self.resource_version.clone();
@@ -272,7 +272,7 @@ impl MemberPod {
 }
 
 impl Volume {
-    /// This volume in its observed version.
+    /// The precondition for a step on this volume, in its observed version.
     pub(crate) fn precondition(&self, name: &str, why: impl Display) -> Precondition {
         let uid = self.uid.clone();
         let resource_version = self.resource_version.clone();

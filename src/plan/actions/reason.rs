@@ -57,7 +57,7 @@ cluster_reasons! {
     ]
     // Members that serve are not affected, or the interruption is the remedy.
     Nothing: [
-        Bootstrapping, Recovering, MemberDown, MemberIll, MemberSlow, MemoryLow, RestoreFailed, Unschedulable,
+        Recovering, MemberDown, MemberIll, MemberSlow, MemoryLow, RestoreFailed, Unschedulable,
         ImagePullFailed, StorageClassMissing, VolumeUnbound, CertificateExpiring, AuthPending, InvalidSpec, Scaling,
         MembershipRefused, VolumeGrowing, VolumeCannotGrow, VolumeRetired, Replacing, RepairRefused, RollingOut,
         RollOutStopped, RollOutPending, Defragmenting, Defragmented, DefragmentationFailed, Hibernated, Hibernating,

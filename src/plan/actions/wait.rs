@@ -24,7 +24,7 @@ pub(crate) enum Wait {
     Canary,
     #[error("spec.maintenance.window is closed")]
     Window,
-    /// With the clusters that have the slots, if the operator has asked for one.
+    /// Holds the names of the clusters that have the slots, if the operator has asked for one.
     #[error("the cluster has no slot for a roll-out yet")]
     Slot(Vec<String>),
     #[error("the data are not in a format that this version of etcd can open yet")]
@@ -40,13 +40,13 @@ pub(crate) enum Wait {
 }
 
 impl Wait {
-    /// Whether it ends by itself, as soon as the members are healthy and the operator has done its other work.
+    /// Whether the wait ends by itself, as soon as the members are healthy and the operator has done its other work.
     pub(crate) fn is_routine(&self) -> bool {
         matches!(self, Self::Members(_) | Self::MemberList | Self::OtherStep)
     }
 }
 
-/// Why a member stays for now.
+/// Why a member is not stopped or removed now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DisruptionBlocker {
     #[error("its Pod is ready, although the operator does not reach it")]

@@ -1,7 +1,7 @@
 //! Desired + Observed → Plan. The result depends only on these two, and there is always one.
 //!
 //! A rule runs if the cluster's mode permits its work ([`crate::mode`]). No rule imports another: questions that they share are in
-//! [`crate::facts`], and ways to act in `steps`. Rules decide with values, and each value has its message beside it.
+//! [`crate::facts`], and shared actions in `steps`. Rules decide with enums, whose variants carry their messages.
 
 mod health;
 pub mod lifecycle;
@@ -75,7 +75,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     plan_beside(desired, observed, Vec::new())
 }
 
-/// The plan if an earlier rule had found these problems. Tests show by it what each reason blocks.
+/// The plan as if an earlier rule had found these problems. Tests use it to show what each reason blocks.
 pub fn plan_beside(desired: &Desired, observed: &Observed, problems: Vec<Finding>) -> Plan {
     let cluster = Cluster::of(Inputs { desired, observed });
     let mut draft = Draft::default();

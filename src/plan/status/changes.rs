@@ -5,7 +5,7 @@ use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
 /// Whether the status has changed. Numbers that always change count only if they have changed by more than a tenth, so
 /// that a healthy cluster causes no writes.
 pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
-    let still = |status: &EtcdClusterStatus| {
+    let without_counters = |status: &EtcdClusterStatus| {
         let mut status = status.clone();
         status.revision = None;
         status.db = None;
@@ -15,7 +15,7 @@ pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
         }
         status
     };
-    still(before) != still(after)
+    without_counters(before) != without_counters(after)
         || differs_noticeably(before.revision, after.revision, 0)
         || before.members.iter().zip(&after.members).any(|(before, after)| {
             // The index also rises without a write of a client.
@@ -24,7 +24,7 @@ pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
         })
 }
 
-/// Whether the two differ only in what they say about the members' answers, and not in what was decided or is read from Kubernetes.
+/// Whether two statuses differ only in what they report about the members' answers, and not in what was decided or read from Kubernetes.
 pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
     let decided = |status: &EtcdClusterStatus| {
         let recorded = |member: &MemberStatus| MemberStatus {
@@ -53,7 +53,7 @@ pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bo
     decided(before) == decided(after)
 }
 
-/// Whether a number has changed by more than a tenth of itself, and of `least`.
+/// Whether a number has changed by more than a tenth of its former value, or of `least` if that is larger.
 fn differs_noticeably(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
     match (before, after) {
         (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(least),

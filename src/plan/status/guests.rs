@@ -6,7 +6,7 @@ use super::summary::Summary;
 use crate::actions::reason::ClusterReason;
 use crate::observed::record::Record;
 
-/// The record, with what was known of each guest before.
+/// `status.handover` by the record, with what the former status knew of each guest.
 pub(crate) fn handover_record(before: Option<&HandoverStatus>, record: &Record) -> Option<HandoverStatus> {
     let guests = record.guests.iter().map(|(id, url)| {
         let mut known = before.iter().flat_map(|before| &before.guests);

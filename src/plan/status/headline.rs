@@ -17,7 +17,7 @@ use crate::mode::Mode;
 /// A member that does not serve after this time is down, not restarting.
 const MAX_RESTART_DURATION: SignedDuration = SignedDuration::from_mins(5);
 
-/// The most serious statement, in the words of the operation that explains it.
+/// The most serious statement, reworded in terms of the operation that explains it.
 pub(super) fn choose_headline(
     before: &EtcdClusterStatus,
     summary: &Summary,
@@ -90,12 +90,7 @@ fn replacement_headline(summary: &Summary, worst: &Statement) -> Headline {
 /// Ends the sentence about an operation, with what keeps a new member from joining.
 fn with_obstacle(summary: &Summary, operation: &str) -> String {
     let record = &summary.inputs.observed.record;
-    let routine = [
-        ClusterReason::Scaling,
-        ClusterReason::Recovering,
-        ClusterReason::MemberDown,
-        ClusterReason::Bootstrapping,
-    ];
+    let routine = [ClusterReason::Scaling, ClusterReason::Recovering, ClusterReason::MemberDown];
     let of_joiner = record
         .joining
         .iter()
@@ -107,13 +102,13 @@ fn with_obstacle(summary: &Summary, operation: &str) -> String {
     }
 }
 
-/// A bootstrap or a restore lasts until all members serve, unless the spec is edited before.
+/// Keeps the headline of a bootstrap or a restore until all members serve, unless the spec is edited before.
 fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason) -> Headline {
     let desired = summary.inputs.desired;
     let operation = Reason::parse(before.reason.as_deref()?)?;
     let grows = mechanism == Reason::Scaling && summary.voters < desired.replicas;
     let has_formed = summary.inputs.observed.record.cluster_id.is_some() && !summary.healthy.is_empty();
-    let goes_on = [Reason::Bootstrapping, Reason::RestoreRunning].contains(&operation)
+    let continues = [Reason::Bootstrapping, Reason::RestoreRunning].contains(&operation)
         && before.observed_generation == Some(desired.generation)
         && has_formed
         && (grows || (mechanism == Reason::Recovering && voters_not_serving(summary).is_empty()));
@@ -127,10 +122,10 @@ fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason)
     } else {
         "etcd runs, and serves as soon as a Pod is ready for clients.".to_owned()
     };
-    goes_on.then_some((operation, message))
+    continues.then_some((operation, message))
 }
 
-/// The only voter that does not serve was stopped by the operator, to leave or to restart.
+/// The headline if the only voter that does not serve was stopped by the operator, to leave or to restart.
 fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
     let observed = summary.inputs.observed;
     let &[name] = voters_not_serving(summary).as_slice() else { return None };
@@ -163,7 +158,7 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
     (rolls_out && restarts && is_recent).then(|| (Reason::RollingOut, format!("{name} restarts.")))
 }
 
-/// `kubectl get` has a column with the number of healthy members, so the summary says which one is not, and why.
+/// Names the unhealthy members and their problems, without the number of healthy ones, for which `kubectl get` has a column.
 fn unhealthy_members(summary: &Summary, worst: &Statement) -> Headline {
     // While the cluster is Ready and no write is refused, Reconciling repeats AllMembersHealthy.
     let repeats_members = worst.type_ == RECONCILING && summary.refused().is_none();

@@ -90,11 +90,15 @@ pub fn status(
     status
 }
 
-/// Adds what the cluster has started from. That must come with its ID, because its first backup follows at once, and records it.
+/// Sets `status.restoredFrom`. It must be written together with the cluster ID, because the cluster's first backup follows at once, and
+/// records it.
 pub fn note_source(status: &mut EtcdClusterStatus, observed: &Observed) {
     let from =
         status.members.iter().find_map(|member| observed.pods.get(&member.name)?.restored_from.clone());
-    if let (None, Some(from), Some(cluster_id)) = (&status.restored_from, from, status.cluster_id.clone()) {
+    if status.restored_from.is_none()
+        && let Some(from) = from
+        && let Some(cluster_id) = status.cluster_id.clone()
+    {
         status.restored_from = Some(RestoredFrom { cluster_id, ..from });
     }
 }
@@ -142,14 +146,14 @@ pub fn recorded(before: &EtcdClusterStatus, desired: &Desired, record: &Record) 
     status.next_serial = record.cluster_id.map(|_| record.next_serial);
     status.grown_quota = record.grown_quota.and_then(|bytes| i64::try_from(bytes).ok());
     if before.cluster_id.is_some() && record.cluster_id.is_none() {
-        // The cluster begins anew, with other members.
+        // The cluster is bootstrapped again, with other members.
         status.members.clear();
         status.restore.clone_from(&desired.restore);
     }
     if before.cluster_id.is_none()
         && let Some(id) = status.cluster_id.as_ref()
     {
-        // What was seen of other data does not hold for these.
+        // What was observed on the former data does not hold for those of the new cluster.
         status.auth = None;
         status.fenced_by.clear();
         status.restored_from = status.restored_from.filter(|from| from.cluster_id == *id);
@@ -199,7 +203,7 @@ pub fn invalid(
     status
 }
 
-/// State of the CAs for the status. It stays as it is if they cannot be read.
+/// The state of the CAs for the status. The former state is kept if the CAs cannot be read.
 pub(crate) fn ca_status(before: &EtcdClusterStatus, observed: &Observed) -> Option<AuthorityStatus> {
     let SecretState::Usable(authority) = &observed.credentials.authority else {
         return before.authority.clone();

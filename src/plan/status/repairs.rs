@@ -21,8 +21,13 @@ pub(crate) fn count_new_repairs(
     let is_new =
         |repair: &Repair| status.as_ref().is_none_or(|status| status.last.member_id != repair.member_id);
     let rebuilt = without_replacement(observed).filter(is_new);
-    for repair in
-        observed.replacements.iter().filter(happened).filter_map(|one| one.repair.as_ref()).chain(&rebuilt)
+    for repair in observed
+        .objects
+        .replacements
+        .iter()
+        .filter(happened)
+        .filter_map(|one| one.repair.as_ref())
+        .chain(&rebuilt)
     {
         let RepairsStatus { counts, last } = status.get_or_insert_default();
         if order(repair) <= order(last) {
@@ -38,7 +43,8 @@ pub(crate) fn count_new_repairs(
     status
 }
 
-/// The repair of a witness whose data are discarded, if it has no EtcdMemberReplacement. A copy of those data is no further failure.
+/// The repair of a witness whose data are discarded, if it has no EtcdMemberReplacement. A member that has only copied those data
+/// counts as no further failure.
 fn without_replacement(observed: &Observed) -> Option<Repair> {
     let record = &observed.record;
     let (name, id) = record.members.iter().find(|(name, id)| {

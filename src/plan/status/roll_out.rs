@@ -8,7 +8,8 @@ use crate::facts::upgrade_backup::awaited_backup;
 use crate::facts::{canary, last_good, restart_cause, restore};
 use crate::observed::Inputs;
 
-/// The members that are restarted next. It also stays while the canary Pod exists, so that the operator looks for that.
+/// The roll-out in progress, with the members that restart next. It also stays in the status while the canary Pod exists, so that
+/// the operator keeps observing that Pod.
 pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
     let Inputs { desired, observed } = summary.inputs;
     let waits = |name: &&String| {
@@ -17,24 +18,25 @@ pub(crate) fn roll_out(summary: &Summary) -> Option<RollOutStatus> {
     };
     let waiting: Vec<String> = observed.record.members.keys().filter(waits).cloned().collect();
     let target = settings::hash(desired);
-    let begun = observed.roll_out.as_ref().filter(|before| before.target == target);
+    let begun = observed.objects.roll_out.as_ref().filter(|before| before.target == target);
     let now = || observed.known_answers().map(|(_, answer)| answer.applied_index).max();
     let raft_index = begun.and_then(|begun| begun.raft_index).or_else(|| i64::try_from(now()?).ok());
-    // It ends one observation later than the last restart, so that a single observation that misses the canary Pod does not leave it.
-    // And not before the last member serves.
+    // The roll-out ends one observation after the last restart, so that a single observation that misses the canary Pod does not leave
+    // that Pod behind. It also lasts until the last member serves.
     let is_down = summary.healthy.len() < summary.voters
         && summary.stopped.is_none()
         && observed.record.cluster_id.is_some();
-    let just_ended = observed.roll_out.as_ref().is_some_and(|before| !before.waiting.is_empty() || is_down);
+    let just_ended =
+        observed.objects.roll_out.as_ref().is_some_and(|before| !before.waiting.is_empty() || is_down);
     let tries_backup = restore::wanted(desired, observed).is_some();
     // While the only member restarts, nothing else remembers that the backup is made.
     let backup = awaited_backup(summary.inputs);
-    let goes_on = !waiting.is_empty()
+    let continues = !waiting.is_empty()
         || backup.is_some()
-        || observed.canary_pod.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
+        || observed.objects.canary_pod.as_ref().is_some_and(|pod| pod.starts_from.is_none() || !tries_backup)
         || just_ended;
     let failed = last_good::failed_template_hash(summary.inputs);
-    goes_on.then_some(RollOutStatus {
+    continues.then_some(RollOutStatus {
         waiting,
         target,
         failed,

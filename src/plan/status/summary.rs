@@ -17,7 +17,7 @@ use crate::observed::{Inputs, member_pod};
 /// Number of refused writes whose messages are in a condition.
 const MAX_REFUSALS: usize = 3;
 
-/// The reasons for a member that serves, but should be looked after.
+/// The reasons about a member that serves, but needs attention.
 pub(super) const WARNINGS: [ClusterReason; 2] = [ClusterReason::MemberSlow, ClusterReason::MemoryLow];
 
 /// The values from which the conditions are made.
@@ -82,7 +82,7 @@ impl<'a> Summary<'a> {
         self.findings.iter().find(|finding| finding.stalled)
     }
 
-    /// The same, once no member runs and none should.
+    /// Why the members are stopped, once no member runs and none should.
     pub(super) fn at_rest(&self) -> Option<&Finding> {
         let Inputs { desired, observed } = self.inputs;
         if desired.stops_members() && observed.pods.is_empty() { self.stopped.as_ref() } else { None }
@@ -124,7 +124,7 @@ impl<'a> Summary<'a> {
         ])
     }
 
-    /// Set while quorum is counted over members and guests.
+    /// The handover's stage and the number of voters, while quorum is counted over members and guests.
     pub(super) fn beside_guests(&self) -> Option<BesideGuests<'a>> {
         if !self.cluster.permits(Work::Handover) {
             return None;
@@ -174,7 +174,7 @@ impl<'a> Summary<'a> {
         self.refusals().next()
     }
 
-    /// All of their messages, because each problem needs its own solution.
+    /// The messages of the refusals, up to [`MAX_REFUSALS`], because each problem needs its own solution.
     pub(super) fn all_refusals(&self) -> String {
         let messages = || self.refusals().map(|finding| finding.message.as_str());
         let shown = messages().take(MAX_REFUSALS).collect::<Vec<_>>().join(" ");
@@ -205,10 +205,10 @@ impl<'a> Summary<'a> {
 
     /// A message for each member that is not healthy.
     pub(super) fn describe_unhealthy_members(&self) -> String {
-        self.trouble_beside(None)
+        self.describe_unhealthy_except(None)
     }
 
-    pub(super) fn trouble_beside(&self, except: Option<&String>) -> String {
+    pub(super) fn describe_unhealthy_except(&self, except: Option<&String>) -> String {
         let others = self.names.iter().filter(|name| Some(*name) != except);
         let silent = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
         let messages = silent.map(|name| {
@@ -232,6 +232,6 @@ pub(super) struct BesideGuests<'a> {
     pub(super) stage: &'a Finding,
     pub(super) healthy: usize,
     pub(super) voters: usize,
-    /// The two numbers as a sentence; the stage's message if they are unknown.
+    /// `healthy` and `voters` as a sentence; the stage's message if they are unknown.
     pub(super) count: String,
 }

@@ -21,9 +21,9 @@ pub(super) fn membership_step(roster: &Roster, calls: Vec<Call>, why: impl Displ
     // Only the leader can move the leadership, even if its Pod is being deleted.
     let leads = |member: &&Member| Some(member.id) == roster.leader && member.answer.is_some();
     let leader = roster.voters.iter().find(leads);
-    let hands_over = calls.iter().any(|call| matches!(call, Call::MoveLeader(_)));
+    let moves_leader = calls.iter().any(|call| matches!(call, Call::MoveLeader(_)));
     let guests = || roster.guests.iter().filter(|guest| guest.healthy).map(|guest| guest.listed.id);
-    let own = if hands_over && leader.is_some() { leader } else { roster.member_to_ask() };
+    let own = if moves_leader && leader.is_some() { leader } else { roster.member_to_ask() };
     let own = own.map(|member| member.name.clone());
     // A follower would pass a promotion on without the caller's credentials.
     let leading_guest = guests().find(|id| Some(*id) == roster.leader).map(|id| id.to_string());

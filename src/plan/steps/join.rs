@@ -11,7 +11,7 @@ use crate::manifests::volume as volumes;
 use crate::names;
 use crate::observed::{Inputs, Observed};
 
-/// Plans volumes for members that do not exist yet. A member starts with its volume.
+/// Plans the volumes of members that do not exist yet. The volume is the first object of a new member.
 pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     let first = observed.record.next_serial;
@@ -45,7 +45,7 @@ fn volume_overrides<'a>(replacement: &Running<'a>) -> volumes::Special<'a> {
 const LEARNER_ANSWER_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_secs(2);
 
 /// Whether a learner has been running for a while, but does not answer. It may need one more log entry
-/// ([`Call::Nudge`]).
+/// ([`quorate_etcd::membership::Call::Nudge`]).
 pub(crate) fn is_silent(observed: &Observed, learner: &Member) -> bool {
     let since = learner.pod.filter(|pod| !pod.deleting).and_then(|pod| pod.running_since);
     learner.answer.is_none() && since.is_some_and(|since| since + LEARNER_ANSWER_TIMEOUT <= observed.now)
@@ -54,6 +54,6 @@ pub(crate) fn is_silent(observed: &Observed, learner: &Member) -> bool {
 /// Whether the PodDisruptionBudget selects the Pods of these learners, so that none is evicted after its first vote
 /// without the budget's permission.
 pub(crate) fn is_counted(roster: &Roster, learners: &[MemberId]) -> bool {
-    let of_them = roster.learners.iter().filter(|member| learners.contains(&member.id));
-    of_them.into_iter().all(|member| member.pod.is_some_and(|pod| pod.in_budget))
+    let mut promoted = roster.learners.iter().filter(|member| learners.contains(&member.id));
+    promoted.all(|member| member.pod.is_some_and(|pod| pod.in_budget))
 }

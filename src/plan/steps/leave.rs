@@ -143,7 +143,7 @@ fn stop_before_volume_reuse(roster: &Roster, member: &Member) -> Result<Option<S
 fn drain_clients(roster: &Roster, member: &Member) -> Result<Option<Step>, RemovalWait> {
     let (Some(pod), Some(_)) = (member.pod, member.answer) else { return Ok(None) };
     let is_needed = safety::check_disruption(roster, Disruption::Absence(member)).is_err();
-    // Such a member could not come back if another voter failed just then.
+    // A member that loses its volume with its Pod could not come back if another voter failed just then.
     let would_lose_volume = !pod.deleting && member.volume.is_none_or(|volume| volume.deleting);
     if is_needed || would_lose_volume {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! Ways to act that several rules share. Each adds to a plan.
+//! Actions that several rules share. Each of them adds to a plan.
 
 pub(crate) mod change;
 pub(crate) mod join;

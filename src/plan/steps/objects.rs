@@ -9,9 +9,9 @@ use crate::manifests::common::fingerprint;
 use crate::manifests::{network, says_all};
 use crate::observed::{Inputs, Observed};
 
-/// Names that the cluster needs and that belong to other owners.
+/// A finding for each name that the cluster needs and that belongs to another owner.
 pub(crate) fn taken_names(inputs: Inputs<'_>) -> impl Iterator<Item = Finding> {
-    let taken = inputs.observed.taken.iter();
+    let taken = inputs.observed.objects.taken.iter();
     taken.map(move |((kind, name), holder)| Finding::taken(inputs.desired, *kind, name, holder))
 }
 
@@ -19,10 +19,10 @@ pub(crate) fn taken_names(inputs: Inputs<'_>) -> impl Iterator<Item = Finding> {
 pub(crate) fn ensure_object(observed: &Observed, kind: ObjectKind, mut manifest: Value, plan: &mut Plan) {
     let name = manifest.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
     let key = (kind, name.to_owned());
-    if observed.taken.contains_key(&key) {
+    if observed.objects.taken.contains_key(&key) {
         return;
     }
-    let Some(found) = observed.children.get(&key) else {
+    let Some(found) = observed.objects.children.get(&key) else {
         plan.ensure.push(Ensure::Create { kind, manifest });
         return;
     };
@@ -35,7 +35,7 @@ pub(crate) fn ensure_object(observed: &Observed, kind: ObjectKind, mut manifest:
     {
         metadata.insert("uid".to_owned(), uid.clone());
     }
-    if observed.reverted_manifests.get(&key) != Some(&fingerprint(&manifest)) {
+    if observed.objects.reverted_manifests.get(&key) != Some(&fingerprint(&manifest)) {
         plan.ensure.push(Ensure::Apply { kind, manifest });
     }
 }

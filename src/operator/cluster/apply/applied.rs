@@ -1,4 +1,4 @@
-//! The result of the writes. One that the apiserver refuses is reported, and does not end the reconcile.
+//! The result of a plan's writes. A write that the apiserver refuses is reported, and does not end the reconcile.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use quorate_plan::kind::ObjectKind;
 
 use super::objects::Done;
 use crate::context::Context;
-use crate::failure::ApplyError;
+use crate::failure::{ApplyError, Verb};
 use crate::write::apiserver_message;
 
 /// Result of carrying out a plan.
@@ -107,7 +107,7 @@ impl Applied {
         Ok(false)
     }
 
-    /// Attempts a deletion, and reports it with the reason in the precondition that `work` has used.
+    /// Attempts a deletion. If it succeeds, adds an event with the reason in the precondition that `work` returns.
     pub(super) async fn delete(
         &mut self,
         context: &Context,
@@ -135,7 +135,7 @@ impl Applied {
 fn refused_write(desired: &Desired, kind: ObjectKind, name: &str, error: &ApplyError) -> Finding {
     let is_invalid = matches!(
         error,
-        ApplyError::Refused { verb: "create", source: kube::Error::Api(status), .. } if status.code == 422
+        ApplyError::Refused { verb: Verb::Create, source: kube::Error::Api(status), .. } if status.code == 422
     );
     Finding {
         stalled: is_invalid && kind == ObjectKind::Pod,
@@ -158,7 +158,7 @@ mod tests {
         let stalls = |code: u16| {
             let status = json!({"status": "Failure", "code": code, "reason": "", "message": "no"});
             let source = kube::Error::Api(serde_json::from_value(status).unwrap());
-            let error = ApplyError::Refused { verb: "create", what: "Pod main-0".to_owned(), source };
+            let error = ApplyError::Refused { verb: Verb::Create, what: "Pod main-0".to_owned(), source };
             refused_write(&desired, ObjectKind::Pod, "main-0", &error).stalled
         };
         assert!(stalls(422) && !stalls(403));

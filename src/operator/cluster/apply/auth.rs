@@ -12,7 +12,7 @@ use crate::auth_store::RootAccess;
 use crate::context::Context;
 use crate::failure::ApplyError;
 
-/// Asks any member that serves. A refusal is reported, and retried later.
+/// Turns auth on or off through any member that serves. Returns the event, or the finding about a refusal, which is retried later.
 pub(super) async fn set_auth(
     context: &Context,
     inputs: Inputs<'_>,

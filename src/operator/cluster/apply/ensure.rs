@@ -1,4 +1,4 @@
-//! The writes of a plan that delete nothing of a member.
+//! Carries out each [`Ensure`] of a plan. None of them deletes a member's Pod or volume.
 
 use kube::api::{DeleteParams, Preconditions};
 use quorate_api::reason::Reason;
@@ -19,9 +19,9 @@ use super::objects::{
 };
 use super::pods::resize_pod;
 use super::recheck::all_commit;
-use super::revocations::put_list;
+use super::revocations::put_revocation_list;
 use crate::context::Context;
-use crate::failure::ApplyError;
+use crate::failure::{ApplyError, Verb};
 use crate::write::{delete_canary_pod, dynamic_api, write};
 
 /// Creates or changes one object, or a setting of etcd.
@@ -34,15 +34,14 @@ pub(super) async fn apply_ensure(
     let Inputs { desired, observed } = inputs;
     let mut applied = Applied::default();
     match item {
-        // It was created before everything else.
+        // `apply` has created this Secret before all other writes.
         Ensure::Authority => {}
         Ensure::Leaf(leaf) => {
             let SecretState::Usable(authority) = authority else { return Ok(applied) };
             let subject = Subject::of(ObjectKind::Secret, &leaf.secret);
             let work = put_leaf(context, inputs, leaf, authority);
             let done = applied.attempt_write(context, desired, subject, work).await?;
-            if let (true, Some(LeafState::Renew(why))) = (done, observed.credentials.leafs.get(&leaf.secret))
-            {
+            if done && let Some(LeafState::Renew(why)) = observed.credentials.leafs.get(&leaf.secret) {
                 applied.notes.push((
                     Reason::CertificateRenewed,
                     format!("the certificates in {} were renewed: {why}", leaf.secret),
@@ -81,7 +80,7 @@ pub(super) async fn apply_ensure(
             let subject = Subject::of(ObjectKind::Pod, name_of(manifest));
             let work = async {
                 match create_pod(context, desired, manifest).await {
-                    // A LimitRange may demand more than a canary Pod needs. Members have what it permits.
+                    // A LimitRange may demand more than a canary Pod needs. The members' resources are known to satisfy it.
                     Err(error) if error.is_refusal() => {
                         create_pod(context, desired, &with_resources_of_member(desired, manifest)).await
                     }
@@ -106,14 +105,16 @@ pub(super) async fn apply_ensure(
             let api = dynamic_api(context, &desired.namespace, kind);
             let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
             let work = async {
-                write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
+                write(context, Verb::Delete, format!("{kind} {name}"), api.delete(name, &parameters)).await?;
                 Ok(Done::Changed)
             };
             applied.attempt_write(context, desired, Subject::of(kind, name).part("/deletion"), work).await?;
         }
         Ensure::Revocations(ledger) => {
             let subject = Subject::of(ObjectKind::ConfigMap, names::revocations_config_map(&desired.name));
-            applied.attempt_write(context, desired, subject, put_list(context, inputs, ledger)).await?;
+            applied
+                .attempt_write(context, desired, subject, put_revocation_list(context, inputs, ledger))
+                .await?;
         }
         Ensure::Auth(on) => match set_auth(context, inputs, *on).await? {
             Ok(note) => {

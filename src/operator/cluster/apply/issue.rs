@@ -19,8 +19,8 @@ use rcgen::{
 
 use crate::failure::ApplyError;
 
-/// A revocation list is written again only when it changes.
-const LIST_LIFE: SignedDuration = SignedDuration::from_hours(87_600);
+/// Validity of a revocation list. It is long, because the list is written again only when it changes.
+const REVOCATION_LIST_LIFETIME: SignedDuration = SignedDuration::from_hours(87_600);
 
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
@@ -40,18 +40,18 @@ impl From<IssueError> for ApplyError {
     }
 }
 
-/// Creates new certificate authorities. Returns the fields of their Secret.
+/// Creates the client CA and the peer CA. Returns the fields of their Secret.
 pub fn issue_authority(desired: &Desired, now: Timestamp) -> Result<BTreeMap<String, String>, IssueError> {
     let mut fields = BTreeMap::new();
-    for use_ in ["client", "peer"] {
-        let (_, pair) = new_authority(desired, use_, now)?;
-        fields.insert(format!("{use_}-ca.crt"), pair.certificate);
-        fields.insert(format!("{use_}-ca.key"), pair.key);
+    for purpose in ["client", "peer"] {
+        let (_, pair) = new_ca(desired, purpose, now)?;
+        fields.insert(format!("{purpose}-ca.crt"), pair.certificate);
+        fields.insert(format!("{purpose}-ca.key"), pair.key);
     }
     Ok(fields)
 }
 
-/// Returns the fields of the authorities' Secret that `change` sets; a field with `None` is removed.
+/// Returns the fields of the CAs' Secret that `change` sets; a field with `None` is removed.
 pub fn change_authority(
     desired: &Desired,
     authority: &CertificateAuthority,
@@ -62,14 +62,14 @@ pub fn change_authority(
     let mut set = |name: String, value: Option<String>| fields.insert(name, value);
     match change {
         RotationStep::Rotate { request, .. } => {
-            for (use_, signer) in [("client", &authority.client), ("peer", &authority.peer)] {
-                let (parameters, new) = new_authority(desired, use_, now)?;
+            for (purpose, signer) in [("client", &authority.client), ("peer", &authority.peer)] {
+                let (parameters, new) = new_ca(desired, purpose, now)?;
                 let cross = cross_sign(parameters, &new, &signer.pair)?;
-                set(format!("{use_}-ca.crt"), Some(new.certificate));
-                set(format!("{use_}-ca.key"), Some(new.key));
-                set(format!("{use_}-ca-old.crt"), Some(signer.pair.certificate.clone()));
-                set(format!("{use_}-ca-old.key"), Some(signer.pair.key.clone()));
-                set(format!("{use_}-ca-cross.crt"), Some(cross));
+                set(format!("{purpose}-ca.crt"), Some(new.certificate));
+                set(format!("{purpose}-ca.key"), Some(new.key));
+                set(format!("{purpose}-ca-old.crt"), Some(signer.pair.certificate.clone()));
+                set(format!("{purpose}-ca-old.key"), Some(signer.pair.key.clone()));
+                set(format!("{purpose}-ca-cross.crt"), Some(cross));
             }
             set("stage".to_owned(), Some("overlap".to_owned()));
             set("since".to_owned(), Some(now.to_string()));
@@ -81,9 +81,9 @@ pub fn change_authority(
             set("stage".to_owned(), Some("retiring".to_owned()));
         }
         RotationStep::Forget => {
-            for use_ in ["client", "peer"] {
+            for purpose in ["client", "peer"] {
                 for which in ["-old.crt", "-old.key", "-cross.crt"] {
-                    set(format!("{use_}-ca{which}"), None);
+                    set(format!("{purpose}-ca{which}"), None);
                 }
             }
             set("stage".to_owned(), None);
@@ -93,17 +93,16 @@ pub fn change_authority(
     Ok(fields)
 }
 
-/// The name contains the time, so that all authorities of a cluster have different names: clients may look up an
-/// authority by its name.
-fn new_authority(
+/// Creates a CA. Its name contains the time, so that all CAs of a cluster have different names: clients may look up a CA by its name.
+fn new_ca(
     desired: &Desired,
-    use_: &str,
+    purpose: &str,
     now: Timestamp,
 ) -> Result<(CertificateParams, KeyPairPem), IssueError> {
     let made = now.strftime("%Y-%m-%dT%H:%M:%SZ");
-    let name = format!("{}/{} {use_} CA {made}", desired.namespace, desired.name);
+    let name = format!("{}/{} {purpose} CA {made}", desired.namespace, desired.name);
     let mut parameters = certificate_parameters(&name, now, now + desired.lifetimes.authority);
-    // An authority may sign one level of other authorities, because it signs its successor when it is replaced.
+    // A CA may sign one level of other CAs, because it signs its successor when it is replaced.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let failed = |source| IssueError::Certificate { name: name.clone(), source };
@@ -112,7 +111,7 @@ fn new_authority(
     Ok((parameters, KeyPairPem { certificate: certificate.pem(), key: key.serialize_pem() }))
 }
 
-/// Creates a certificate for the new authority's name and key, signed by the old authority.
+/// Creates a certificate for the new CA's name and key, signed by the old CA.
 fn cross_sign(
     mut parameters: CertificateParams,
     new: &KeyPairPem,
@@ -163,10 +162,10 @@ pub fn issue_client(
     ca: &ClientCa,
     common_name: Option<&str>,
     unit: &str,
-    life: SignedDuration,
+    lifetime: SignedDuration,
     now: Timestamp,
 ) -> Result<BTreeMap<String, String>, IssueError> {
-    let mut parameters = leaf_parameters(common_name.unwrap_or_default(), now, life, &ca.pair)?;
+    let mut parameters = leaf_parameters(common_name.unwrap_or_default(), now, lifetime, &ca.pair)?;
     if common_name.is_none() {
         parameters.distinguished_name.remove(DnType::CommonName);
     }
@@ -178,8 +177,8 @@ pub fn issue_client(
     Ok(CERTIFICATE.map(str::to_owned).into_iter().zip(values).collect())
 }
 
-/// Creates a revocation list in DER. etcd does not check who has signed it, so a key of its own does that if the CA is missing, or may
-/// not sign such lists.
+/// Creates a revocation list in DER. etcd does not check who has signed the list, so a throwaway key signs it if the CA is missing, or
+/// may not sign such lists.
 pub fn revocation_list(
     ledger: &Ledger,
     ca: Option<&KeyPairPem>,
@@ -193,7 +192,7 @@ pub fn revocation_list(
     });
     let list = CertificateRevocationListParams {
         this_update: time_of(now - CLOCK_SKEW),
-        next_update: time_of(now + LIST_LIFE),
+        next_update: time_of(now + REVOCATION_LIST_LIFETIME),
         crl_number: u64::try_from(now.as_millisecond()).unwrap_or_default().into(),
         issuing_distribution_point: None,
         revoked_certs: revoked.collect(),
@@ -211,8 +210,8 @@ pub fn revocation_list(
     Ok(signed.map_err(|source| IssueError::Certificate { name: name.to_owned(), source })?.der().to_vec())
 }
 
-/// Creates a client certificate of the old authority that is valid for a minute. It only serves to find out which
-/// members still accept the old authority; no request is sent with it.
+/// Creates a client certificate of the old CA that is valid for a minute. It only serves to find out which members still accept
+/// the old CA; no request is sent with it.
 pub fn issue_old_client(
     authority: &CertificateAuthority,
     now: Timestamp,
@@ -228,15 +227,15 @@ pub fn issue_old_client(
     }))
 }
 
-/// The validity of a leaf certificate ends with that of its authority at the latest.
+/// The parameters of a leaf certificate, which expires no later than its CA.
 fn leaf_parameters(
     name: &str,
     now: Timestamp,
-    life: SignedDuration,
+    lifetime: SignedDuration,
     signer: &KeyPairPem,
 ) -> Result<CertificateParams, IssueError> {
     let end = end_of(&signer.certificate).map_err(IssueError::Signer)?;
-    let mut parameters = certificate_parameters(name, now, end.min(now + life));
+    let mut parameters = certificate_parameters(name, now, end.min(now + lifetime));
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     parameters.use_authority_key_identifier_extension = true;
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -287,8 +286,6 @@ fn subject_names(desired: &Desired, member: &str, peer: bool) -> Result<Vec<SanT
         dns.push("localhost".to_owned());
         subjects.push(SanType::IpAddress(std::net::Ipv4Addr::LOCALHOST.into()));
         subjects.push(SanType::IpAddress(std::net::Ipv6Addr::LOCALHOST.into()));
-    }
-    if !peer {
         dns.extend(desired.further_names());
     }
     for name in dns {
@@ -308,7 +305,7 @@ fn certificate_parameters(name: &str, now: Timestamp, end: Timestamp) -> Certifi
     parameters
 }
 
-/// rcgen uses the type of the `time` crate.
+/// Converts a timestamp into the type of the `time` crate, which rcgen uses.
 fn time_of(at: Timestamp) -> time::OffsetDateTime {
     time::OffsetDateTime::UNIX_EPOCH
         + std::time::Duration::from_secs(u64::try_from(at.as_second()).unwrap_or_default())

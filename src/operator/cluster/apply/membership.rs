@@ -13,7 +13,9 @@ use quorate_plan::observed::guests::Route;
 use quorate_plan::observed::{Inputs, Observed};
 
 use super::applied::Applied;
-use super::recheck::{changed_meanwhile, refusal_finding, still_answer, unreachable_finding};
+use super::recheck::{
+    changed_meanwhile, check_same_answers, refusal_finding, unreachable_finding, wait_finding,
+};
 use crate::context::Context;
 use crate::failure::ApplyError;
 
@@ -32,9 +34,8 @@ pub(super) async fn send_membership_change(
         }
     };
     let mut refusal = call_each(context, route, change, applied).await?;
-    for via in substitute_voters(inputs.observed, change) {
-        if !matches!(&refusal, Some(ChangeError::Wait(why)) if EtcdError::of(why) == Some(EtcdError::Unhealthy))
-        {
+    for via in fallback_voters(inputs.observed, change) {
+        if !matches!(&refusal, Some(ChangeError::Wait(why)) if why.kind == Some(EtcdError::Unhealthy)) {
             break;
         }
         // This check also fails if one of several learners was added.
@@ -51,7 +52,7 @@ pub(super) async fn send_membership_change(
     Ok(())
 }
 
-/// Stops at the first call that fails, and returns its error.
+/// Makes the calls in order. Stops at the first that fails, and returns its error.
 async fn call_each(
     context: &Context,
     Route { address, identity, login }: Route,
@@ -69,12 +70,12 @@ async fn call_each(
     Ok(None)
 }
 
-/// The other voters that answer, which are asked to add learners if the leader says "unhealthy cluster".
+/// The other voters that answer. They are asked to add learners if the leader refuses with "unhealthy cluster".
 ///
-/// Each member judges that by its own connections. If a request to a peer's former address fails after the peer has connected
-/// again, the member counts the peer as inactive until one of them restarts (etcd issue 14523; tried on 3.5.35, 3.6.16, 3.7.3).
-/// A learner does not change the quorum. A removal does, so there the leader's refusal stands.
-fn substitute_voters(observed: &Observed, change: &MemberChange) -> Vec<String> {
+/// Each member decides by its own connections whether the cluster is healthy. If a request to a peer's former address fails after the
+/// peer has connected again, the member counts the peer as inactive until one of them restarts (etcd issue 14523; tried on 3.5.35,
+/// 3.6.16, 3.7.3). A learner does not change the quorum. A removal does, so there the leader's refusal stands.
+fn fallback_voters(observed: &Observed, change: &MemberChange) -> Vec<String> {
     if !change.calls.iter().all(|call| matches!(call, Call::AddLearner(_))) {
         return Vec::new();
     }
@@ -86,7 +87,7 @@ fn substitute_voters(observed: &Observed, change: &MemberChange) -> Vec<String> 
     all.filter(|via| *via != change.via).collect()
 }
 
-/// Asks a member to hand the leadership over. It refuses if it does not lead, which the next observation shows.
+/// Asks a member to hand the leadership over. A member that does not lead refuses, which is no error: the next observation shows the leader.
 pub(super) async fn request_resignation(
     context: &Context,
     inputs: Inputs<'_>,
@@ -102,7 +103,7 @@ pub(super) async fn request_resignation(
             applied.changed = true;
             applied.notes.push((Reason::MembershipChanged, why.to_owned()));
         }
-        Err(ChangeError::Wait(why)) if EtcdError::of(&why) == Some(EtcdError::Leadership) => {}
+        Err(ChangeError::Wait(why)) if why.kind == Some(EtcdError::Leadership) => {}
         Err(error) => applied.refused = Some(refusal_finding(&error)),
     }
     Ok(())
@@ -118,7 +119,7 @@ async fn checked_route(
     let route = inputs.observed.route(via).ok_or_else(|| unreachable_finding(via))?;
     if let Some(learner) = cut_off_learner(context, inputs, change).await {
         let why = format!("the learner {learner} does not reach the leader. Check the network between them");
-        return Err(refusal_finding(&ChangeError::Wait(why)));
+        return Err(wait_finding(why));
     }
     let Route { address, identity, login } = route.clone();
     let roll =
@@ -126,10 +127,10 @@ async fn checked_route(
     if !is_as_observed(change, &roll) {
         return Err(changed_meanwhile());
     }
-    still_answer(context, inputs).await.map(|()| route)
+    check_same_answers(context, inputs).await.map(|()| route)
 }
 
-/// A learner that is to be promoted, and could not vote. A cluster of one member would lose its quorum by that (I-1).
+/// A learner that is to be promoted, but does not reach the leader. A cluster of one member would lose its quorum by the promotion (I-1).
 async fn cut_off_learner<'a>(
     context: &Context,
     inputs: Inputs<'a>,

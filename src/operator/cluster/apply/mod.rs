@@ -27,14 +27,14 @@ use self::ensure::apply_ensure;
 use self::objects::{Done, create_authority, stored_authority, write_replacement_status};
 use self::step::{concerns_blocked_member, take_step};
 use crate::context::Context;
-use crate::failure::ApplyError;
+use crate::failure::{ApplyError, Verb};
 use crate::write::{dynamic_api, write};
 
-/// Maximum number of objects that are written at the same time. They do not depend on each other.
-const WRITES_AT_ONCE: usize = 8;
+/// Maximum number of objects that are written at the same time. The writes do not depend on each other.
+const MAX_CONCURRENT_WRITES: usize = 8;
 
-/// Carries out the plan: first what deletes nothing, then its step. If the apiserver refuses a write, only steps that need
-/// it are left out.
+/// Carries out the plan: first the writes that delete no member's Pod or volume, then the step. If the apiserver refuses a write, the
+/// step is left out only if it needs that write.
 pub async fn apply(
     context: &Context,
     desired: &Desired,
@@ -50,7 +50,7 @@ pub async fn apply(
             .attempt_write(context, desired, subject, create_authority(context, Inputs { desired, observed }))
             .await?
         {
-            // The certificates that follow are signed by what is stored, whichever operator has created it.
+            // The following certificates are signed by the stored CAs, whichever replica of the operator has created them.
             authority = stored_authority(context, desired).await;
         }
     }
@@ -58,7 +58,7 @@ pub async fn apply(
     for item in &plan.ensure {
         writes.push(apply_ensure(context, inputs, &authority, item).boxed());
     }
-    let mut writes = stream::iter(writes).buffered(WRITES_AT_ONCE);
+    let mut writes = stream::iter(writes).buffered(MAX_CONCURRENT_WRITES);
     while let Some(done) = writes.try_next().await? {
         applied.add(done);
     }
@@ -72,13 +72,18 @@ pub async fn apply(
             applied.notes.extend(update.note.clone());
         }
     }
-    for name in &plan.forgotten {
+    for name in &plan.old_repairs {
         let subject = Subject::of(ObjectKind::EtcdMemberReplacement, name).part("/deletion");
         let api = dynamic_api(context, &desired.namespace, ObjectKind::EtcdMemberReplacement);
         let parameters = DeleteParams::default();
         let work = async {
-            write(context, "delete", format!("EtcdMemberReplacement {name}"), api.delete(name, &parameters))
-                .await?;
+            write(
+                context,
+                Verb::Delete,
+                format!("EtcdMemberReplacement {name}"),
+                api.delete(name, &parameters),
+            )
+            .await?;
             Ok(Done::Unchanged)
         };
         applied.attempt_write(context, desired, subject, work).await?;

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::issue::{issue_authority, issue_leaf};
 use crate::context::Context;
-use crate::failure::ApplyError;
+use crate::failure::{ApplyError, Verb};
 use crate::read::read;
 use crate::write;
 use crate::write::{dynamic_api, publish_events, put_status, write};
@@ -91,11 +91,10 @@ pub(crate) async fn write_replacement_status(
     update: &StatusUpdate,
 ) -> Result<(), ApplyError> {
     let StatusUpdate { name, resource_version, status, note } = update;
-    // It is a record, on which later steps depend.
+    // Later steps depend on this status, so only the replica that may write stores it.
     context.may_write()?;
     let written =
-        put_status::<EtcdMemberReplacement>(context, (namespace, name), Some(resource_version), status)
-            .await?;
+        put_status::<EtcdMemberReplacement>(context, namespace, name, Some(resource_version), status).await?;
     // The EtcdCluster gets the same event, and keeps it when the replacement is deleted.
     publish_events(
         context,
@@ -154,8 +153,13 @@ pub(crate) async fn merge_patch(
 ) -> Result<Done, ApplyError> {
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
     let api = dynamic_api(context, &desired.namespace, kind);
-    write(context, "change", format!("{kind} {name}"), api.patch(name, &parameters, &Patch::Merge(patch)))
-        .await?;
+    write(
+        context,
+        Verb::Change,
+        format!("{kind} {name}"),
+        api.patch(name, &parameters, &Patch::Merge(patch)),
+    )
+    .await?;
     Ok(Done::Changed)
 }
 
@@ -169,7 +173,7 @@ pub(crate) async fn create_object(
     let name = name_of(manifest);
     match write::create_with_inherited(context, &desired.namespace, kind, manifest).await {
         Err(error) if error.is_conflict() && kind == ObjectKind::PersistentVolumeClaim => {
-            // The next observation asks for it by name.
+            // The next observation reads the claim by its name.
             context.memory.claim_is_taken(&desired.uid, name);
             Err(error)
         }
@@ -214,17 +218,17 @@ async fn handle_existing_object(
     let api = dynamic_api(context, &desired.namespace, kind);
     let found = match read(&format!("{kind} {name}"), api.get_metadata_opt(&name)).await {
         Ok(Some(found)) => found.metadata,
-        // It was deleted meanwhile, or cannot be read: the next observation decides.
+        // The object was deleted meanwhile, or cannot be read: the next observation decides.
         Ok(None) | Err(_) => return Err(conflict),
     };
-    let of_an_earlier = found
+    let is_of_earlier_cluster = found
         .labels
         .as_ref()
         .and_then(|labels| labels.get(names::CLUSTER_UID))
         .is_some_and(|uid| *uid != desired.uid);
     match holder(&desired.name, &desired.uid, &found) {
         // A volume of an earlier EtcdCluster keeps its labels; the next observation decides.
-        Holder::Cluster if of_an_earlier => Err(conflict),
+        Holder::Cluster if is_of_earlier_cluster => Err(conflict),
         Holder::Cluster => {
             let labels = manifest.pointer("/metadata/labels").cloned().unwrap_or_default();
             let has = json!(found.labels);
@@ -250,7 +254,7 @@ pub(crate) async fn delete_object(
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     let api = dynamic_api(context, &desired.namespace, kind);
     let name = &precondition.name;
-    write(context, "delete", format!("{kind} {name}"), api.delete(name, &parameters)).await?;
+    write(context, Verb::Delete, format!("{kind} {name}"), api.delete(name, &parameters)).await?;
     Ok(precondition.clone())
 }
 

@@ -20,19 +20,19 @@ use serde_json::{Value, json};
 
 use super::objects::{Done, delete_object, merge_patch};
 use crate::context::Context;
-use crate::failure::ApplyError;
+use crate::failure::{ApplyError, Verb};
 use crate::read::read;
 use crate::write::{dynamic_api, write};
 
-/// How often, and after which pause, an eviction is tried that the PodDisruptionBudget does not permit.
-const MAX_EVICTIONS: u32 = 10;
+/// How often, and after which pause, an eviction is attempted while the PodDisruptionBudget does not permit it.
+const MAX_EVICTION_ATTEMPTS: u32 = 10;
 const EVICTION_PAUSE: Duration = Duration::from_millis(200);
 
 /// How the Pod of a member that serves is stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
     Evict,
-    /// It is deleted if Kubernetes evicts no such Pod at all, as when two budgets select it.
+    /// Deletes the Pod if Kubernetes cannot evict it at all, as when two budgets select it.
     EvictOrDelete,
     Delete,
 }
@@ -66,12 +66,14 @@ pub(super) async fn delete_pod(
         Err(error) if error.is_conflict() => error,
         done => return done,
     };
-    let Some(precondition) = once_more(context, inputs, precondition).await else { return Err(conflict) };
+    let Some(precondition) = refreshed_precondition(context, inputs, precondition).await else {
+        return Err(conflict);
+    };
     delete_object(context, desired, ObjectKind::Pod, &precondition).await
 }
 
-/// Evicts the Pod of a healthy member. The eviction, unlike a deletion, needs the
-/// permission of the PodDisruptionBudget, so it waits for a drain that takes the last member that the quorum can do without.
+/// Evicts the Pod of a healthy member. An eviction, unlike a deletion, needs the permission of the PodDisruptionBudget. So it waits
+/// while the drain of a node has taken the last member that the quorum can spare.
 async fn evict_pod(
     context: &Context,
     desired: &Desired,
@@ -95,9 +97,9 @@ async fn evict_pod(
         tries += 1;
         let request =
             api.create_subresource::<_, Status>("eviction", &precondition.name, &parameters, &eviction);
-        match write(context, "evict", format!("Pod {}", precondition.name), request).await {
+        match write(context, Verb::Evict, format!("Pod {}", precondition.name), request).await {
             // The budget's status lags behind the Pods for a moment.
-            Err(error) if error.is_too_early() && tries < MAX_EVICTIONS => {
+            Err(error) if error.is_too_early() && tries < MAX_EVICTION_ATTEMPTS => {
                 tokio::time::sleep(EVICTION_PAUSE).await;
             }
             done => return done.map(drop),
@@ -105,9 +107,9 @@ async fn evict_pod(
     }
 }
 
-/// Returns the new version of the same Pod, if the planner would still delete it. If the Pod has become ready,
-/// everything is observed again.
-async fn once_more(
+/// The precondition for the current version of the same Pod, if the planner would still delete it. `None` also if the Pod has become
+/// ready; then everything is observed again.
+async fn refreshed_precondition(
     context: &Context,
     inputs: Inputs<'_>,
     precondition: &Precondition,
@@ -127,9 +129,9 @@ async fn once_more(
     }
 }
 
-/// Changes the resources of a running member. Where Kubernetes cannot do that, such as for another QoS class, the Pod loses the
-/// annotation for it, and so the member restarts. A node or quota without capacity is no reason for a restart, because the new Pod
-/// might not run either.
+/// Changes the resources of a running member. Where Kubernetes cannot do that, such as for another QoS class, the annotation
+/// [`names::RESOURCES`] is removed from the Pod, which makes the member restart. A node or quota without capacity is no reason for a
+/// restart, because the new Pod might not run either.
 pub(super) async fn resize_pod(
     context: &Context,
     desired: &Desired,
@@ -146,7 +148,7 @@ pub(super) async fn resize_pod(
         let mark = json!({names::RESIZE_AFTER: generation.to_string()});
         let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version, "annotations": mark}}));
         let marked =
-            write(context, "change", what.clone(), api.patch(&pod.name, &parameters, &patch)).await?;
+            write(context, Verb::Change, what.clone(), api.patch(&pod.name, &parameters, &patch)).await?;
         version = marked.metadata.resource_version.unwrap_or(version);
     }
     let patch = Patch::Strategic(json!({
@@ -154,7 +156,7 @@ pub(super) async fn resize_pod(
         "spec": {"containers": [{"name": "etcd", "resources": resources}]},
     }));
     let request = api.patch_subresource("resize", &pod.name, &parameters, &patch);
-    let annotations = match write(context, "resize", what, request).await {
+    let annotations = match write(context, Verb::Resize, what, request).await {
         Ok(resized) => {
             version = resized.metadata.resource_version.unwrap_or(version);
             annotations.clone()
@@ -163,13 +165,14 @@ pub(super) async fn resize_pod(
             tracing::info!(error = %chain(&error), "the member restarts for its new resources");
             match after {
                 Some(_) => json!({names::RESOURCES: null, names::RESIZE_AFTER: null}),
-                // The mark of an earlier change stays true.
+                // `RESIZE_AFTER` belongs to an earlier change, and still applies.
                 None => json!({names::RESOURCES: null}),
             }
         }
         Err(error) => return Err(error),
     };
-    // A delayed request must not record these resources after a later resize. After a conflict, the mark makes the next reconcile record them.
+    // A delayed request must not record these resources after a later resize. After a conflict, `RESIZE_AFTER` makes the next
+    // reconcile record them.
     let patch = json!({"metadata": {"uid": pod.uid, "resourceVersion": version, "annotations": annotations}});
     merge_patch(context, desired, ObjectKind::Pod, &pod.name, &patch).await
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use kube::Api;
 use quorate_api::EtcdCluster;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::membership::{Call, ChangeError};
 use quorate_plan::actions::Unlisted;
 use quorate_plan::actions::finding::Finding;
@@ -23,27 +24,27 @@ use crate::read::read;
 /// members that answered are asked again, because the others must have quorum without it. If it did not serve, it keeps
 /// its Pod if it serves now, or if it may still vote and the others have changed. All other reasons for a deletion are
 /// visible in the Pod itself, whose resourceVersion must be the observed one.
-pub(super) async fn still_expendable(
+pub(super) async fn check_still_expendable(
     context: &Context,
     inputs: Inputs<'_>,
     member: &str,
 ) -> Result<(), Finding> {
     let observed = inputs.observed;
     if safety::silent(&observed.survey, member).is_err() {
-        return still_answer(context, inputs).await;
+        return check_same_answers(context, inputs).await;
     }
     let Some(address) = observed.addresses.get(member) else { return Ok(()) };
     let members = BTreeMap::from([(member.to_owned(), address.clone())]);
     let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
     safety::silent(&now, member).map_err(cancellation_finding)?;
-    // It may still vote: a member also fails a read during an election, or if only the operator and its kubelet are cut off from it.
+    // The member may still vote: it also fails a read during an election, or if only the operator and its kubelet are cut off from it.
     let may_vote = observed.pods.get(member).is_some_and(|pod| pod.running);
-    if may_vote { still_answer(context, inputs).await } else { Ok(()) }
+    if may_vote { check_same_answers(context, inputs).await } else { Ok(()) }
 }
 
-/// Reads the EtcdCluster again, for steps that no member list confirms. It was read before its Pods and volumes, so in a
-/// delayed reconcile these may belong to a later bootstrap.
-pub(super) async fn has_same_record(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
+/// Checks that the EtcdCluster still has the observed record, for steps that no member list confirms. The EtcdCluster was read before
+/// its Pods and volumes, so in a delayed reconcile these may belong to a later bootstrap.
+pub(super) async fn check_same_record(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
     let Inputs { desired, observed } = inputs;
     let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), &desired.namespace);
     let is_same = read("the EtcdCluster", clusters.get(&desired.name)).await.is_ok_and(|now| {
@@ -56,7 +57,7 @@ pub(super) async fn has_same_record(context: &Context, inputs: Inputs<'_>) -> Re
 }
 
 /// Reads the member list again, to check that it still does not contain the volume's member.
-pub(super) async fn still_unlisted(
+pub(super) async fn check_still_unlisted(
     context: &Context,
     observed: &Observed,
     evidence: &Unlisted,
@@ -75,13 +76,13 @@ pub(super) async fn still_unlisted(
 }
 
 /// Reads the Pods again, and asks all members that answered, because the other writes of this reconcile have taken time.
-pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
+pub(super) async fn check_same_answers(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
     let observed = inputs.observed;
-    has_same_pods(context, inputs).await.map_err(cancellation_finding)?;
+    check_same_pods(context, inputs).await.map_err(cancellation_finding)?;
     let answered = |name: &String| observed.survey.get(name).is_some_and(Result::is_ok);
     let members = observed.addresses.iter().filter(|(name, _)| answered(name));
     let members: BTreeMap<_, _> = members.map(|(name, address)| (name.clone(), address.clone())).collect();
-    // Silent guests, too: one that has returned must not be removed.
+    // Silent guests are asked too, because one that has returned must not be removed.
     let guests = observed.guests.asked.keys().filter_map(|id| Some((observed.route(&id.to_string())?, *id)));
     let guests = join_all(guests.map(async |(route, id)| {
         (id.to_string(), guests::ask_listed(context.etcd.as_ref(), route, id).await)
@@ -92,7 +93,7 @@ pub(super) async fn still_answer(context: &Context, inputs: Inputs<'_>) -> Resul
     safety::same_answers(observed, &now).map_err(cancellation_finding)
 }
 
-async fn has_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), DisruptionBlocker> {
+async fn check_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), DisruptionBlocker> {
     let now = read_pods(context, inputs.desired).await.map_err(|_| DisruptionBlocker::PodsUnknown)?;
     safety::same_pods(inputs.observed, &now)
 }
@@ -110,7 +111,7 @@ pub(super) async fn all_commit(context: &Context, inputs: Inputs<'_>, members: &
             .is_ok()
     };
     join_all(members.iter().map(commits)).await.into_iter().all(|commits| commits)
-        && has_same_pods(context, inputs).await.is_ok()
+        && check_same_pods(context, inputs).await.is_ok()
 }
 
 pub(super) fn refusal_finding(error: &ChangeError) -> Finding {
@@ -128,18 +129,19 @@ pub(super) fn refusal_finding(error: &ChangeError) -> Finding {
     Finding::waiting(ClusterReason::MembershipRefused, message)
 }
 
+/// The finding about a change that the operator has postponed without asking etcd.
+pub(super) fn wait_finding(why: String) -> Finding {
+    refusal_finding(&ChangeError::Wait(MemberError::other(why)))
+}
+
 pub(super) fn unreachable_finding(member: &str) -> Finding {
-    refusal_finding(&ChangeError::Wait(format!(
-        "{member} cannot be asked, because its Pod has no IP address"
-    )))
+    wait_finding(format!("{member} cannot be asked, because its Pod has no IP address"))
 }
 
 fn cancellation_finding(why: DisruptionBlocker) -> Finding {
-    refusal_finding(&ChangeError::Wait(format!("it was not asked, because {why}")))
+    wait_finding(format!("it was not asked, because {why}"))
 }
 
 pub(super) fn changed_meanwhile() -> Finding {
-    refusal_finding(&ChangeError::Wait(
-        "it was not asked, because the members or the leader have changed meanwhile".to_owned(),
-    ))
+    wait_finding("it was not asked, because the members or the leader have changed meanwhile".to_owned())
 }

@@ -15,12 +15,13 @@ use super::objects::{Done, create_object, merge_patch};
 use crate::context::Context;
 use crate::failure::ApplyError;
 
-pub(super) async fn put_list(
+pub(super) async fn put_revocation_list(
     context: &Context,
     inputs: Inputs<'_>,
     ledger: &Ledger,
 ) -> Result<Done, ApplyError> {
-    let (Inputs { desired, observed }, kind) = (inputs, ObjectKind::ConfigMap);
+    let Inputs { desired, observed } = inputs;
+    let kind = ObjectKind::ConfigMap;
     let credentials = &observed.credentials;
     let name = names::revocations_config_map(&desired.name);
     let signer = match (&credentials.authority, &credentials.users_ca) {
@@ -40,8 +41,8 @@ pub(super) async fn put_list(
     }
     let mut metadata = metadata(desired, &name);
     let ca = names::authority(&desired.name);
-    // The operator's CA outlives the EtcdCluster with its volumes, and so must its revocations. Neither owner is the controller, so the
-    // next EtcdCluster of this name takes the ConfigMap as its own.
+    // The operator's CA outlives the EtcdCluster together with the volumes, and so must its revocations. Neither owner is the controller,
+    // so the next EtcdCluster of this name takes the ConfigMap as its own.
     if let Some((fields, uid)) = metadata.as_object_mut().zip(credentials.uids.get(&ca)) {
         let owners = json!([
             {"apiVersion": "v1", "kind": "Secret", "name": ca, "uid": uid},

@@ -12,13 +12,13 @@ use super::applied::{Applied, Subject};
 use super::membership::{request_resignation, send_membership_change};
 use super::objects::delete_object;
 use super::pods::{Stop, delete_pod, stop_healthy};
-use super::recheck::{has_same_record, still_answer, still_expendable, still_unlisted};
+use super::recheck::{check_same_answers, check_same_record, check_still_expendable, check_still_unlisted};
 use crate::cluster::defragmentation;
 use crate::context::Context;
 use crate::failure::ApplyError;
 
-/// Whether a step concerns a member whose objects are missing or incomplete. For the removal of a member only its
-/// volume matters: the recorded ID on it prevents that another member starts on the volume.
+/// Whether a step concerns a member whose objects are missing or incomplete. For the removal of a member only its volume matters:
+/// the ID that is recorded there keeps another member from starting on the volume.
 pub(super) fn concerns_blocked_member(
     step: &Step,
     inputs: Inputs,
@@ -62,16 +62,16 @@ pub(super) async fn take_step(
     let Inputs { desired, observed } = inputs;
     let mut checked = Ok(());
     if observed.record.cluster_id.is_none() || matches!(step, Step::Stop(_) | Step::Defragment(_)) {
-        checked = has_same_record(context, inputs).await;
+        checked = check_same_record(context, inputs).await;
     }
     if checked.is_ok() {
         checked = match step {
             Step::Restart(_) | Step::Drain { .. } | Step::Defragment(_) => {
-                still_answer(context, inputs).await
+                check_same_answers(context, inputs).await
             }
-            Step::DeletePod(pod) => still_expendable(context, inputs, &pod.name).await,
-            Step::DeleteVolume(_, Some(evidence)) => still_unlisted(context, observed, evidence).await,
-            // A change makes its checks itself, with the member that it asks.
+            Step::DeletePod(pod) => check_still_expendable(context, inputs, &pod.name).await,
+            Step::DeleteVolume(_, Some(evidence)) => check_still_unlisted(context, observed, evidence).await,
+            // A change of the member list makes its own checks, with the member that it asks.
             Step::Stop(_) | Step::DeleteVolume(_, None) | Step::Resign { .. } | Step::Change(_) => Ok(()),
         };
     }
@@ -95,7 +95,7 @@ pub(super) async fn take_step(
                 .await
         }
         Step::Restart(pod) => {
-            // A Pod that is not ready counts as missing already.
+            // The PodDisruptionBudget already counts a Pod that is not ready as missing.
             let is_counted =
                 observed.pods.get(&pod.name).is_some_and(|pod| pod.ready) && !desired.forbids_evictions();
             let work =

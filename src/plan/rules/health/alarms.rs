@@ -1,4 +1,4 @@
-//! What follows from etcd's alarms.
+//! Reports etcd's alarms, and their remedies.
 
 use quorate_api::quantity::format_bytes;
 use quorate_etcd::hash::{Comparison, compare};
@@ -16,13 +16,13 @@ use crate::observed::Inputs;
 /// The member ID in an alarm that etcd raises for no particular member.
 const NO_MEMBER: &str = "0";
 
-/// Whether the members have a larger quota soon.
+/// Whether the members will soon have a quota that their databases fit into.
 fn quota_will_grow(inputs: Inputs) -> bool {
     let largest = largest_database(inputs.observed).unwrap_or_default();
     quota_growth::next_quota(inputs).is_some() || largest < inputs.desired.quota_bytes / 10 * 9
 }
 
-/// Also while the cluster is paused, because it is not Ready under an alarm.
+/// Reports each alarm. This also runs while the cluster is paused, because it is not Ready under an alarm.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     if cluster.mode.permits(Work::Alarms) == Permit::Unneeded {

@@ -48,8 +48,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             report(State::ShortLog { name, entries, cluster: &desired.name });
         }
     }
-    let rests = |name: &&str| observed.serves(name) && slow.is_none_or(|slow| slow.name != *name);
-    plan.report_all(avoided_member(cluster.inputs).filter(rests).map(State::Probation));
+    let is_on_probation = |name: &&str| observed.serves(name) && slow.is_none_or(|slow| slow.name != *name);
+    plan.report_all(avoided_member(cluster.inputs).filter(is_on_probation).map(State::Probation));
 }
 
 /// What the operator does about the slow member.
@@ -83,7 +83,7 @@ fn describe_action(inputs: Inputs, slow: SlowMember, pod: &MemberPod, wait: Opti
     format!(" It gives up the leadership and gets no new clients.{restart}")
 }
 
-/// The length of the log, if the operator has made it shorter than etcd's default.
+/// How many entries the member's log keeps, if the operator has made that fewer than etcd's default.
 fn shortened_log(desired: &Desired, pod: &MemberPod) -> Option<u64> {
     let is_set_by_user = desired.spec.extra_args.keys().any(|flag| flag.ends_with(CATCH_UP));
     pod.catch_up_entries.filter(|entries| *entries < CATCH_UP_ENTRIES && !is_set_by_user)

@@ -29,7 +29,7 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let roster = cluster.roster.as_ref();
     let Inputs { desired, observed } = inputs;
-    // Guests may have the data that members have lost.
+    // A loss is not reported while repairs wait: during a handover, guests may have the data that members have lost.
     let repairs_wait = cluster.deferred_until(Work::Repair);
     if roster.is_none()
         && repairs_wait.is_none()
@@ -37,7 +37,7 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
     {
         plan.report(loss);
     }
-    plan.report_all(storage_class(inputs));
+    plan.report_all(missing_class(inputs));
     if finds_members_running(inputs) && desired.restore.is_none() {
         plan.report(ClusterProblem::StillRunning);
     }
@@ -110,13 +110,13 @@ fn lasting_loss(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     };
     let lost: Vec<&str> = record.members.keys().filter(has_lost).map(String::as_str).collect();
     let voters = record.voters(&desired.name);
-    // A learner may have been promoted unseen, and without any volume there is nothing to recover.
+    // A learner may have been promoted without the operator's knowledge, and without any volume there is nothing to recover.
     let has_volume = record.members.keys().any(|name| observed.volumes.contains_key(name));
     (has_volume && record.joining.is_empty() && voters.saturating_sub(lost.len()) < quorum(voters))
         .then_some(ClusterProblem::QuorumCannotReturn { desired, lost, voters })
 }
 
-fn storage_class(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
+fn missing_class(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     let Inputs { desired, observed } = inputs;
     let of_spec = desired.spec.storage.storage_class_name.as_ref();
     let moves = || observed.volumes.values().any(|volume| volume.is_outdated(desired));

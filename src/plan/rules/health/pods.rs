@@ -36,7 +36,7 @@ pub(crate) fn pod_problem<'a>(
     {
         return Some(MemberProblem::GuardRefused { name, report });
     }
-    // Also while the container runs again for a moment.
+    // A full disk is reported also while the container runs again for a moment.
     if let Some(report) = pod.standing_exit()
         && pod.ended_recently
         && pod.failure() == Some(Failure::DiskFull)
@@ -84,7 +84,7 @@ pub(crate) fn pod_problem<'a>(
             .running_since
             .is_some_and(|since| observed.now.duration_since(since) >= BOOTSTRAP_GRACE_PERIOD);
     if first_start && pod.last_exit.is_none() && !is_late {
-        return None; // It is starting for the first time, so nothing is wrong yet.
+        return None; // The member is starting for the first time, so nothing is wrong yet.
     }
     if let Some(report) = pod.standing_exit()
         && pod.failure() == Some(Failure::BadFlags)
@@ -101,7 +101,7 @@ fn silent_member_problem<'a>(
     pod: &'a MemberPod,
     repairs_wait: Option<&str>,
 ) -> Option<MemberProblem<'a>> {
-    // A member whose container does not run is not asked. How it ended is known all the same.
+    // A member whose container does not run is not asked, but its Pod shows how it has ended.
     let error = match observed.survey.get(name) {
         Some(Err(error)) => error.as_str(),
         None if pod.last_exit.is_some() => "its container does not run",
@@ -144,8 +144,8 @@ fn silent_member_problem<'a>(
     })
 }
 
-/// Reports a volume for which a Pod finds no node, with the scheduler's words in `why`. If there were a default class, Kubernetes
-/// would have set it on the claim. The scheduler does not tell a missing class from a slow one, and the operator may lack the permission to.
+/// Reports an unbound volume that keeps a Pod from a node. If there were a default class, Kubernetes would have set it on the claim.
+/// The scheduler does not distinguish a missing class from a slow one, and the operator may lack the permission to read classes.
 fn unbound_volume_problem<'a>(
     observed: &'a Observed,
     name: &'a str,
@@ -181,7 +181,7 @@ pub(crate) fn other_identity<'a>(observed: &'a Observed, name: &'a str) -> Optio
     })
 }
 
-/// Why a member does not serve. An `error` is that of the request to it.
+/// Why a member does not serve. A field `error` holds the error of the operator's request to the member.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MemberProblem<'a> {
     #[error("The guard does not start etcd of {name}: {}. {}See `kubectl quorate explain {reason}`.", .report.sentence().trim_end_matches('.'), guard_advice(.report), reason = guard_reason(.report))]
@@ -224,7 +224,7 @@ pub(super) enum MemberProblem<'a> {
         "The TLS handshake with {name} fails: {failure}. The condition CertificatesValid has the remedy."
     )]
     HandshakeFails { name: &'a str, failure: &'a TlsFailure },
-    /// It answers with other IDs than these recorded ones.
+    /// The member answers with other IDs than the recorded `cluster` and `member`.
     #[error("{name} answers as member {} of cluster {}, but its recorded ID is {member} of {cluster}. The operator keeps clients away from it and changes nothing else. Find out which of them has the right data.", .answer.member_id, .answer.cluster_id)]
     OtherIdentity { name: &'a str, answer: &'a Answer, cluster: ClusterId, member: MemberId },
     #[error("{by} refuses {peer}: its connection comes from the address {seen}, but its Pod has {is}. Something on the way translates addresses, such as a mesh's proxy or a masquerading rule. Exclude port 2380 of the members from it.", by = .0.by, peer = .0.peer, seen = .0.seen, is = .0.is)]
@@ -232,7 +232,7 @@ pub(super) enum MemberProblem<'a> {
 }
 
 impl MemberProblem<'_> {
-    /// `pod` is the member's, if the problem is one of its start.
+    /// The finding about this member. `pod` is the member's Pod, if the problem concerns its start.
     pub(super) fn about(self, member: &str, pod: Option<&MemberPod>) -> Finding {
         let may_wait = pod.is_some_and(|pod| pod.may_wait);
         let finding = match self {
@@ -242,7 +242,7 @@ impl MemberProblem<'_> {
                 Finding::waiting(ClusterReason::ImagePullFailed, self)
             }
             Self::GuardRefused { report, .. } => match guard_reason(report) {
-                // These need no user: the other process ends, or DNS answers.
+                // These two need no user: the other process ends, or DNS answers.
                 reason if [ClusterReason::VolumeInUse, ClusterReason::NameUnresolved].contains(&reason) => {
                     Finding::waiting(reason, self)
                 }
@@ -276,7 +276,7 @@ pub(super) enum Exit {
     BadFlags,
     #[error("It has run out of memory: raise the memory in spec.resources. The kubelet keeps restarting it")]
     OutOfMemory,
-    #[error("{REVERT_USER} See `kubectl quorate explain VolumeUnwritable`")]
+    #[error("{RUN_AS_USER_ADVICE} See `kubectl quorate explain VolumeUnwritable`")]
     Unwritable,
     #[error("The kubelet restarts it. See `kubectl quorate explain EtcdFailed`")]
     Other,
@@ -291,17 +291,17 @@ pub(super) enum ImageField {
     Etcd,
 }
 
-/// The canary Pod cannot show this, because it has no volume of a member.
-const REVERT_USER: &str =
+/// Advice for a volume that the member may not write. The canary Pod cannot detect that, because it has no volume of a member.
+const RUN_AS_USER_ADVICE: &str =
     "If spec.podTemplate.runAsUser was changed, revert that: the files belong to the former user.";
 
 fn guard_advice(report: &GuardReport) -> String {
     let is_denied =
         guard_reason(report) == ClusterReason::VolumeUnwritable && report.sentence().contains(ACCESS_DENIED);
-    if is_denied { format!("{REVERT_USER} ") } else { String::new() }
+    if is_denied { format!("{RUN_AS_USER_ADVICE} ") } else { String::new() }
 }
 
-/// The guard's causes have the names of reasons; an unknown cause is reported as BadConfiguration.
+/// The reason for the cause in the guard's report. Causes have the names of reasons; an unknown one is reported as BadConfiguration.
 fn guard_reason(report: &GuardReport) -> ClusterReason {
     match report.cause.as_deref().unwrap_or_default() {
         "VolumeInUse" => ClusterReason::VolumeInUse,

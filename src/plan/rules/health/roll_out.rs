@@ -17,7 +17,7 @@ use crate::observed::member_pod::MemberPod;
 use crate::versions::can_go_down;
 use crate::{names, waits};
 
-/// A message names so many clusters that have a slot.
+/// Maximum number of clusters with a slot that a message names.
 const MAX_NAMED_CLUSTERS: usize = 5;
 
 /// What users can do about a failed canary Pod.
@@ -36,8 +36,8 @@ fn canary_remedy(pod: &MemberPod) -> CanaryRemedy {
 /// Reports members that are restarted, and those that run an older spec until a user requests their restart.
 pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option<RollOut<'_>> {
     let Inputs { desired, observed } = inputs;
-    // A downgrade and new volumes ask the same question before any restart is due.
-    let has_other_edit = desired.release.next.is_some() || other_volumes(inputs).is_some();
+    // A downgrade and a move to new volumes also wait for the window and a slot, before any restart is due.
+    let has_other_edit = desired.release.next.is_some() || pending_volume_moves(inputs).is_some();
     let wait = match restart_wait {
         None if has_other_edit => waits::check_edit(inputs).err(),
         wait => wait,
@@ -50,7 +50,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
     let recorded = observed.record.members.keys();
     let pods = recorded.clone().filter_map(|name| Some((name.as_str(), observed.pods.get(name)?)));
     let (ending, pods): (Vec<_>, Vec<_>) = pods.partition(|(_, pod)| pod.deleting);
-    // Until its kubelet acts, such a member answers and is ready.
+    // A member whose Pod is being deleted answers and is ready until its kubelet acts.
     let last = ending
         .iter()
         .find(|(_, pod)| matches!(Drift::of(desired, pod), Some(Drift::Edited | Drift::Requested)));
@@ -84,7 +84,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
             && matches!(Drift::of(desired, &unrequested()), Some(Drift::Edited | Drift::Resources))
     };
     let done = members - edited - pods.iter().filter(|(_, pod)| lacks_edit(pod)).count();
-    // The rule `restart` has reported these two in full.
+    // The rule `restart` has reported these two waits with messages of their own.
     let wait = wait.filter(|wait| !matches!(wait, Wait::NextPod { .. } | Wait::Backup));
     if asked.is_empty() && !replaced.is_empty() {
         Some(RollOut::Replaced(replaced))
@@ -100,10 +100,10 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         Some(RollOut::Resizes { done, members, names: larger })
     } else if let Some((name, _)) = last {
         Some(RollOut::LastRestart(name))
-    } else if let Some(moving) = other_volumes(inputs) {
+    } else if let Some(moving) = pending_volume_moves(inputs) {
         Some(moving)
     } else if observed.objects.canary_pod.is_none() {
-        edited_before(desired, &pods)
+        edited_before_upgrade(desired, &pods)
     } else if due.is_empty() {
         Some(RollOut::CanaryEnds { cluster })
     } else {
@@ -111,7 +111,7 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
     }
 }
 
-/// The waits that have a message of their own, because they need a user, or can last for long.
+/// Explains a wait that has a message of its own, because it needs a user, or can last for long.
 fn explain_wait<'a>(Inputs { desired, observed }: Inputs<'a>, wait: &Wait) -> Option<RollOut<'a>> {
     let cluster = desired.name.as_str();
     if *wait == Wait::Canary {
@@ -140,18 +140,18 @@ fn explain_wait<'a>(Inputs { desired, observed }: Inputs<'a>, wait: &Wait) -> Op
     }
 }
 
-fn other_volumes(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
+fn pending_volume_moves(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     let outdated = maintenance::outdated_volumes(inputs);
     (!outdated.is_empty()).then_some(RollOut::NewVolumes(outdated))
 }
 
-fn edited_before<'a>(desired: &'a Desired, pods: &[(&'a str, &MemberPod)]) -> Option<RollOut<'a>> {
+fn edited_before_upgrade<'a>(desired: &'a Desired, pods: &[(&'a str, &MemberPod)]) -> Option<RollOut<'a>> {
     let is_older = |pod: &MemberPod| Drift::of(desired, pod) == Some(Drift::EditedBefore);
     let older: Vec<&str> = pods.iter().filter(|(_, pod)| is_older(pod)).map(|(name, _)| *name).collect();
     (!older.is_empty()).then_some(RollOut::EditedBefore { cluster: &desired.name, older })
 }
 
-/// Set while the data are not ready for the version that the spec asks for.
+/// Reports that the data are not yet in the format of the lower version that the spec asks for.
 fn pending_downgrade(inputs: Inputs<'_>) -> Option<RollOut<'_>> {
     let Inputs { desired, observed } = inputs;
     let present = desired.version;
@@ -221,7 +221,7 @@ fn next_waits(wait: Option<&Wait>) -> String {
     wait.map(|wait| format!(" The next restart waits, because {wait}.")).unwrap_or_default()
 }
 
-/// The kubelet's message, which may be empty.
+/// The kubelet's message in parentheses, or nothing if it is empty.
 fn in_parentheses(why: &str) -> String {
     if why.is_empty() { String::new() } else { format!(" ({})", why.trim_end_matches('.')) }
 }

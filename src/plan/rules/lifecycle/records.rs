@@ -55,11 +55,12 @@ fn plain_peer_port(roster: &Roster) -> Option<u16> {
     urls.filter_map(|url| url.rsplit_once(':')?.1.parse().ok()).min().or(desired.wanted_plain_port())
 }
 
-/// The Services for the status: a slice is created only after that, and remembered until it is gone.
+/// The aliases to record in the status. An EndpointSlice is created only after its alias is recorded, and the alias stays recorded
+/// until its objects are gone.
 fn aliases_to_record(Inputs { desired, observed }: Inputs) -> BTreeSet<String> {
     let may_remain = |service: &&String| {
         observed.aliases.get(*service).is_none_or(Result::is_err)
-            || observed.children.iter().any(|((kind, name), object)| {
+            || observed.objects.children.iter().any(|((kind, name), object)| {
                 let alias =
                     object.pointer("/metadata/labels").and_then(|labels| labels.get(names::ALIAS)?.as_str());
                 alias == Some(service.as_str())

@@ -10,7 +10,7 @@
 //! **Invariants:**
 //! - Before etcd has served the backup, nothing of the present cluster changes.
 //! - The present data stay on their volumes, which no new member uses.
-//! - It happens once: the new cluster has another ID.
+//! - The restore happens once, because the new cluster has another ID.
 
 use crate::actions::finding::Finding;
 use crate::actions::reason::ClusterReason;
@@ -33,7 +33,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         Some(pod) if pod.ready => plan.replace(Some(begin_again(inputs))),
         Some(pod) => {
             plan.report_all(test_failure(inputs).map(|why| Restoring::Failed { why }));
-            // An edit of a Secret or of the bucket shows only in another try, and a Pod that was disrupted has shown nothing.
+            // Only another attempt notices an edit of a Secret or of the bucket, and a Pod that was disrupted has no result.
             if pod.ended() {
                 plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
             }
@@ -47,7 +47,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-/// Why the backup cannot be restored, if the plan has found that. The rules would try again and again, while no member serves.
+/// Why the backup cannot be restored, if the plan has found that. The caller can then end the restore; the rules alone would try
+/// again and again, while no member serves.
 pub fn failed(observed: &Observed, plan: &Plan) -> Option<String> {
     let former_members_run = observed.record.cluster_id.is_some() && !observed.pods.is_empty();
     if former_members_run
@@ -85,7 +86,7 @@ impl From<Restoring> for Finding {
     }
 }
 
-/// Plans a bootstrap from a backup in the place of the present data. Those stay on their volumes.
+/// Plans a bootstrap from a backup in the place of the present data, which stay on their volumes.
 fn begin_again(inputs: Inputs) -> Plan {
     let record = &inputs.observed.record;
     let starts = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;

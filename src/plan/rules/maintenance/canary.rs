@@ -1,4 +1,4 @@
-//! Deletes the canary Pod. `restart` and `restore` create it.
+//! Deletes the canary Pod, which the rules `restart` and `restore` create.
 
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
@@ -12,16 +12,16 @@ use crate::observed::Inputs;
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Inputs { desired, observed } = inputs;
-    let Some(pod) = observed.canary_pod.as_ref().filter(|pod| !pod.deleting) else { return };
+    let Some(pod) = observed.objects.canary_pod.as_ref().filter(|pod| !pod.deleting) else { return };
     let current = Some(settings::hash(desired));
     let waits = observed
         .pods
         .iter()
         .any(|(name, pod)| pod.settings != current || find_restart_cause(inputs, name, pod).is_some());
     let verified = has_passed(inputs) || observed.pods.keys().any(|name| runs_spec(inputs, name));
-    let in_vain = pod.ended() && failure(pod).is_none();
+    let has_no_result = pod.ended() && failure(pod).is_none();
     let of_backup = pod.starts_from.is_some();
-    if of_backup || !waits || verified || !tries_spec(desired, pod) || in_vain {
+    if of_backup || !waits || verified || !tries_spec(desired, pod) || has_no_result {
         plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
     }
 }

@@ -42,11 +42,11 @@ use crate::steps::change::{ChangeCause, plan_membership_change};
 use crate::waits;
 use crate::waits::Interruption;
 
-/// The same while the database nears its quota.
+/// Minimum time between two defragmentations of a member while the database nears its quota.
 const INTERVAL_NEAR_QUOTA: SignedDuration = SignedDuration::from_hours(1);
-/// The same while etcd refuses writes.
+/// Minimum time between two defragmentations of a member while etcd refuses writes.
 const INTERVAL_WHILE_FULL: SignedDuration = SignedDuration::from_mins(1);
-/// Time for a restart, a snapshot and the request.
+/// Time limit of a defragmentation, which covers a restart, a snapshot and the request.
 const MAX_DURATION: SignedDuration = SignedDuration::from_hours(1);
 /// Space for etcd's log during a long copy: five segments that it keeps, the current and the next one. etcd ends if it cannot write one.
 const WAL_RESERVE_BYTES: u64 = 7 * 64_000_000;
@@ -58,7 +58,7 @@ fn total_and_free_bytes(answer: &Answer) -> (u64, u64) {
     (size, size.saturating_sub(used))
 }
 
-/// Whether a member restarts first. While etcd refuses writes, the sooner it ends the better.
+/// Whether a member restarts before its defragmentation. It does not while etcd refuses writes, so that the outage ends sooner.
 fn needs_restart(roster: &Roster, member: &Member) -> bool {
     member.answer.is_some_and(Answer::is_large) && roster.voters.len() > 1 && !is_full(roster.inputs.observed)
 }
@@ -67,9 +67,9 @@ fn is_due(roster: &Roster, member: &Member) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let (Some(answer), Some(pod)) = (member.answer, member.pod) else { return false };
     let (size, free) = total_and_free_bytes(answer);
-    // The first release restarted no member for free space, and an upgrade of Quorate must not either.
+    // For Pods of 0.1.0 (format 1): that release restarted no member for free space, and an upgrade of Quorate must not either.
     let may_restart = pod.drains || pod.defragments || !needs_restart(roster, member);
-    let (part, pause) = match () {
+    let (min_free, pause) = match () {
         () if is_requested(roster.inputs, &member.name) => return true,
         () if free < much_free_space(desired.quota_bytes) => return false,
         () if desired.spec.maintenance.defragment == Defragment::Disabled || !may_restart => return false,
@@ -80,11 +80,11 @@ fn is_due(roster: &Roster, member: &Member) -> bool {
         () => (size / 20 * 9, MIN_ROUTINE_INTERVAL),
     };
     let last = observed.record.defragmented.get(&member.name).copied().max(pod.running_since);
-    free >= part && last.is_some_and(|last| observed.now.duration_since(last) >= pause)
+    free >= min_free && last.is_some_and(|last| observed.now.duration_since(last) >= pause)
 }
 
 /// The size that a member's volume needs, if it is smaller. etcd copies the pages in use into a new file.
-fn lacking_space(member: &Member) -> Option<u64> {
+fn needed_volume_bytes(member: &Member) -> Option<u64> {
     let (size, free) = total_and_free_bytes(member.answer?);
     let needed = size.saturating_add(size - free).saturating_add(if member.answer?.is_large() {
         WAL_RESERVE_BYTES
@@ -94,7 +94,7 @@ fn lacking_space(member: &Member) -> Option<u64> {
     (member.volume?.bytes()? < needed).then_some(needed)
 }
 
-/// Records the next member, if the plan has nothing else to do.
+/// Records the member that is defragmented next, if the plan has nothing else to do.
 pub(crate) fn record_next_member(cluster: &Cluster, plan: &mut Draft) {
     let begun = cluster.roster_if_changeable().and_then(|roster| plan_to_begin(roster, plan));
     plan.replace(begun);
@@ -106,9 +106,9 @@ fn plan_to_begin(roster: &Roster, plan: &mut Draft) -> Option<Plan> {
         return None;
     }
     let due = roster.voters.iter().filter(|member| is_due(roster, member));
-    let (cramped, due): (Vec<&Member>, Vec<&Member>) =
-        due.partition(|member| lacking_space(member).is_some());
-    if let Some(needed) = cramped.iter().copied().filter_map(lacking_space).max() {
+    let (without_space, due): (Vec<&Member>, Vec<&Member>) =
+        due.partition(|member| needed_volume_bytes(member).is_some());
+    if let Some(needed) = without_space.iter().copied().filter_map(needed_volume_bytes).max() {
         // Rounded, so that the message stays the same while the database grows.
         plan.report(State::NoSpace {
             size: mebibytes(needed.next_multiple_of(1 << 30)),
@@ -172,7 +172,7 @@ fn plan_leader_move(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
     true
 }
 
-/// Asks the recorded member, as soon as it has no clients.
+/// Asks the recorded member to defragment its database, as soon as it has no clients.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let observed = cluster.inputs.observed;
     plan.report_all(observed.record.defragmentation.as_ref().map(|record| State::Begun(&record.member)));
@@ -193,7 +193,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-/// Ends the record.
+/// Removes the record of a defragmentation that has finished, has failed or is cancelled.
 pub(crate) fn end_defragmentation(cluster: &Cluster, plan: &mut Draft) {
     plan.replace(plan_to_end(cluster.inputs, cluster.roster.as_ref()));
 }

@@ -30,7 +30,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     };
     if plan.step.is_none()
         && waits::check_edit(roster.inputs).is_ok()
-        && !observed.reads_keys
+        && !observed.comparison.reads_keys
         && safety::check_disruption(roster, Disruption::Restart).is_ok()
     {
         plan_membership_change(roster, plan, vec![call], why);

@@ -1,5 +1,5 @@
-//! Restarts members because of what etcd reads only when it starts: an edited spec, and the trusted certificate
-//! CAs; to end the connections of a member that is defragmented; for a larger volume; or because a user requests it.
+//! Restarts members: because etcd reads the spec and the trusted CAs only when it starts; to end the connections of a member that is
+//! defragmented; for a larger volume; or because a user requests it.
 //!
 //! A member is restarted only while every member serves, nothing blocks it ([`crate::waits`]), and its next Pod can run (I-18). The
 //! leader comes last, after the leadership has moved to a restarted member. A member that is being replaced, or must leave its node,
@@ -33,8 +33,8 @@ use crate::versions::can_open;
 use crate::waits::Interruption;
 use crate::{names, waits};
 
-/// How many entries a reconcile writes. It takes about a second.
-const MAX_ENTRIES: u32 = 2_000;
+/// Maximum number of empty entries that a reconcile writes, which takes about a second.
+const MAX_EMPTY_ENTRIES: u32 = 2_000;
 
 /// A member that must restart.
 #[derive(Clone, Copy)]
@@ -86,7 +86,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
         }
     }
 
-    // What lasts longest comes first, so that the status does not change with each passing obstacle.
+    // The longest-lasting wait is returned first, so that the status does not change with each passing obstacle.
     let is_stuck = |pod: &MemberPod| canary::failure(pod).or_else(|| pod.awaited()).is_some();
     if !is_verified && observed.objects.canary_pod.as_ref().is_some_and(is_stuck) {
         return Err(Wait::Canary);
@@ -105,7 +105,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
     }
     delay?;
     prepare_upgrade(roster, plan)?;
-    // Only now, because the successor of a member that leaves needs the canary Pod and the other preparations, too.
+    // This is checked last, because the successor of a member that leaves needs the canary Pod and the other preparations, too.
     if leaves {
         return Err(Wait::Replacement);
     }
@@ -119,7 +119,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
     Ok(())
 }
 
-/// A member that cannot restart now holds up no other one, nor does one that only waits for new resources.
+/// The member that restarts next. One that cannot restart now holds up no other, nor does one that only waits for new resources.
 fn choose_next<'a>(cluster: &Cluster, due: &[Due<'a>], plan: &Plan) -> Option<Due<'a>> {
     let inputs = cluster.inputs;
     let restarts = due.iter().copied().filter(|member| member.cause != RestartCause::Resources);
@@ -177,7 +177,7 @@ fn prepare_upgrade(roster: &Roster, plan: &mut Plan) -> Result<(), Wait> {
         return Err(Wait::Backup);
     }
     if let Some(lacking) = entries_before_3_7(roster) {
-        plan_membership_change(roster, plan, vec![Call::Nudge(lacking.min(MAX_ENTRIES))], "");
+        plan_membership_change(roster, plan, vec![Call::Nudge(lacking.min(MAX_EMPTY_ENTRIES))], "");
         return Err(Wait::Snapshots);
     }
     Ok(())
@@ -194,8 +194,8 @@ fn report_obstacles(Inputs { observed, .. }: Inputs, due: &[Due], plan: &mut Pla
     }
 }
 
-/// Gives a member the resources of the spec while it runs. With less memory than etcd needs, it would end: so one member
-/// after the other, the leader last. One that waits for other resources gets these instead.
+/// Gives a member the resources of the spec while it runs. With too little memory etcd would end, so members are resized one after
+/// the other, the leader last. A member whose earlier resize is still pending gets the new resources instead.
 fn resize_in_place(roster: &Roster, due: &[Due]) -> Option<Ensure> {
     let Inputs { desired, observed } = roster.inputs;
     let leads = |member: &Due| roster.leader.as_ref() == observed.record.members.get(member.name);
@@ -213,7 +213,7 @@ fn resize_in_place(roster: &Roster, due: &[Due]) -> Option<Ensure> {
     })
 }
 
-/// A patch that turns `from` into `to`: what is missing there is removed.
+/// A merge patch that turns `from` into `to`. Keys that `to` lacks are removed.
 fn diff_as_patch(from: &Value, to: &Value) -> Value {
     let (Some(had), Some(wanted)) = (from.as_object(), to.as_object()) else { return to.clone() };
     let removed = had.keys().filter(|key| !wanted.contains_key(*key)).map(|key| (key.clone(), Value::Null));
@@ -245,7 +245,7 @@ fn entries_before_3_7(roster: &Roster) -> Option<u32> {
     let begun =
         observed.objects.roll_out.as_ref().and_then(|roll_out| u64::try_from(roll_out.raft_index?).ok());
     let lowest = roster.voters.iter().filter_map(|member| Some(member.answer?.applied_index)).min()?;
-    // Until the status says where the roll-out began, there is nothing to count from.
+    // Until the status has the index at which the roll-out began, there is nothing to count from.
     let Some(begun) = begun else { return Some(1) };
     let wanted = begun + most_entries_of_a_snapshot(&desired.spec.extra_args) + 1;
     wanted.checked_sub(lowest).filter(|lacking| *lacking > 0).and_then(|lacking| u32::try_from(lacking).ok())
@@ -261,20 +261,20 @@ fn is_verified(cluster: &Cluster) -> bool {
         || inputs.observed.objects.canary_pod.as_ref().is_some_and(has_run)
 }
 
-/// Creates the canary Pod, once the status says that a roll-out has begun.
+/// Creates the canary Pod, once the status records that a roll-out has begun.
 fn create_canary(roster: &Roster) -> Option<Ensure> {
     let Inputs { desired, observed } = roster.inputs;
     if observed.objects.canary_pod.is_some() || observed.objects.roll_out.is_none() {
         return None;
     }
-    let little = canary_manifest(desired, &roster.voters.first()?.name, None);
+    let minimal = canary_manifest(desired, &roster.voters.first()?.name, None);
     let manifest =
-        if wants_more(roster.inputs) { with_resources_of_member(desired, &little) } else { little };
+        if requests_more(roster.inputs) { with_resources_of_member(desired, &minimal) } else { minimal };
     Some(Ensure::CreateCanary { manifest })
 }
 
-/// Whether the spec requests more of a node than a member has.
-fn wants_more(inputs: Inputs) -> bool {
+/// Whether the spec requests more resources than some member's Pod has.
+fn requests_more(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let wanted = desired.requests();
     observed.pods.values().any(|pod| has_less(pod, &wanted))

@@ -16,7 +16,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let roster = cluster.roster_if_changeable();
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
-    // Without quorum no choice could be carried out.
+    // A dispute is reported only with quorum, because without it no choice of the user could be carried out.
     if roster.is_some()
         && let Some(dispute) = record.dispute.as_ref()
     {
@@ -26,8 +26,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         plan.report(removal_waits());
     }
     let cannot_verify = !record.unverified_voters().is_empty() && !roster.is_some_and(Roster::all_healthy);
-    let holds = record.dispute.is_some() || observed.is_not_compared || cannot_verify;
-    // A new operator has not compared yet.
+    let holds = record.dispute.is_some() || observed.comparison.is_not_compared || cannot_verify;
+    // The hold ends only after a comparison, which an operator that has just started has not made yet.
     let releases = !holds && roster.is_some_and(Roster::has_equal_voters);
     for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod) && !pod.deleting) {
         let was_wiped = observed.volumes.get(name).is_some_and(|volume| volume.incarnation > 0);

@@ -12,8 +12,8 @@ use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::VolumeState;
 
-/// Records the planned change on a volume that is being deleted; `members` does so for all others.
-fn mark_what_ends(roster: &Roster, plan: &mut Plan) {
+/// Records the planned change on a volume that is being deleted. The rule `pods` does so for all other volumes.
+fn record_intent_on_deleted_volume(roster: &Roster, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     let Some(replacement) = Running::of(observed) else { return };
     let Some(member) = replacement.member(roster) else { return };
@@ -33,7 +33,7 @@ fn mark_what_ends(roster: &Roster, plan: &mut Plan) {
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.roster_if_changeable() else { return };
     let Inputs { desired, observed } = roster.inputs;
-    mark_what_ends(roster, plan);
+    record_intent_on_deleted_volume(roster, plan);
     for (name, volume) in &observed.volumes {
         if !is_given_up(roster, volume) || roster.member(name).is_some() {
             continue;

@@ -28,8 +28,8 @@ use crate::observed::member_volume::{Volume, VolumeState};
 
 /// The data that were discarded for a backup are kept at least this long.
 const ROLLBACK_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
-/// Used if `spec.repair.keepOldData` is invalid.
-const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
+/// How long the volume of a replaced member is kept if `spec.repair.keepOldData` is invalid.
+const DEFAULT_KEEP_OLD_DATA: SignedDuration = SignedDuration::from_hours(24);
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.roster_if_changeable() else { return };
@@ -66,8 +66,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     record_next_serial(roster, plan);
 }
 
-/// Once the newest volume is deleted, only the status knows that its name was used (I-10). The status is lost with the
-/// EtcdCluster, so the voters' volumes get the number too.
+/// Records the next member's number on the voters' volumes. Once the newest volume is deleted, only the status would know that its
+/// name was used (I-10), and the status is lost with the EtcdCluster.
 fn record_next_serial(roster: &Roster, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     let next_serial = observed.record.next_serial;
@@ -92,7 +92,7 @@ fn retire_volume(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) 
     let kept = voted || !volume.is_known_to_be_ours();
     let owned = volumes::is_owned(desired, volume);
     let due = volume.delete_after.is_some_and(|at| at <= observed.now);
-    let goes = !kept || (due && is_whole(roster));
+    let may_delete = !kept || (due && is_fully_redundant(roster));
     let retired = volume.state == VolumeState::Retired;
     // An adoption includes retired volumes. With the former UID they would be reported as foreign, and the next adoption would lose them.
     if kept && !(retired && is_labelled(desired, volume) && volume.owned == owned) {
@@ -116,7 +116,10 @@ fn retire_volume(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) 
             None if !voted => Retired::MayHoldOtherData(name),
             None => Retired::Kept(name),
         });
-    } else if let (true, None, Some(endpoint)) = (goes, observed.pods.get(name), roster.member_to_ask()) {
+    } else if may_delete
+        && !observed.pods.contains_key(name)
+        && let Some(endpoint) = roster.member_to_ask()
+    {
         let why = if kept { VolumeDeletion::Expired } else { VolumeDeletion::NeverVoted };
         plan.step.get_or_insert(Step::DeleteVolume(
             volume.precondition(name, why),
@@ -149,11 +152,11 @@ fn delete_after(inputs: Inputs, volume: &Volume, owned: bool) -> Option<Timestam
     if !replaced {
         return owned.then_some(observed.now);
     }
-    observed.now.checked_add(duration_or(&desired.spec.repair.keep_old_data, KEPT_FOR)).ok()
+    observed.now.checked_add(duration_or(&desired.spec.repair.keep_old_data, DEFAULT_KEEP_OLD_DATA)).ok()
 }
 
 /// Whether the old volume of a replaced member is no longer needed, because all voters exist, are healthy and have the same data.
-fn is_whole(roster: &Roster) -> bool {
+fn is_fully_redundant(roster: &Roster) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let are_equal = observed.record.dispute.is_none()
         && !observed.comparison.is_not_compared

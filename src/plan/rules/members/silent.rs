@@ -24,11 +24,11 @@ use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::silence::SilenceNote;
 
-/// How long the guard checks by default. That is also the time in which the member leaves the Service.
+/// How long the guard checks the member by default before it stops etcd. The member leaves the Service within the same time.
 const DEFAULT_CHECK_DURATION: Duration = Duration::from_secs(2);
 /// How long an order is valid. The clock of the node decides, which may be some seconds off.
 const ORDER_VALIDITY: SignedDuration = SignedDuration::from_secs(15);
-/// It is renewed after this time, because the kubelet may miss a change.
+/// An order is renewed after this time, because the kubelet may miss a change.
 const ORDER_RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -57,7 +57,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             continue;
         }
         let Some(cause) = known_cause(roster, member) else {
-            // An order has become possible, as by an edit of the spec. Without its note the member is examined again.
+            // An order has become possible, as by an edit of the spec. With its annotation cleared, the member is examined again.
             let was_spared =
                 own_note(pod).is_some_and(|note| !note.is_order()) && !is_examined(observed, &name);
             if was_spared && ordered.is_none() && check_seconds(roster, member, pod).is_some() {
@@ -116,7 +116,7 @@ fn known_cause(roster: &Roster, member: &Member) -> Option<Illness> {
     let Inputs { observed, .. } = roster.inputs;
     let slow = SlowMember::current(observed)
         .filter(|slow| slow.name == member.name && slow.loses_clients(roster.inputs) && member.is_down());
-    let cause = observed.silences.get(&member.name).copied().or(slow.map(|slow| slow.cause))?;
+    let cause = observed.inquiries.cause_of_silence(&member.name).or(slow.map(|slow| slow.cause))?;
     if is_examined(observed, &member.name) { Some(cause) } else { None }
 }
 

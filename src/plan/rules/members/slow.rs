@@ -3,7 +3,7 @@
 //! | `status.slowMember` | the member | next |
 //! |---|---|---|
 //! | absent | was slow in three samples, or very slow in two | it is recorded, and so leaves the Service |
-//! | names it | leads, or no read tells who does | the leadership moves |
+//! | names it | leads, or no read shows who does | the leadership moves |
 //! | names its Pod | follows, has clients, has been slow for as long as a start takes, and all other voters are healthy | it restarts, which ends its clients' connections |
 //! | names it | was fast in three samples | that is recorded, and ten minutes later the record ends |
 //!
@@ -41,7 +41,7 @@ pub(crate) fn record_slow_member(cluster: &Cluster, plan: &mut Draft) {
 }
 
 fn next_record(observed: &Observed) -> Option<SlowMemberStatus> {
-    // A verdict needs two others to compare with.
+    // A member can only be found slow in comparison with two others.
     if observed.record.members.len() < 3 {
         return None;
     }
@@ -59,7 +59,7 @@ fn next_record(observed: &Observed) -> Option<SlowMemberStatus> {
         }
         (Some((_, other)), _) if is_past(&record.since) => Some(other),
         (_, Some(recovered)) if is_past(recovered) => None,
-        (_, None) if observed.internal().vitals.fast.contains(name) => with(Some(observed.now.to_string())),
+        (_, None) if observed.members.vitals.fast.contains(name) => with(Some(observed.now.to_string())),
         (_, _) => Some(record.clone()),
     }
 }
@@ -112,7 +112,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-/// The member's clients are waiting, so other writes of the plan do not delay its restart.
+/// Checks that the slow member may restart. Its clients are waiting, so other writes of the plan do not delay the restart.
 fn check_restart(roster: &Roster, member: &Member, plan: &Draft) -> Result<(), Wait> {
     waits::check_problems(plan, Interruption::Restart)?;
     if is_leaving(roster.inputs, plan, &member.name) {
@@ -124,11 +124,11 @@ fn check_restart(roster: &Roster, member: &Member, plan: &Draft) -> Result<(), W
     if plan.step.is_some() { Err(Wait::OtherStep) } else { Ok(()) }
 }
 
-/// The member that takes the leadership, if the slow one leads or may do so. While no read with quorum ends in time, that is one
-/// whose syncs show that it follows the log.
+/// The member that takes the leadership, if the slow one leads or may lead. While no read with quorum ends in time, the successor is
+/// a member whose disk syncs show that it follows the log.
 fn next_leader<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
     let Observed { record, pods, .. } = cluster.inputs.observed;
-    let examination = &cluster.inputs.observed.internal().vitals;
+    let examination = &cluster.inputs.observed.members.vitals;
     if !record.guests.is_empty() {
         return None;
     }

@@ -45,9 +45,9 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             }
         };
         let alias = desired.aliases().iter().find(|alias| alias.service == *service);
-        end_addresses(inputs, service, alias, plan);
+        delete_unused_addresses(inputs, service, alias, plan);
         if let Some(alias) = alias {
-            lead_to_members(cluster, alias, state, plan);
+            route_to_members(cluster, alias, state, plan);
         } else if *service == desired.name && desired.goal() == Some(Goal::Give) {
             let guests = roster.iter().flat_map(|roster| &roster.guests).filter(|guest| guest.healthy);
             let endpoints = guests.filter_map(guest_ip).map(|ip| json!({"addresses": [ip]}));
@@ -63,7 +63,7 @@ fn uid_of(object: &Value) -> Option<String> {
 }
 
 /// Deletes the Services of hostnames that have left the spec and the slice.
-fn end_addresses(inputs: Inputs, service: &str, alias: Option<&Alias>, plan: &mut Plan) {
+fn delete_unused_addresses(inputs: Inputs, service: &str, alias: Option<&Alias>, plan: &mut Plan) {
     let wanted = alias.iter().flat_map(|alias| &alias.hostnames).map(String::as_str);
     let published =
         aliases::published_hostnames(aliases::slice(inputs, service)).map(|(hostname, _)| hostname);
@@ -96,7 +96,7 @@ fn guest_ip(guest: &Guest) -> Option<String> {
     }
 }
 
-fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &mut Plan) {
+fn route_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &mut Plan) {
     let inputs = cluster.inputs;
     let service = alias.service.as_str();
     let Inputs { desired, observed } = inputs;
@@ -129,7 +129,7 @@ fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &
     if is_new && has_others {
         return;
     }
-    // Some guests count the addresses behind their headless Service, so it gets only those with a hostname.
+    // Some guests count the addresses behind their headless Service, so such a Service gets only endpoints with a hostname.
     let endpoints = if alias.hostnames.is_empty() || !state.is_headless {
         // kube-proxy does not forward to the address of another Service.
         plan.report_all((!alias.hostnames.is_empty()).then_some(AliasProblem::NotHeadless(service)));
@@ -147,7 +147,7 @@ fn lead_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: &
     }
 }
 
-/// The endpoints with hostnames. `None` while one has no address yet, so that no name is withdrawn for that.
+/// The endpoints with hostnames. `None` while a hostname has no address yet, so that no name is withdrawn meanwhile.
 fn endpoints_with_hostnames(
     inputs: Inputs,
     alias: &Alias,
@@ -211,7 +211,7 @@ fn publish_endpoints(
     ensure_object(observed, ObjectKind::EndpointSlice, manifest, plan);
 }
 
-/// The Service of an alias that does not exist. It has no selector.
+/// The manifest for the Service of an alias, if that Service does not exist. It has no selector.
 fn own_service(desired: &Desired, alias: &Alias) -> Value {
     let ports = json!([{"name": "client", "port": CLIENT_PORT, "protocol": "TCP"}]);
     let spec = if alias.hostnames.is_empty() {
@@ -234,14 +234,14 @@ enum AliasProblem<'a> {
         "The Service {0} of spec.access.aliases is not headless, so only its own name leads to the members. Give the clients that name, and remove the alias's hostnames."
     )]
     NotHeadless(&'a str),
-    #[error("The Service {service} of spec.access.aliases leads to Pods that are not of this cluster, and may be another etcd. {}", if *.may_stop { MAY_STOP } else { MAY_VOTE })]
+    #[error("The Service {service} of spec.access.aliases leads to Pods that are not of this cluster, and may be another etcd. {}", if *.may_stop { STOP_THEM_ADVICE } else { KEEP_THEM_ADVICE })]
     Others { service: &'a str, may_stop: bool },
     #[error("The StatefulSet {set} still exists, and the Service {service} of spec.access.aliases selects its Pods: an upgrade or a sync can start the old etcd again. This prints the steps that remove it: kubectl quorate adopt {} -n {} --follow.", .desired.name, .desired.namespace)]
     CanReturn { service: &'a str, set: &'a str, desired: &'a Desired },
 }
 
-const MAY_STOP: &str = "They are not in the member list: stop them, or remove the alias.";
-const MAY_VOTE: &str =
+const STOP_THEM_ADVICE: &str = "They are not in the member list: stop them, or remove the alias.";
+const KEEP_THEM_ADVICE: &str =
     "They may be voters: do not stop them before you have seen a member list without them.";
 
 impl From<AliasProblem<'_>> for Finding {

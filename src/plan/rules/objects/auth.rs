@@ -14,7 +14,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let wanted = desired.spec.auth.enabled;
     let serves = observed.record.cluster_id.is_some() && observed.listed().is_some();
-    let is = match observed.credentials.auth {
+    let state = match observed.credentials.auth {
         Some(Auth::Off) if wanted => "off",
         // A new user outdates the signed tokens of all clients, so after a handover the user chooses the time.
         Some(Auth::Unfinished) if wanted && desired.spec.handover.is_none() => {
@@ -27,8 +27,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if !desired.tls() {
         return;
     }
-    plan.report(pending_finding(wanted, is, is_closed(observed)));
-    // Only a certificate that is not root's would lock the operator out. No other problem holds protection back.
+    plan.report(pending_finding(wanted, state, is_closed(observed)));
+    // Only a certificate that is not root's would lock the operator out. No other problem delays turning auth on.
     let is_root =
         |problem: &SecretProblem| desired.secrets().is_some_and(|own| own.operator == problem.secret);
     let may_lock_out =
@@ -38,7 +38,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-fn pending_finding(wanted: bool, is: &str, is_closed: bool) -> Finding {
+fn pending_finding(wanted: bool, state: &str, is_closed: bool) -> Finding {
     let when = if wanted {
         "on as soon as the cluster has quorum and the operator's certificate can be used"
     } else {
@@ -47,7 +47,7 @@ fn pending_finding(wanted: bool, is: &str, is_closed: bool) -> Finding {
     let closed = if is_closed { " Until then no member is in the Service." } else { "" };
     Finding::waiting(
         ClusterReason::AuthPending,
-        format!("spec.auth.enabled is {wanted}, but etcd's auth is {is}. It is turned {when}.{closed}"),
+        format!("spec.auth.enabled is {wanted}, but etcd's auth is {state}. It is turned {when}.{closed}"),
     )
 }
 

@@ -1,4 +1,4 @@
-//! What belongs to the whole cluster.
+//! Objects and settings that belong to the whole cluster.
 
 pub(super) mod aliases;
 pub(super) mod auth;

@@ -1,4 +1,4 @@
-//! The revocation list, and its way into the Pods.
+//! Keeps the revocation list up to date, in its ConfigMap and in the Pods.
 
 use serde_json::Value;
 
@@ -36,7 +36,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-/// Kubelets otherwise need up to two minutes to update the file.
+/// Annotates the Pods, which makes their kubelets update the mounted list. They would otherwise need up to two minutes.
 fn notify_kubelets(Inputs { desired, observed }: Inputs, value: &str, plan: &mut Draft) {
     let pods = observed.pods.iter().filter(|(_, pod)| {
         owns_pod(desired, pod)

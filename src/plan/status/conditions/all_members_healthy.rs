@@ -89,8 +89,8 @@ fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
     None
 }
 
-/// The condition while all members serve, and one is slow or short of memory. The operator has no work left that could end that, so
-/// the cluster does not count as reconciling.
+/// Makes the condition false while all members serve, but one is slow or short of memory. The operator has no work left that could
+/// end that, so this is applied after the condition Reconciling was derived.
 pub(super) fn with_warning(summary: &Summary, statement: Statement) -> Statement {
     let Some(warning) = summary.first_of(&WARNINGS) else { return statement };
     if !statement.status {
@@ -104,7 +104,7 @@ pub(super) fn with_warning(summary: &Summary, statement: Statement) -> Statement
     statement
 }
 
-/// Why the members are not all healthy although all of them answer, as one with wrong data does until it is removed.
+/// Why the members are not all healthy although all of them answer. A member with wrong data answers until it is removed.
 pub(crate) fn in_progress(observed: &Observed) -> Option<(Reason, String)> {
     if let Some(Running { object, name, .. }) = Running::of(observed) {
         let message = format!("EtcdMemberReplacement {} for {name} is running.", object.name);

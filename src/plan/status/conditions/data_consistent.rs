@@ -7,8 +7,8 @@ use quorate_api::reason::Reason;
 
 use crate::facts::witnesses::messages::{Disputed, removal_waits};
 use crate::names::COMPARE;
+use crate::observed::EarlyComparison;
 use crate::observed::Inputs;
-use crate::observed::internal::EarlyComparison;
 
 pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
@@ -22,9 +22,9 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
     if record.members.len() < 2 {
         return None;
     }
-    // A paused cluster gets no record.
+    // The dispute of a paused cluster is not recorded.
     if observed.data_differ() {
-        let subject = observed.compared_by;
+        let subject = observed.comparison.subject;
         let cluster = &desired.name;
         return of(
             Reason::DataDiffer,
@@ -33,8 +33,8 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
             ),
         );
     }
-    if observed.is_not_compared
-        && let Some(error) = observed.comparison_error.as_ref()
+    if observed.comparison.is_not_compared
+        && let Some(error) = observed.comparison.error.as_ref()
     {
         return of(
             Reason::DataNotCompared,
@@ -45,8 +45,9 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
     }
     // Results are kept in memory only, so the last report holds until there is a new one.
     let last = before.conditions.iter().find(|condition| condition.type_ == DATA_CONSISTENT);
-    let last_was =
-        |reason: Reason| last.filter(|last| observed.hashes.is_none() && last.reason == reason.to_string());
+    let last_was = |reason: Reason| {
+        last.filter(|last| observed.comparison.hashes.is_none() && last.reason == reason.to_string())
+    };
     if let Some(last) = last_was(Reason::DataNotCompared) {
         return of(Reason::DataNotCompared, last.message.clone());
     }
@@ -64,7 +65,7 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
             ),
         );
     }
-    if let Some(cause) = observed.internal().early_comparison {
+    if let Some(cause) = observed.comparison.early {
         return of(Reason::ComparingData, early_comparison(cause));
     }
     if let Some(last) = last_was(Reason::Healthy) {
@@ -72,7 +73,7 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
     }
     if observed.are_equal(record.members.values().copied()) {
         let mut message = "The last comparison has found the same data on all members.".to_owned();
-        if let Some(request) = &observed.internal().comparison_request {
+        if let Some(request) = &observed.comparison.request {
             message.push_str(&format!(" It began after the request {:?}.", format!("{request:.64}")));
         }
         return of(Reason::Healthy, message);

@@ -58,7 +58,7 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
 }
 
 /// Reports a cluster that has started empty beside the volumes of another one: under an earlier release, or after `startFrom` was
-/// removed. Only the user knows whether that was intended.
+/// removed. Only the user knows whether that was intended, so the cluster is Stalled.
 pub(crate) fn undecided_volumes_condition(inputs: Inputs, from: Option<&RestoredFrom>) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;

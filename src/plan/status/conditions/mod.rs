@@ -57,7 +57,7 @@ pub(super) fn all_conditions(
     all.into_iter().flatten().collect()
 }
 
-/// Sets the summary, and the reason at its beginning.
+/// Sets `status.summary` and `status.reason` from the headline.
 pub(crate) fn set_summary(status: &mut EtcdClusterStatus, headline: Option<&Statement>) {
     let (reason, summary) = condition::headline(headline);
     status.reason = Some(reason);

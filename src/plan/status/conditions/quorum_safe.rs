@@ -37,9 +37,9 @@ pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
         Some(margin @ 1..) => shared_place(summary.inputs, &names, voters)
             .map_or_else(|| safe(format!("{margin} more of {voters} members may fail.")), at_risk),
         Some(_) if voters == 1 && summary.inputs.desired.spec.disruption.surge => {
-            at_risk(ALONE_WITH_SURGE.to_owned())
+            at_risk(SINGLE_MEMBER_WITH_SURGE.to_owned())
         }
-        Some(_) if voters == 1 => at_risk(ALONE.to_owned()),
+        Some(_) if voters == 1 => at_risk(SINGLE_MEMBER.to_owned()),
         Some(_) => {
             at_risk(format!("{healthy} of {voters} members are healthy; one more failure stops writes."))
         }
@@ -56,8 +56,8 @@ pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
     }
 }
 
-const ALONE: &str = "The only member is a single point of failure. A drain evicts it, and the cluster does not serve until its Pod runs again. Use three members, or set spec.disruption.surge, so that the member is replaced before a drain.";
-const ALONE_WITH_SURGE: &str = "The only member is a single point of failure. A drain waits until a member on another node has replaced it. Use three members to survive a failure.";
+const SINGLE_MEMBER: &str = "The only member is a single point of failure. A drain evicts it, and the cluster does not serve until its Pod runs again. Use three members, or set spec.disruption.surge, so that the member is replaced before a drain.";
+const SINGLE_MEMBER_WITH_SURGE: &str = "The only member is a single point of failure. A drain waits until a member on another node has replaced it. Use three members to survive a failure.";
 
 /// Reports a node or zone whose failure stops writes.
 fn shared_place(inputs: Inputs, healthy: &[&str], voters: usize) -> Option<String> {

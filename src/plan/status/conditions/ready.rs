@@ -14,7 +14,7 @@ use crate::facts::loaded_files::describe_tls_failures;
 use crate::observed::Inputs;
 use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
 
-/// Members that wake up or were adopted have lost no quorum while they start, for at most so long.
+/// How long members that wake up or were adopted may take to start before the quorum counts as lost.
 const STARTUP_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 
 /// Reports members that start on their kept volumes, unless something is known to be wrong with them.
@@ -127,7 +127,7 @@ fn outage_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
         .then(|| starting_condition(before, summary, now).unwrap_or_else(|| no_service(summary)))
 }
 
-/// The reason why no member has answered a linearizable read.
+/// The condition while no member has answered a linearizable read, with the most likely cause.
 fn no_service(summary: &Summary) -> Statement {
     let answering = summary.answering;
     let voters = summary.voters;
@@ -144,7 +144,7 @@ fn no_service(summary: &Summary) -> Statement {
     if let Some(cause) = causes.iter().find_map(|cause| summary.first_of(&[*cause])) {
         return condition_from_finding(READY, false, cause);
     }
-    // A slow leader delays the reads of all members. That the others sync shows that they follow it.
+    // A slow leader delays the reads of all members. The disk syncs of the others show that they still follow it.
     let examination = &summary.inputs.observed.members.vitals;
     let has_quorum = examination.slow.is_some() && examination.fast.len() + 1 >= needed;
     if has_quorum && let Some(slow) = summary.first_of(&[ClusterReason::MemberSlow]) {
@@ -179,7 +179,7 @@ fn no_service(summary: &Summary) -> Statement {
     statement_of(READY, false, Reason::QuorumLost, lost_quorum(summary))
 }
 
-/// A cause that a user can remove stands in the first sentence, which is the summary.
+/// The message about a lost quorum. A cause that a user can remove is in the first sentence, which becomes `status.summary`.
 fn lost_quorum(summary: &Summary) -> String {
     let answering = summary.answering;
     let voters = summary.voters;
@@ -187,12 +187,12 @@ fn lost_quorum(summary: &Summary) -> String {
     let of_member =
         |finding: &&Finding| finding.reason == ClusterReason::ReconcileError && finding.member.is_some();
     if let Some(refused) = summary.refusals().find(of_member) {
-        let others = summary.trouble_beside(refused.member.as_ref());
+        let others = summary.describe_unhealthy_except(refused.member.as_ref());
         return format!("{count}, and {} {others}", refused.message).trim_end().to_owned();
     }
     let starved = summary.inputs.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
     let cause = if starved { ", and etcd needs more memory" } else { "" };
-    // In both cases no data are lost.
+    // No data are lost if members only lack memory, or a write is refused.
     let backup = if starved || summary.refused().is_some() {
         ""
     } else {

@@ -11,7 +11,7 @@ use crate::observed::drift::Drift;
 use crate::observed::member_pod::MemberPod;
 use crate::status::summary::{Summary, condition_from_finding, statement_of};
 
-/// Everything that the spec asks for and that is not done yet, so that one wish hides no other.
+/// Everything that the spec asks for and that is not done yet. All are listed, so that one change hides no other.
 fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
     let Inputs { desired, observed } = summary.inputs;
     let of = |finding: &Finding| (Reason::from(finding.reason), finding.message.clone());
@@ -31,7 +31,7 @@ fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
                 | ClusterReason::RollOutPending
                 | ClusterReason::AuthPending
         );
-        // That a single volume cannot grow changes nothing for its member.
+        // A single volume that cannot grow does not make its member outdated.
         let waits_for_volumes = finding.member.is_none()
             && matches!(finding.reason, ClusterReason::VolumeGrowing | ClusterReason::VolumeCannotGrow);
         rolls_out || waits_for_volumes || finding.reason == ClusterReason::InvalidSpec
@@ -47,7 +47,7 @@ fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
     waiting
 }
 
-/// The message ends with the requests that the mode defers.
+/// The condition UpToDate. Its message ends with the requests that the mode defers.
 pub(super) fn up_to_date(summary: &Summary) -> Statement {
     let mut statement = of_spec(summary);
     for (reason, sentence) in summary.cluster.deferral_messages() {
@@ -106,17 +106,19 @@ fn of_spec(summary: &Summary) -> Statement {
             "The roll-out ends when all members serve again.".to_owned(),
         );
     }
-    let minor = |(_, pod): &(&String, &MemberPod)| Drift::of(desired, pod) == Some(Drift::AtNextRestart);
-    let minor: Vec<&str> = observed.pods.iter().filter(minor).map(|(name, _)| name.as_str()).collect();
+    let has_minor_drift =
+        |(_, pod): &(&String, &MemberPod)| Drift::of(desired, pod) == Some(Drift::AtNextRestart);
+    let with_minor_drift: Vec<&str> =
+        observed.pods.iter().filter(has_minor_drift).map(|(name, _)| name.as_str()).collect();
     let mut message = "All members run the observed spec.".to_owned();
-    if !minor.is_empty() {
+    if !with_minor_drift.is_empty() {
         message = format!(
             "{message} An upgrade of Quorate, and an edit of spec.placement or of how the image is pulled, reach these Pods only at their next restart: {} (kubectl quorate restart {}).",
-            minor.join(", "),
+            with_minor_drift.join(", "),
             desired.name
         );
     }
-    let volumes = other_volumes(summary);
+    let volumes = describe_differing_volumes(summary);
     if !volumes.is_empty() {
         message = format!(
             "{message} These volumes differ from spec.storage until their members are replaced: {volumes}."
@@ -127,12 +129,13 @@ fn of_spec(summary: &Summary) -> Statement {
 
 /// The volumes with a size or class that a new one would not get. No volume shrinks, a replacement can choose both, and a spec without
 /// a class moves no member.
-fn other_volumes(summary: &Summary) -> String {
+fn describe_differing_volumes(summary: &Summary) -> String {
     let Inputs { desired, observed } = summary.inputs;
     let size = parse_bytes(&desired.volume_size()).ok();
     let class = &desired.spec.storage.storage_class_name;
     let difference = |name: &String| {
         let volume = observed.volumes.get(name)?;
+        // The record begins with `-/` if the spec named no class for this volume.
         let was_named = volume.asked.as_deref().is_some_and(|asked| !asked.starts_with("-/"));
         let mut has =
             Vec::from_iter((parse_bytes(&volume.requested).ok() != size).then(|| volume.requested.clone()));

@@ -23,14 +23,14 @@ pub(crate) fn rule(inputs: Inputs) -> Option<Plan> {
         return Some(plan_with_step(Step::DeletePod(pod.precondition(name, PodDeletion::FailedBootstrap))));
     }
     // A volume with an identity is kept, because users need it to find out why the bootstrap has failed.
-    let left = |(name, volume): &(&String, &Volume)| {
+    let is_left_over = |(name, volume): &(&String, &Volume)| {
         !wanted.contains(name)
             && is_labelled(desired, volume)
             && volume.identity.is_none()
             && volume.state != VolumeState::Retired
             && !volume.deleting
     };
-    let (name, volume) = observed.volumes.iter().find(left)?;
+    let (name, volume) = observed.volumes.iter().find(is_left_over)?;
     if !volume.is_known_to_be_ours() {
         let known =
             volumes::VolumeRecord { state: VolumeState::Retired, ..volumes::VolumeRecord::of(volume) };

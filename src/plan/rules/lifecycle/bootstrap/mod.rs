@@ -34,7 +34,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     };
     let clean_up = || {
         let mut plan = failed::rule(inputs)?;
-        // Kubernetes may refuse the deletion for long, and the user has to solve both.
+        // Kubernetes may refuse the deletion for long, so taken names are reported meanwhile.
         plan.report_all(taken_names(inputs));
         Some(plan)
     };
@@ -47,20 +47,22 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     );
 }
 
-/// A user has removed the backup from the spec before a member has started from it. So the cluster continues with its former data: an empty one
-/// in their place was never asked for. A Pod that can fetch the backup counts as a start: its kubelet restores it without the operator.
+/// The plan if a user has removed the backup from the spec before a member has started from it. The cluster continues with its former
+/// data, because nobody has asked for an empty one. A Pod that can fetch the backup counts as a start: its kubelet restores the backup
+/// without the operator.
 fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     let has_begun = |name: &String| {
         let has_run = |volume: &Volume| volume.started || volume.identity.is_some();
         observed.pods.contains_key(name) || observed.volumes.get(name).is_some_and(has_run)
     };
-    let is_back = desired.spec.start_from.is_none()
+    let is_cancelled = desired.spec.start_from.is_none()
         && !observed.record.member_names(&desired.name).iter().any(has_begun);
     let gone = || stalled_plan(Start::FormerDataGone);
-    // The Pod of a failed restore keeps its volume, which would be taken for a former member's.
-    let back = || failed::rule(inputs).or_else(|| adopt_existing_volumes(inputs)).unwrap_or_else(gone);
-    (observed.record.gives_data_up() && is_back).then(back)
+    // The Pod of a failed restore is deleted first, because it keeps its volume, which would be taken for a former member's.
+    let resume_former_data =
+        || failed::rule(inputs).or_else(|| adopt_existing_volumes(inputs)).unwrap_or_else(gone);
+    (observed.record.gives_data_up() && is_cancelled).then(resume_former_data)
 }
 
 /// Plans the bootstrap. The members' numbers are above all that were ever used, so that no volume, DNS name or
@@ -145,15 +147,15 @@ fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Pla
             Some(observed.volumes.get(name).filter(|volume| is_ours(desired, volume))?.identity?.0)
         })
         .collect();
-    let ends = || {
-        // A volume that was never bound had no member. `members` recreates it if the spec has another storage class.
+    let deleted_volume = || {
+        // A volume that was never bound had no member. The rule `pods` recreates it if the spec has another storage class.
         let gone = |name: &&String| {
             observed.volumes.get(*name).is_some_and(|volume| volume.deleting && volume.bound)
         };
         names.iter().find(gone).map(|name| BootstrapFailure::VolumeDeleting(name))
     };
     let why = refusal
-        .or_else(ends)
+        .or_else(deleted_volume)
         .or_else(|| (clusters.len() > 1).then_some(BootstrapFailure::ClusterIdsDiffer))?;
     if (bootstrap.incarnation + 1) % INCARNATIONS == 0 {
         return Some(stalled_plan(Start::FailedTooOften(why)));

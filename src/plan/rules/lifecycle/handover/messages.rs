@@ -24,13 +24,13 @@ pub(super) enum Stage<'a> {
     Leaves(&'a str),
     #[error(r#"Members run beside the guests, which alone keep quorum. To go on: kubectl patch ec {cluster} --type=merge -p '{{"spec":{{"handover":{{"goal":"Take"}}}}}}'. Give calls the handover off."#, cluster = in_namespace(&.0.name, .0))]
     Trying(&'a Desired),
-    #[error("Stop {guest}, and no other{}.{}", .command.as_ref().map(|command| format!(": {command}")).unwrap_or_default(), if *.is_last { LAST_GUEST } else { "" })]
+    #[error("Stop {guest}, and no other{}.{}", .command.as_ref().map(|command| format!(": {command}")).unwrap_or_default(), if *.is_last { LAST_GUEST_WARNING } else { "" })]
     Stop { guest: &'a str, command: Option<String>, is_last: bool },
     #[error(
         "The next guest is named when DNS has the members under the name {0}, which takes up to a minute because of caches. If it takes much longer, DNS ignores EndpointSlices, as kube-dns does: give the clients the Service's name in place of the Pods' names, and remove hostnames from spec.access.aliases."
     )]
     AwaitsAlias(String),
-    #[error("The guest {guest} does not serve. It is removed as soon as it has no Pod and the leader does not hear it. If it is starting, wait; otherwise stop it.{}", if *.is_last { LAST_GUEST } else { "" })]
+    #[error("The guest {guest} does not serve. It is removed as soon as it has no Pod and the leader does not hear it. If it is starting, wait; otherwise stop it.{}", if *.is_last { LAST_GUEST_WARNING } else { "" })]
     NotStopped { guest: &'a str, is_last: bool },
     #[error(
         "{healthy} of {voters} guests are healthy: add or start the others, one at a time. No member leaves before that. A guest that was removed needs an empty volume, the cluster state existing, and etcdctl member add, unless its start script does that."
@@ -56,22 +56,22 @@ pub(super) enum Stage<'a> {
         "The goal is Try, but the guests have no quorum without the members any more. Set spec.handover.goal to Take or Give."
     )]
     Outvoted,
-    #[error("No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. First remove the old etcd so that it cannot return, but keep its Services and Secrets. This prints the steps: kubectl quorate adopt {cluster} --follow.{}", if .0.spec.auth.enabled { NEW_USER } else { "" }, cluster = in_namespace(&.0.name, .0))]
+    #[error("No guest is left, but node drains and EtcdUsers wait until spec.handover is removed. First remove the old etcd so that it cannot return, but keep its Services and Secrets. This prints the steps: kubectl quorate adopt {cluster} --follow.{}", if .0.spec.auth.enabled { NEW_USER_WARNING } else { "" }, cluster = in_namespace(&.0.name, .0))]
     Taken(&'a Desired),
     #[error("The guests have the cluster, and no member is left. Once no client uses its Service: kubectl delete ec {cluster}.", cluster = in_namespace(&.0.name, .0))]
     Given(&'a Desired),
 }
 
-const LAST_GUEST: &str = " It is the last guest: after that the handover cannot be called off.";
-const NEW_USER: &str =
+const LAST_GUEST_WARNING: &str = " It is the last guest: after that the handover cannot be called off.";
+const NEW_USER_WARNING: &str =
     " If the last one adds the client certificate's user, clients with signed tokens must log in again.";
 
-/// An object as a command names it. In a move both sides may have the same names.
+/// An object's name with its namespace, as arguments of kubectl. In a move, the old and the new cluster may have the same name.
 fn in_namespace(name: &str, desired: &Desired) -> String {
     format!("{name} -n {}", desired.namespace)
 }
 
-/// The first error of a guest.
+/// The first error of a guest in parentheses, or nothing.
 fn first_guest_error(why: Option<&str>) -> String {
     why.map(|why| format!(" ({why})")).unwrap_or_default()
 }
@@ -102,7 +102,8 @@ impl From<Stage<'_>> for Finding {
     }
 }
 
-/// The command that stops the last Pod of a StatefulSet. Quorate's own members have none, and leave by the goal Give.
+/// The command that stops a guest that is the last Pod of a StatefulSet. `None` for other guests, such as the members of another
+/// EtcdCluster, which leave by the goal Give.
 pub(super) fn scale_down(guest: &Guest, own_namespace: &str) -> Option<String> {
     let PodName { pod, service, namespace, domain } =
         PodName::of_url(guest.listed.peer_urls.first()?, own_namespace)?;

@@ -50,8 +50,8 @@ use crate::steps::{join, leave};
 
 /// After this time every guest should have dialled a learner that runs.
 const GUEST_DIAL_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
-/// How many entries a reconcile writes to move the guests' log on.
-const MAX_ENTRIES: u32 = 2_000;
+/// Maximum number of empty entries that a reconcile writes, so that the guests discard their old log.
+const MAX_EMPTY_ENTRIES: u32 = 2_000;
 
 /// Reports a handover that has no guests, and a deletion that waits for them.
 pub(crate) fn report_without_guests(cluster: &Cluster, plan: &mut Draft) {
@@ -128,16 +128,16 @@ fn begin_handover(inputs: Inputs, plan: &mut Draft) {
 }
 
 fn comparison_stage(inputs: Inputs<'_>) -> Stage<'_> {
-    inputs.observed.internal().guest_keys_error.as_deref().map_or(Stage::Comparing, Stage::NotCompared)
+    inputs.observed.guests.keys_error.as_deref().map_or(Stage::Comparing, Stage::NotCompared)
 }
 
-/// What must be recorded before the next step.
+/// The new record, if the member that leaves next, or a learner with different data, must be recorded before the next step.
 fn decision_to_record(roster: &Roster) -> Option<Record> {
     let record = &roster.inputs.observed.record;
     let next = unwanted_learner(roster).map(|(learner, _)| learner).or_else(|| next_leaving_voter(roster));
     let differs = roster.learners.iter().find(|learner| has_other_data(roster, learner));
     let replay = record.replay.or_else(|| Some((differs?.id, applied_index(roster))));
-    // One that is back in the Service stays, also when it loses its Pod later.
+    // A leaving member that is back in the Service stays, also when it loses its Pod later.
     let serves = |member: &Member| member.healthy && member.pod.is_some_and(|pod| pod.voter_label);
     let earlier =
         record.leaving.filter(|id| !roster.voters.iter().any(|member| member.id == *id && serves(member)));
@@ -154,8 +154,8 @@ fn unwanted_learner<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Unwan
     Joiners::of(roster).unwanted.into_iter().next().or_else(|| Some((replayed?, Unwanted::OtherData)))
 }
 
-/// For a learner that has made other data of the log: how many entries are still needed until the leader has discarded that part,
-/// so that the next learner gets a snapshot. That is etcd's default `--snapshot-count`, and the 5,000 entries that it keeps.
+/// For a learner that has different data after replaying the log: how many entries must still be written until the leader has discarded
+/// that part, so that the next learner gets a snapshot. The total is etcd's default `--snapshot-count`, and the 5,000 entries that it keeps.
 fn entries_to_discard(roster: &Roster, learner: &Member) -> Option<u64> {
     let Inputs { desired, observed } = roster.inputs;
     let (_, found_at) = observed.record.replay.filter(|(id, _)| *id == learner.id)?;
@@ -211,7 +211,8 @@ fn advance_handover(roster: &Roster, goal: Goal, plan: &mut Plan) {
 fn unhealthy_stage<'a>(roster: &'a Roster) -> Stage<'a> {
     let guests = roster.guests.iter().filter(|guest| !guest.healthy).map(|guest| guest.name.as_str());
     let own = roster.voters.iter().filter(|member| !member.healthy).map(|member| member.name.as_str());
-    let (names, why): (Vec<&str>, _) = (guests.chain(own).collect(), refusal::first_silence(roster.inputs));
+    let names: Vec<&str> = guests.chain(own).collect();
+    let why = refusal::first_silence(roster.inputs);
     if names.is_empty() { Stage::Election(why) } else { Stage::Unhealthy(names, why) }
 }
 
@@ -252,7 +253,9 @@ fn promote_learner(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Pla
         return plan_membership_change(
             roster,
             plan,
-            vec![Call::Nudge(u32::try_from(entries).unwrap_or(MAX_ENTRIES).clamp(2, MAX_ENTRIES))],
+            vec![Call::Nudge(
+                u32::try_from(entries).unwrap_or(MAX_EMPTY_ENTRIES).clamp(2, MAX_EMPTY_ENTRIES),
+            )],
             "",
         );
     }
@@ -295,7 +298,7 @@ fn promote_learner(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Pla
     }
 }
 
-/// All members vote: the guests go one at a time.
+/// Removes the guests one at a time, once all members vote.
 fn remove_guests(roster: &Roster, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     if roster.voters.iter().any(|member| !member.healthy) || roster.leader.is_none() {
@@ -305,8 +308,8 @@ fn remove_guests(roster: &Roster, plan: &mut Plan) {
         return plan.report(finding);
     }
     let (Some(next), Some(successor)) = (roster.guests.last(), roster.voters.first()) else { return };
-    // Only the leader can tell that a guest is gone. Otherwise the leadership does not move sooner than it must, because the other
-    // side may be a cluster that wants it, too.
+    // Only the leader knows whether a guest is gone. Otherwise the leadership does not move sooner than it must, because the guests may
+    // belong to an EtcdCluster that wants the leadership, too.
     let must_yield = |guest: &&Guest| {
         !next.healthy || guest.listed.id == next.listed.id || roster.voters.len() > roster.guests.len()
     };
@@ -334,7 +337,7 @@ fn remove_guests(roster: &Roster, plan: &mut Plan) {
                 );
             }
         }
-        // A guest that was not named may only restart.
+        // A guest that the user was not asked to stop may only be restarting.
         None if roster.healthy_guests() < roster.guests.len() => plan.report(unhealthy_stage(roster)),
         None => plan.report(aliases::first_unverified_name(roster.inputs).map_or_else(
             || Stage::Stop {

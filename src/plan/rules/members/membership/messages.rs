@@ -55,7 +55,7 @@ pub(crate) enum JoinerState<'a> {
     Starting(&'a str),
     #[error("{0} is a learner, and its data are compared with the others'")]
     Compared(&'a str),
-    /// It lacks so many log entries.
+    /// The learner lacks this number of log entries.
     #[error("{} is a learner and {}", .0, match .1 { 0 => "has the data".to_owned(), 1 => "lacks 1 entry".to_owned(), count => format!("lacks {count} entries") })]
     Lags(&'a str, u64),
 }

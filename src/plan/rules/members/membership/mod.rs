@@ -70,7 +70,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         plan_membership_change(roster, plan, vec![Call::Remove(learner.id)], why);
         return;
     }
-    // It is disarmed first, because etcd refuses writes until then.
+    // An alarm that is over is disarmed first, because etcd refuses writes until then.
     if outlived_alarm(roster).is_some() {
         return;
     }
@@ -148,8 +148,8 @@ fn nudge_returned_voter(roster: &Roster, plan: &mut Plan) {
         let runs = since.map(|since| roster.inputs.observed.now.duration_since(since));
         // After a while, once a minute is enough. Observations are up to 4 s apart while a member does not answer.
         let is_time = |runs: jiff::SignedDuration| runs < MAX_RUNTIME_FOR_NUDGE || runs.as_secs() % 60 < 5;
-        // The samples of a slow member write entries.
-        let is_slow = roster.inputs.observed.internal().vitals.is_slow(&member.name);
+        // A slow member needs no further entry, because measuring its latency writes some.
+        let is_slow = roster.inputs.observed.members.vitals.is_slow(&member.name);
         !member.healthy
             && !is_slow
             && !member.pod.is_some_and(|pod| {
@@ -165,10 +165,10 @@ fn nudge_returned_voter(roster: &Roster, plan: &mut Plan) {
 fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
-    let under_way = voters.is_multiple_of(2);
+    let is_even = voters.is_multiple_of(2);
     // With an even number of voters one more is a repair. Otherwise growth waits until all voters are healthy.
     let safe =
-        if under_way { roster.healthy_voter_count() + 1 > quorum(voters + 1) } else { roster.all_healthy() };
+        if is_even { roster.healthy_voter_count() + 1 > quorum(voters + 1) } else { roster.all_healthy() };
     if !safe {
         plan.report(Scaling::CannotGrow {
             voters,
@@ -178,7 +178,7 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
         nudge_returned_voter(roster, plan);
         return;
     }
-    if observed.record.dispute.is_some() && !(under_way && observed.record.is_tie()) {
+    if observed.record.dispute.is_some() && !(is_even && observed.record.is_tie()) {
         plan.report(Scaling::Held { voters, wanted: desired.replicas, why: DisruptionBlocker::DataDiffer });
         return nudge_returned_voter(roster, plan);
     }
@@ -223,7 +223,7 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
 
 /// A voter that has run for this time, and does not serve, may wait for a log entry.
 const MIN_RUNTIME_FOR_NUDGE: jiff::SignedDuration = jiff::SignedDuration::from_secs(5);
-/// After this time it probably does not serve for another reason.
+/// A voter that has run for this time, and does not serve, probably has another problem.
 const MAX_RUNTIME_FOR_NUDGE: jiff::SignedDuration = jiff::SignedDuration::from_mins(3);
 
 fn joiner_state<'a>(roster: &Roster, name: &'a str) -> JoinerState<'a> {

@@ -1,4 +1,4 @@
-//! One member as this rule sees it.
+//! One member as the rule `pods` sees it.
 
 use quorate_etcd::{ClusterId, MemberId};
 
@@ -23,8 +23,8 @@ pub(crate) struct Instance<'a> {
     pub(super) joins: bool,
     /// Whether the member leaves next.
     pub(super) leaves: bool,
-    /// The spec of its Pod, if it is not that of the cluster.
-    pub(super) own: Option<Desired>,
+    /// The spec for the member's Pod, if it differs from that of the cluster.
+    pub(super) own_spec: Option<Desired>,
 }
 
 impl<'a> Instance<'a> {
@@ -47,21 +47,21 @@ impl<'a> Instance<'a> {
             listed: roster.and_then(|roster| roster.member(name)),
             joins,
             leaves: leaving.iter().any(|member| member.name == name),
-            own: joins
+            own_spec: joins
                 .then(|| of_joiner(inputs))
                 .flatten()
                 .or_else(|| last_good::spec_with_verified_settings(inputs)),
         }
     }
 
-    /// The spec from which its Pod is created.
+    /// The spec from which the member's Pod is created.
     pub(super) fn desired(&self) -> &Desired {
-        self.own.as_ref().unwrap_or(self.inputs.desired)
+        self.own_spec.as_ref().unwrap_or(self.inputs.desired)
     }
 
-    /// The members for etcd's `--initial-cluster`. It only matters to a member without data. Then it must be exactly
-    /// the current member list (`ValidateClusterAndAssignIDs`). A member with data starts also if the list is unknown:
-    /// it may have been promoted without the operator's knowledge, and be the voter that quorum lacks.
+    /// The members for etcd's `--initial-cluster`. The flag only matters to a member without data, for which it must be exactly the
+    /// current member list (`ValidateClusterAndAssignIDs`). A member with data starts also if the list is unknown: it may have been
+    /// promoted without the operator's knowledge, and be the voter that quorum lacks.
     pub(super) fn initial_cluster(&self, volume: &Volume) -> Option<Vec<(String, String)>> {
         let Inputs { desired, observed } = self.inputs;
         let with_url = |name: &str| (name.to_owned(), desired.peer_url(name));
@@ -105,21 +105,21 @@ impl<'a> Instance<'a> {
         let is_withdrawn = differs || self.leaves || self.stays_out_of_service();
         // A label that the operator has removed returns when the member serves. It is removed only on the leader's evidence.
         let is_up = match self.pod {
-            Some(pod) if pod.voter_label => !observed.unheard.contains(self.name),
+            Some(pod) if pod.voter_label => !observed.inquiries.is_unheard(self.name),
             Some(_) | None => observed.serves(self.name),
         };
         Some(known && votes && !is_another && is_compared && !is_withdrawn && is_up)
     }
 
-    /// The Pod of such a member gets the Service's label only by a patch, which names its UID. A request that creates a Pod has no
-    /// precondition: if it arrived after a restore, this member would serve its former data.
+    /// Whether the member is the only voter. Its Pod then gets the Service's label only by a patch, which names the Pod's UID. A request
+    /// that creates a Pod has no precondition: if it arrived after a restore, the member would serve its former data.
     pub(super) fn has_quorum_alone(&self) -> bool {
         let record = &self.inputs.observed.record;
         record.voters(&self.inputs.desired.name) == 1 && record.guests.is_empty()
     }
 
-    /// Whether its new Pod gets the Service's label before it answers, so that only its readiness decides. The guard starts nothing on
-    /// it but this recorded voter.
+    /// Whether the member's new Pod gets the Service's label before it answers, so that only its readiness decides. That is safe, because
+    /// the guard starts nothing in the Pod but this recorded voter.
     pub(super) fn serves_from_start(&self, volume: &Volume) -> bool {
         let record = &self.inputs.observed.record;
         let recorded = record.cluster_id.zip(record.members.get(self.name).copied());
@@ -131,15 +131,15 @@ impl<'a> Instance<'a> {
             && !self.stays_out_of_service()
     }
 
-    /// Whether it stays out of the Service until auth is on, for a defragmentation, or because it is ill.
+    /// Whether the member stays out of the Service until auth is on, for a defragmentation, or because it is ill.
     fn stays_out_of_service(&self) -> bool {
         access::is_closed(self.inputs.observed)
             || defragmentation::is_withdrawn(self.inputs, self.name)
             || illness::avoided_member(self.inputs) == Some(self.name)
     }
 
-    /// Whether the PodDisruptionBudget must select its Pod: each voter, and a learner that is promoted next, once the
-    /// budget has room for it.
+    /// Whether the PodDisruptionBudget must select the member's Pod: that of each voter, and that of a learner that is promoted next,
+    /// once the budget allows for it.
     pub(super) fn must_be_counted(&self) -> bool {
         let Some(roster) = self.roster else { return false };
         let votes_next = |member: &Member| budget::is_about_to_vote(roster, member);

@@ -17,7 +17,7 @@ pub(super) enum MemberState<'a> {
         "The volume {name} is gone, and the member's data with it. The member is not started empty, because it has voted. It is replaced by one with a new volume as soon as the others have quorum and spec.repair allows it."
     )]
     VolumeGone { name: &'a str },
-    /// With the UIDs of the volume's EtcdCluster and of this one.
+    /// `owner` is the UID of the volume's EtcdCluster, and `uid` that of this one.
     #[error(
         "The volume {name} belongs to {owner}, not to this EtcdCluster ({uid}). It is not mounted, changed or deleted. Delete it if you do not need its data."
     )]

@@ -36,9 +36,9 @@ use crate::tls::credentials::LeafState;
 use crate::tls::revocation::has_list;
 
 /// Time within which a running etcd answers, if it has a majority of its peers. Without them it answers nothing.
-const COMING_UP: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
-/// Bytes of its database for which it gets another second, because it reads them all first. That is two minutes for a GiB.
-const READ_IN_A_SECOND: u64 = 8 << 20;
+const STARTUP_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+/// A starting etcd reads its whole database first, so it gets another second for this many bytes. That is two minutes for a GiB.
+const STARTUP_BYTES_PER_SECOND: u64 = 8 << 20;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
@@ -83,8 +83,8 @@ pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
     );
 }
 
-/// Members that will join, and whose Pods are created before they are in etcd's member list. Only where etcd allows one
-/// learner at a time, so that the second one is not slower for that.
+/// Members that will join, and whose Pods are created before they are in etcd's member list. There are some only where etcd allows
+/// one learner at a time, so that the second member does not join more slowly there.
 fn waiting_for_their_turn(roster: &Roster) -> Vec<String> {
     if learners_at_once(roster) > 1 || !roster.all_healthy() || roster.learners.is_empty() {
         return Vec::new();
@@ -99,7 +99,7 @@ fn waiting_for_their_turn(roster: &Roster) -> Vec<String> {
 }
 
 fn plan_member(member: &Instance, plan: &mut Plan) {
-    // If the volume cannot be used, an existing Pod stays: it may wait in vain, but does no harm.
+    // If the volume cannot be used, an existing Pod stays: it may never start, but does no harm.
     let Some(volume) = ensure_volume(member, plan) else { return handle_deleted_volume(member, plan) };
     update_volume_record(member, volume, plan);
     match member.pod {
@@ -111,7 +111,7 @@ fn plan_member(member: &Instance, plan: &mut Plan) {
     }
 }
 
-/// A member whose volume is being deleted serves until it leaves.
+/// Keeps the labels of a Pod whose volume is being deleted up to date, because the member serves until it leaves.
 fn handle_deleted_volume(member: &Instance, plan: &mut Plan) {
     let volume = member.volume.filter(|volume| is_ours(member.inputs.desired, volume));
     if let (Some(volume), Some(pod)) = (volume, member.pod)
@@ -153,30 +153,31 @@ pub fn next_pod(inputs: Inputs, name: &str) -> Option<Value> {
     pod_manifest(&member, member.volume?)
 }
 
-/// The Pod for the volume, as soon as its certificates exist.
+/// The manifest of the member's Pod on this volume. `None` while the Pod must not be created, such as before its certificates exist.
 fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
-    let (Inputs { desired, observed }, name) = (member.inputs, member.name);
+    let Inputs { desired, observed } = member.inputs;
+    let name = member.name;
     if desired.tls() && !certificates_exist(observed, name) {
         return None;
     }
-    // A member that is needed for quorum does not wait for that.
+    // Only a bootstrap waits for the revocation list. Later the member may be needed for quorum.
     if observed.record.cluster_id.is_none() && access::awaits_revocations(member.inputs) {
         return None;
     }
-    // It may have data even if its volume is not marked yet: etcd may have ended before the operator saw it run.
+    // The member may have data even if its volume is not marked yet: etcd may have ended before the operator saw it run.
     if !member.joins && desired.release.is_too_old(observed) {
         return None;
     }
     let bootstrap = observed.record.bootstrap.as_ref()?;
     let initial = member.initial_cluster(volume)?;
-    let anyone_on_record = observed.record.cluster_id.is_some()
+    let has_recorded_identity = observed.record.cluster_id.is_some()
         || initial
             .iter()
             .any(|(name, _)| observed.volumes.get(name).is_some_and(|volume| volume.identity.is_some()));
     let identity = pods::PodIdentity {
         name,
         initial: &initial,
-        state: if anyone_on_record { InitialState::Existing } else { InitialState::New },
+        state: if has_recorded_identity { InitialState::Existing } else { InitialState::New },
         token: &bootstrap.token,
         incarnation: volume.incarnation,
         identity: volume.identity.or_else(|| member.listed_identity()),
@@ -202,7 +203,7 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
     })
 }
 
-/// The backup from which a member bootstraps the cluster. Once etcd has run on its volume, it has its own data.
+/// The backup from which a member bootstraps the cluster. `None` once etcd has run on the volume, which then has its own data.
 fn backup_to_start_from<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'a StartFrom> {
     let Inputs { desired, observed } = member.inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;
@@ -220,7 +221,7 @@ fn certificates_exist(observed: &Observed, member: &str) -> bool {
     matches!(leaf, Some(LeafState::Good(_) | LeafState::Unjudged))
 }
 
-/// Adopts a Pod that has lost its owner. Returns whether it is such a one.
+/// Plans to adopt a Pod that has lost its owner. Returns whether the Pod is such an orphan.
 fn adopt_orphaned_pod(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bool {
     let desired = member.inputs.desired;
     let was_ours = pod
@@ -274,7 +275,7 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
     let differs = volume.storage_class.as_ref() != wanted && (wanted.is_some() || missing || empty);
     let own = is_labelled(desired, volume);
     // A user has named another class for this member.
-    let special = match volume.asked.as_deref() {
+    let has_own_class = match volume.asked.as_deref() {
         Some(asked) => asked == names::OWN,
         None => replacement::is_asked_for(observed, volume),
     };
@@ -282,12 +283,13 @@ fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
         && volume.is_known_to_be_ours()
         && !volume.started
         && (differs || volume.is_outdated(desired))
-        && !special
+        && !has_own_class
 }
 
-/// Plans to delete a Pod that does not serve, if a new one is better.
+/// The step that deletes a Pod that does not serve, or its unbound volume, if a new one would do better.
 fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<Step> {
-    let (Inputs { observed, .. }, name) = (member.inputs, member.name);
+    let Inputs { observed, .. } = member.inputs;
+    let name = member.name;
     let delete = |why: PodDeletion| Some(Step::DeletePod(pod.precondition(name, why)));
     // Until the status names the version of the data, the Pod may be the only sign of it (I-13).
     let shows_version = !member.joins && member.desired().release.is_too_old(observed);
@@ -313,14 +315,14 @@ fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<
         return Some(Step::DeleteVolume(volume.precondition(name, VolumeDeletion::WrongClass), None));
     }
     // A learner without data can only join if its `--initial-cluster` is the current member list.
-    let behind = member.joins
+    let has_stale_member_list = member.joins
         && !volume.started
         && member.initial_cluster(volume).is_some_and(|initial| {
             initial.into_iter().map(|(_, url)| url).collect::<BTreeSet<_>>() != pod.initial
         });
     // A delayed reconcile may create the Pod of the former member on a volume that is to be wiped.
     let is_of_former = pod.member_id.zip(member.listed).is_some_and(|(id, listed)| id != listed.id);
-    if behind || member.joins && is_of_former {
+    if has_stale_member_list || member.joins && is_of_former {
         return delete(PodDeletion::MemberListChanged);
     }
     if pod.defragments && !pod.drains && pod.failure() == Some(Failure::DiskFull) {
@@ -329,8 +331,8 @@ fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<
     // A member also counts as unable to start if etcd runs, but has not served in time after its start, such as when its peers
     // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago: one that
     // cannot start ends again, and is deleted then. A member that has served may be busy, or only its kubelet may be silent.
-    let reading = (member.desired().database_bytes / READ_IN_A_SECOND).cast_signed();
-    let allowed = COMING_UP + jiff::SignedDuration::from_secs(reading);
+    let reading = (member.desired().database_bytes / STARTUP_BYTES_PER_SECOND).cast_signed();
+    let allowed = STARTUP_TIMEOUT + jiff::SignedDuration::from_secs(reading);
     let may_come_up = pod.running_since.is_none_or(|since| observed.now.duration_since(since) < allowed);
     let may_vote = may_come_up
         || pod.has_served()
@@ -343,8 +345,8 @@ fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<
     // A new Pod would not free any space on the volume, and the report of the old one prevents that the member is
     // replaced.
     let lacks_space = pod.failure() == Some(Failure::DiskFull);
-    // Nor would it find lost data. The report of the old one is the proof for the member's replacement, and the guard's
-    // mark, by which it knows that data are missing, goes with the Pod.
+    // A new Pod would not find lost data either. The report of the old one is the evidence for the member's replacement, and the
+    // guard's marker file, by which it knows that data are missing, is deleted with the Pod.
     let has_bad_data = pod.fatal_failure().is_some();
     (outdated && cannot_start && !lacks_space && !has_bad_data && !shows_version)
         .then(|| Step::DeletePod(pod.precondition(name, PodDeletion::CannotStart)))

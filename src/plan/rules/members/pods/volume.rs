@@ -17,10 +17,11 @@ use crate::observed::member_volume::{Volume, VolumeState};
 
 /// Returns the member's volume if it can run a Pod. Creates it if the member never had one.
 pub(crate) fn ensure_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Option<&'a Volume> {
-    let (Inputs { desired, observed }, name) = (member.inputs, member.name);
+    let Inputs { desired, observed } = member.inputs;
+    let name = member.name;
     let Some(volume) = member.volume else {
         if member.joins {
-            return None; // It has never voted: `membership` removes it and adds another one.
+            return None; // The member has never voted: the rule `membership` removes it and adds another one.
         }
         if observed.record.cluster_id.is_some() {
             plan.report(MemberState::VolumeGone { name });
@@ -98,10 +99,11 @@ pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mu
     });
 }
 
-/// The IDs that the member reports, if they are the expected ones: by the hash of the bootstrap, or by the member
-/// list.
+/// The IDs that the member reports, if they are the expected ones: by the hash of the bootstrap, or by the member list. Other IDs
+/// are reported as a finding.
 fn check_reported_identity(member: &Instance, plan: &mut Plan) -> Option<(ClusterId, MemberId)> {
-    let (Inputs { desired, observed }, name) = (member.inputs, member.name);
+    let Inputs { desired, observed } = member.inputs;
+    let name = member.name;
     let answer = observed.survey.get(name)?.as_ref().ok()?;
     let expected = if observed.record.cluster_id.is_some() {
         member.listed?.id

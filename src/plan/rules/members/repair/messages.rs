@@ -20,7 +20,7 @@ pub(super) fn common_cause(found: &[Diagnosis]) -> Finding {
     Finding::stalled(ClusterReason::RepairRefused, message).ranked(Rank::BlockedRepair)
 }
 
-/// What keeps a member from being replaced. The message follows its name and its symptom; `command` replaces it.
+/// What keeps a member from being replaced. Each message follows the member's name and symptom. `command` replaces the member manually.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Obstacle<'a> {
     #[error(", but spec.repair.mode is Manual. To replace it: {command}.")]
@@ -83,7 +83,7 @@ impl Obstacle<'_> {
 pub(super) enum Doubt<'a> {
     #[error("{0} is connected with it")]
     ConnectedWith(&'a str),
-    /// With the error, if a member was asked.
+    /// Holds the error, if a member was asked.
     #[error("the metrics of the other members, which show whether they are connected with it, cannot be read ({why})", why = .0.unwrap_or("no member was asked"))]
     NoMetrics(Option<&'a str>),
 }

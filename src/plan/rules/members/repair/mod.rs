@@ -37,7 +37,7 @@ use crate::kind::ObjectKind;
 use crate::manifests::{labels, owner};
 use crate::observed::member_pod::MemberPod;
 use crate::observed::replacement::{Replacement, ReplacementCause};
-use crate::observed::{Inputs, Inquiry, Observed};
+use crate::observed::{Inputs, Observed};
 use crate::{names, waits};
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -69,21 +69,23 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         return;
     }
     let Some(next) = found.first() else { return };
-    let of_it = |replacement: &Replacement| replacement.spec.member_id == Some(next.member.id.to_string());
+    let is_of_member =
+        |replacement: &Replacement| replacement.spec.member_id == Some(next.member.id.to_string());
     let unfinished = observed
+        .objects
         .replacements
         .iter()
         .filter(|replacement| replacement.cause.is_repair() && !replacement.phase().is_over());
     // The replacement of a healthy member waits for those of unhealthy ones.
-    if unfinished.clone().any(|replacement| of_it(replacement) || is_urgent(roster, replacement)) {
-        if unfinished.clone().any(of_it) {
+    if unfinished.clone().any(|replacement| is_of_member(replacement) || is_urgent(roster, replacement)) {
+        if unfinished.clone().any(is_of_member) {
             plan.member_in_repair = Some(next.member.name.clone());
         }
         return;
     }
     let finds_no_node = next.member.pod.is_some_and(|pod| pod.unschedulable.is_some());
-    let is_examined = observed.has_asked(Inquiry::SilentNodes)
-        && (!finds_no_node || observed.has_asked(Inquiry::MatchingNode));
+    let is_examined = observed.inquiries.silent_nodes.is_some()
+        && (!finds_no_node || observed.inquiries.matches_no_node.is_some());
     if next.cause == ReplacementCause::Down && !is_examined {
         return;
     }
@@ -125,7 +127,9 @@ fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<
         let is_slow = matches!(found.why, Symptom::SlowSince(_));
         return if is_slow { rate_limit(roster.inputs, command) } else { None };
     }
-    if observed.matches_no_node && member.pod.is_some_and(|pod| pod.unschedulable.is_some()) {
+    if observed.inquiries.matches_no_node == Some(true)
+        && member.pod.is_some_and(|pod| pod.unschedulable.is_some())
+    {
         return Some(Obstacle::NoMatchingNode);
     }
     if member.pod.is_some_and(|pod| requests_too_much(roster, pod)) {
@@ -141,8 +145,11 @@ fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<
 }
 
 fn rate_limit(Inputs { desired, observed }: Inputs, command: String) -> Option<Obstacle<'static>> {
-    let recent =
-        observed.replacements.iter().filter(|replacement| counts_toward_hourly_limit(observed, replacement));
+    let recent = observed
+        .objects
+        .replacements
+        .iter()
+        .filter(|replacement| counts_toward_hourly_limit(observed, replacement));
     let recent = recent.count();
     let most = desired.spec.repair.max_per_hour;
     (i32::try_from(recent).unwrap_or(i32::MAX) >= most).then_some(Obstacle::RateLimit {
@@ -152,8 +159,8 @@ fn rate_limit(Inputs { desired, observed }: Inputs, command: String) -> Option<O
     })
 }
 
-/// Whether a Pod finds no node because of raised resources. The scheduler's words alone do not tell: they name every full node,
-/// also if the node of the member's volume is dead.
+/// Whether a Pod finds no node because of raised resources. The scheduler's message alone does not show that: it names every full
+/// node, also if the node of the member's volume is dead.
 fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
     let mut healthy = roster.voters.iter().filter(|member| member.healthy).filter_map(|member| member.pod);
     pod.finds_no_room() && healthy.all(|other| has_less(other, &pod.requests))
@@ -162,19 +169,22 @@ fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
 /// A repair of this member that has just failed. Its cause has probably not changed yet.
 fn failed_lately<'a>(observed: &'a Observed, member: &Member) -> Option<&'a Replacement> {
     let id = member.id.to_string();
-    observed.replacements.iter().rev().find(|replacement| {
-        let of_it = replacement.cause.is_repair() && replacement.spec.member_id.as_ref() == Some(&id);
+    observed.objects.replacements.iter().rev().find(|replacement| {
+        let is_of_member = replacement.cause.is_repair() && replacement.spec.member_id.as_ref() == Some(&id);
         let ended = replacement.status.finished_at.as_ref().and_then(|at| at.parse().ok());
         let since = observed.now.duration_since(ended.unwrap_or(replacement.created));
-        replacement.has_failed_by_itself() && of_it && since < REPAIR_RETRY_INTERVAL
+        replacement.has_failed_by_itself() && is_of_member && since < REPAIR_RETRY_INTERVAL
     })
 }
 
 /// The reason why a member may still run and vote, although its kubelet does not report. The other members know: they
 /// have no connection with a member that has ended.
 fn why_it_may_still_run<'a>(observed: &'a Observed, member: &Member) -> Option<Doubt<'a>> {
-    observed.out_of_sight.contains(&member.name).then_some(())?;
-    let others = || observed.peers.iter().filter(|(name, _)| **name != member.name);
+    let silent_nodes = observed.inquiries.silent_nodes.as_ref()?;
+    if !silent_nodes.members.contains(&member.name) {
+        return None;
+    }
+    let others = || silent_nodes.peers.iter().filter(|(name, _)| **name != member.name);
     let reaches = |peers: &Result<BTreeSet<MemberId>, String>| {
         peers.as_ref().is_ok_and(|peers| peers.contains(&member.id))
     };
@@ -193,9 +203,9 @@ fn replacement_manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value 
     let incarnation = found.member.volume.map_or(0, |volume| volume.incarnation);
     let taken = |number: &u32| {
         let wanted = format!("{name}-r{number}");
-        observed.replacements.iter().any(|replacement| replacement.name == wanted)
+        observed.objects.replacements.iter().any(|replacement| replacement.name == wanted)
     };
-    let most = u32::try_from(observed.replacements.len()).unwrap_or_default();
+    let most = u32::try_from(observed.objects.replacements.len()).unwrap_or_default();
     let number = (incarnation + 1..=incarnation + 1 + most).find(|number| !taken(number)).unwrap_or_default();
     let mut labels = labels(desired);
     labels.insert(names::CREATED_BY.to_owned(), names::REPAIR.into());

@@ -27,9 +27,9 @@ pub(crate) struct Assessment {
     pub(super) resolved: Option<Resolved>,
     pub(super) new_member: Option<String>,
     pub(super) progress: Option<String>,
-    /// Another choice of the volume, such as after the time limit.
+    /// A new choice of the volume, such as after the time limit.
     pub(super) volume: Option<ReplacementVolume>,
-    /// Another order, if the old member has failed meanwhile.
+    /// A new strategy, if the old member has failed meanwhile.
     pub(super) strategy: Option<ReplacementStrategy>,
 }
 
@@ -57,7 +57,7 @@ impl Assessment {
         Self::new(Phase::Pending, WAITING, why)
     }
 
-    /// Rejected promises that nothing was changed.
+    /// A replacement that cannot start. One that has run before is Failed, because Rejected promises that nothing was changed.
     pub(super) fn refused(replacement: &Replacement, why: &Rejection) -> Self {
         if replacement.has_started() {
             Self::new(Phase::Failed, WAITING, Outcome::Interrupted(why))
@@ -66,11 +66,11 @@ impl Assessment {
         }
     }
 
-    /// An event if the phase has changed.
+    /// An event if the phase has changed to another one than Pending.
     pub(super) fn note(&self, replacement: &Replacement) -> Option<(Reason, String)> {
-        (self.phase != replacement.phase() || replacement.status.phase.is_none())
+        let has_changed = self.phase != replacement.phase() || replacement.status.phase.is_none();
+        (has_changed && self.phase != Phase::Pending)
             .then(|| (reason_for_phase(self.phase), format!("{}: {}", replacement.name, self.message)))
-            .filter(|(reason, _)| *reason != Reason::ReplacementPending)
     }
 }
 
@@ -84,7 +84,7 @@ fn reason_for_phase(phase: Phase) -> Reason {
     }
 }
 
-/// The new status.
+/// The status of a replacement after this assessment.
 pub(crate) fn new_status(
     replacement: &Replacement,
     assessment: &Assessment,

@@ -1,4 +1,4 @@
-//! The messages in the status of an EtcdMemberReplacement. A name without a field name is that of the old member.
+//! The messages in the status of an EtcdMemberReplacement. An unnamed `&str` field is the old member's name, unless noted otherwise.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,7 +38,7 @@ pub(crate) enum Wait<'a> {
         "The Pod of {0} does not report the failure at the moment. The replacement starts if it does so again."
     )]
     Restarting(&'a str),
-    /// An objection that may pass.
+    /// A preflight check has failed, but may pass later.
     #[error("{0}")]
     Preflight(&'a Rejection),
 }
@@ -83,7 +83,7 @@ pub(crate) enum Rejection {
 #[error("No node has the labels {labels} of spec.placement.nodeSelector together with those of the EtcdCluster.", labels = .0.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" and "))]
 pub(super) struct NoNode(pub(super) BTreeMap<String, String>);
 
-/// A replacement starts.
+/// The message of a replacement that starts.
 pub(crate) struct Accepted<'a> {
     pub(crate) name: &'a str,
     pub(crate) why: Option<&'a str>,
@@ -139,7 +139,7 @@ pub(crate) enum Progress<'a> {
     Removing(&'a str),
     #[error("The new member for {0} is being prepared.")]
     Preparing(&'a str),
-    /// With the scheduler's message.
+    /// `why` is the scheduler's message.
     #[error("{learner} waits for a node: {}.", .why.trim_end_matches('.'))]
     Unschedulable { learner: &'a str, why: &'a str },
     #[error("{learner} copies the data ({percent}%).")]
@@ -167,13 +167,13 @@ pub(super) enum Timeout<'a> {
 pub(crate) enum Outcome<'a> {
     #[error("{0} Nothing was touched.")]
     Rejected(&'a Rejection),
-    /// It has run, then waited, and cannot start again.
+    /// The replacement has run, then waited, and cannot start again.
     #[error("It was interrupted, and does not continue. {0}")]
     Interrupted(&'a Rejection),
-    /// `has_settings`: it asks for a volume or a node.
+    /// `has_settings` is whether the replacement asks for a volume or a node.
     #[error("The cluster has no member with the ID {id}, so nothing is left to replace.{}", if *.has_settings { " spec.storage and spec.placement apply to no other member." } else { "" })]
     Gone { id: &'a str, has_settings: bool },
-    /// With the name of the cluster.
+    /// Holds the name of the cluster.
     #[error("There is no EtcdCluster {0} in this namespace. It was deleted meanwhile.")]
     ClusterDeleted(&'a str),
     #[error("{name} has left. The cluster needs {wanted} voters; the missing ones join next.")]

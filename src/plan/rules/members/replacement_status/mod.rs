@@ -1,8 +1,8 @@
 //! Decides which EtcdMemberReplacement is carried out, and sets the status of each.
 //!
-//! Pending → Running → Complete or Failed. On the change to Running the resolved member, ID, order and volume are
-//! recorded. Or Pending → Rejected, with the calculation of quorum, and nothing was changed. A running one may have to wait
-//! again; then it is never Rejected, but Failed. A pending one stays with the member that it has meant first, and is Complete when
+//! A replacement goes Pending → Running → Complete or Failed. On the change to Running the resolved member, ID, strategy and volume are
+//! recorded. Or it goes Pending → Rejected, with the calculation of quorum, and nothing was changed. A running replacement may have to
+//! wait again; then it is never Rejected, but Failed. A pending one keeps the member that it has resolved first, and is Complete when
 //! that member has left.
 //!
 //! At most one replacement runs. The operator's own repairs come before the users' replacements, and before changes of
@@ -99,7 +99,7 @@ fn delete_old_repairs(observed: &Observed, plan: &mut Plan) {
     let old = over.len().saturating_sub(MAX_KEPT_REPAIRS);
     let old =
         over.into_iter().take(old).filter(|replacement| !counts_toward_hourly_limit(observed, replacement));
-    plan.forgotten.extend(old.map(|replacement| replacement.name.clone()));
+    plan.old_repairs.extend(old.map(|replacement| replacement.name.clone()));
 }
 
 /// Whether a running replacement must wait again, because another member needs an urgent repair. Either only a learner
@@ -131,7 +131,7 @@ fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacemen
 pub fn without_cluster(replacement: &Replacement, now: Timestamp) -> Option<EtcdMemberReplacementStatus> {
     let cluster = &replacement.spec.cluster_ref.name;
     let assessment = match replacement.phase() {
-        // Git may create it before its cluster. A name could mean a member of any later cluster; an ID cannot.
+        // A GitOps tool may create the replacement before its cluster. A name could mean a member of any later cluster; an ID cannot.
         Phase::Pending if replacement.spec.member_id.is_some() && !replacement.has_started() => {
             Assessment::pending(Wait::Preflight(&Rejection::NoCluster(cluster.clone())))
         }

@@ -84,8 +84,8 @@ pub(crate) fn assess_pending(
     run_preflight_checks(roster, replacement, member).or_else(refused)
 }
 
-/// A user's replacement ends only after the running one, which may be adding the successor. A repair ends at once, because the
-/// next repair would wait for it.
+/// A replacement whose member has left already. A user's replacement ends only after the running one, which may be adding the
+/// successor. A repair ends at once, because the next repair would wait for it.
 fn already_gone(replacement: &Replacement, id: &str, busy: bool) -> Assessment {
     if busy && !replacement.cause.is_repair() {
         return Assessment::pending(Wait::AnotherReplacement);
@@ -150,14 +150,14 @@ fn run_preflight_checks(
 
 /// The labels that the new member needs, if no node has them.
 fn missing_node(observed: &Observed, replacement: &Replacement) -> Option<NoNode> {
-    if !observed.replacements_without_node.contains(&replacement.name) {
+    if !observed.objects.replacements_without_node.contains(&replacement.name) {
         return None;
     }
     let placement = replacement.spec.placement.clone()?;
     Some(NoNode(placement.node_selector))
 }
 
-/// Determines order and volume if the replacement does not set them.
+/// Chooses the strategy and the volume where the replacement leaves them at `Auto`.
 fn resolve_defaults(replacement: &Replacement, member: &Member) -> (ReplacementStrategy, ReplacementVolume) {
     let spec = &replacement.spec;
     let strategy = spec.strategy.resolve(member.healthy, spec.volume);
@@ -178,13 +178,13 @@ fn check_storage(roster: &Roster, replacement: &Replacement) -> Result<(), Rejec
     let Inputs { desired, observed } = roster.inputs;
     let Some(storage) = &replacement.spec.storage else { return Ok(()) };
     if let Some(class) =
-        storage.storage_class_name.as_ref().filter(|class| observed.missing_classes.contains(*class))
+        storage.storage_class_name.as_ref().filter(|class| observed.objects.missing_classes.contains(*class))
     {
         return Err(Rejection::ClassMissing(class.clone()));
     }
     let Some(size) = &storage.size else { return Ok(()) };
     let bytes = parse_bytes(size).map_err(Rejection::InvalidSize)?;
-    // The same rule as for the EtcdCluster's own size. Otherwise the disk would be full before etcd refuses writes.
+    // The volume must be larger than the quota, as in the EtcdCluster's spec. Otherwise the disk would be full before etcd refuses writes.
     if bytes <= desired.quota_bytes {
         return Err(Rejection::BelowQuota { size: size.clone(), quota: desired.quota() });
     }

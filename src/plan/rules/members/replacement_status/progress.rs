@@ -14,8 +14,8 @@ use crate::facts::safety::{Disruption, DisruptionBlocker};
 use crate::observed::replacement::Replacement;
 use crate::observed::{Inputs, Observed};
 
-/// Used if `spec.timeLimit` is invalid.
-const TIME_LIMIT: SignedDuration = SignedDuration::from_hours(1);
+/// The time limit if `spec.timeLimit` is invalid.
+const DEFAULT_TIME_LIMIT: SignedDuration = SignedDuration::from_hours(1);
 
 /// The progress of a running replacement.
 pub(crate) fn assess_running(
@@ -84,10 +84,10 @@ pub(crate) fn new_member(roster: &Roster, replacement: &Running) -> Option<Strin
             .find(|member| member.name == replacement.name && member.id != replacement.id)
             .map(|member| member.name.clone());
     }
-    let made_for_it =
+    let is_successor =
         |volume: &crate::observed::member_volume::Volume| volume.replaces == Some(replacement.id);
     let mut names =
-        observed.volumes.iter().filter(|(_, volume)| made_for_it(volume)).map(|(name, _)| name.clone());
+        observed.volumes.iter().filter(|(_, volume)| is_successor(volume)).map(|(name, _)| name.clone());
     names.find(|name| roster.member(name).is_some()).or_else(|| replacement.object.status.new_member.clone())
 }
 
@@ -103,19 +103,19 @@ fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str
     let old = replacement.member(roster);
     let votes = new_member_votes(roster, replacement, new);
     let voters = roster.voters.len();
-    let whole = voters >= desired.replicas;
+    let has_all_voters = voters >= desired.replicas;
     let name = replacement.name;
     let running = |step, progress: Progress| Assessment::new(Phase::Running, step, progress);
     // The number of voters is restored by `membership`, which waits until all voters are healthy. So the replacement
     // ends here, because no other member can be replaced while it runs.
-    if old.is_none() && !votes && !whole && !voters.is_multiple_of(2) {
+    if old.is_none() && !votes && !has_all_voters && !voters.is_multiple_of(2) {
         return Assessment::new(
             Phase::Complete,
             "Done",
             Outcome::OthersJoin { name, wanted: desired.replicas },
         );
     }
-    if old.is_none() && (votes || whole) {
+    if old.is_none() && (votes || has_all_voters) {
         let outcome = match new {
             Some(new) if votes && new == name => Outcome::SameVolume(name),
             Some(new) if votes => Outcome::Replaced { name, new },
@@ -168,7 +168,7 @@ fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str
         .unwrap_or_default();
     let has = learner.answer.map_or(0, |answer| answer.applied_index);
     let percent = has.saturating_mul(100).checked_div(newest).unwrap_or_default().min(100);
-    // In steps of ten, because each change is a write.
+    // The progress is rounded to steps of ten, because each change is a write.
     let rough = percent / 10 * 10;
     let mut assessment = running("CatchUp", Progress::Copying { learner: &learner.name, percent: rough });
     assessment.progress = Some(format!("{rough}%"));
@@ -176,7 +176,7 @@ fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str
 }
 
 fn is_overdue(observed: &Observed, replacement: &Replacement) -> bool {
-    let limit = duration_or(&replacement.spec.time_limit, TIME_LIMIT);
+    let limit = duration_or(&replacement.spec.time_limit, DEFAULT_TIME_LIMIT);
     let begun: Option<Timestamp> = replacement.status.started_at.as_ref().and_then(|at| at.parse().ok());
     // The time starts at the creation of the replacement at the earliest, even if the clock of an earlier operator was
     // wrong.
