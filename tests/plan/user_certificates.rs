@@ -36,6 +36,8 @@ const P521: (&str, &str) =
 /// `AUTHORITY` after `openssl x509 -addtrust serverAuth`.
 const TRUSTED: &str = include_str!("../fixtures/certificates/trusted.crt");
 
+const MISPLACED_MARKER: &str = "has other characters beside the PEM marker in line";
+
 const NAMES: [&str; 4] =
     ["*.main-peers.test.svc", "*.main-peers.test.svc.cluster.local", "main.test.svc", "localhost"];
 const BOTH: [Usage; 2] = [Usage::ServerAuth, Usage::ClientAuth];
@@ -291,15 +293,76 @@ fn an_encoding_that_etcd_cannot_read_is_named() {
     for (&name, text) in &good {
         let marked = format!("\u{feff}{text}");
         let wide = problem_of(name, marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
-        assert!(wide.starts_with(&format!("{name} is in UTF-16")), "{wide}");
+        assert!(wide.starts_with(&format!("{name} {MISPLACED_MARKER} 1,")), "{wide}");
         let narrow = problem_of(name, marked.into_bytes());
-        assert!(narrow.starts_with(&format!("{name} has a byte-order mark")), "{narrow}");
+        assert!(narrow.starts_with(&format!("{name} {MISPLACED_MARKER} 1,")), "{narrow}");
         assert_eq!(
             problem_of(name, format!("\u{feff}Bag Attributes\n{text}").into_bytes()),
             "",
             "etcd skips prose"
         );
     }
+}
+
+/// A PEM file with another width of its Base64 lines.
+fn rewrapped(file: &str, width: usize) -> String {
+    let mut result = String::new();
+    let mut column = 0;
+    for line in file.lines() {
+        if line.starts_with("-----") {
+            result.extend([if column == 0 { "" } else { "\n" }, line, "\n"]);
+            column = 0;
+            continue;
+        }
+        for letter in line.chars() {
+            result.push(letter);
+            column = (column + 1) % width;
+            result.extend((column == 0).then_some('\n'));
+        }
+    }
+    result
+}
+
+#[test]
+fn ordinary_files_of_any_system_are_accepted_and_published() {
+    // The flag is set if the file has nothing but PEM and line breaks, and so is published byte for byte.
+    let variants = |file: &str| {
+        [
+            (file.replace('\n', "\r\n"), true),
+            (file.replacen('\n', "\r\n", 3), true),
+            (file.trim_end().to_owned(), true),
+            (format!("\n\n{file}\n\n"), true),
+            (file.replace('\n', "\n\n"), true),
+            (rewrapped(file, 76), true),
+            (rewrapped(file, 10_000), true),
+            (file.replace('\n', " \n"), false),
+            (format!("\u{feff}# Gehäuse\r\n{file}"), false),
+            (format!("Bag Attributes\n    friendlyName: etcd\nsubject=CN = etcd\n{file}the end\n"), false),
+        ]
+    };
+    for pair in [PKCS1, SEC1] {
+        let good = fields(pair, AUTHORITY);
+        for (&name, file) in &good {
+            for (saved, is_kept) in variants(file) {
+                let mut fields = good.clone();
+                fields.insert(name, saved.clone());
+                assert_eq!(problem_messages(&THREE, [&fields; 4], now()), [""; 0], "{saved:?}");
+                let secrets = [&fields; 4].map(|one| Some(secret(one)));
+                assert_eq!(file_warning(&required(&desired(), &[]), &secrets), None, "{saved:?}");
+                let wanted = if name == "ca.crt" && is_kept { &saved } else { AUTHORITY };
+                assert_eq!(trust(&secret(&fields)).unwrap(), wanted);
+            }
+        }
+    }
+}
+
+/// `type new.crt >> ca.crt` in Windows PowerShell writes such a file.
+#[test]
+fn a_ca_that_was_appended_in_utf_16_is_warned_of() {
+    let appended: String = PKCS1.0.chars().flat_map(|letter| [letter, '\0']).collect();
+    let secrets = [Some(secret(&fields(SEC1, &format!("{AUTHORITY}{appended}"))))];
+    let warning = file_warning(&required(&desired(), &[]), &secrets).unwrap();
+    assert!(warning.contains(&format!("{MISPLACED_MARKER} {},", AUTHORITY.lines().count() + 1)), "{warning}");
 }
 
 /// The first step of a change of the CA, with `cat old.crt new.crt`.
@@ -318,9 +381,9 @@ fn an_added_ca_that_etcd_skips_is_named_before_and_after_its_certificates_are_us
         (whole, "\u{feff}Bag Attributes\r\n", None),
         (whole, "# ", None),
         (whole, "Each -----BEGIN CERTIFICATE----- is a CA\n", None),
-        (whole, "\u{feff}", Some(format!("has a byte-order mark in line {next}"))),
-        (whole, "  ", Some(format!("has characters before -----BEGIN in line {next}"))),
-        (whole.trim_end(), "", Some(format!("joins two blocks in line {}", next - 1))),
+        (whole, "\u{feff}", Some(format!("{MISPLACED_MARKER} {next},"))),
+        (whole, "  ", Some(format!("{MISPLACED_MARKER} {next},"))),
+        (whole.trim_end(), "", Some(format!("{MISPLACED_MARKER} {},", next - 1))),
     ] {
         let secrets = [Some(secret(&trusting(&old, first, before)))];
         let said = file_warning(&required(&desired, &[]), &secrets);
@@ -339,15 +402,14 @@ fn a_missing_line_break_after_a_block_that_is_in_use_is_a_problem() {
     let (old, new, third) = (ca("old"), ca("new"), ca("third"));
     let good = old.leaf(&NAMES, &BOTH);
     for name in ["ca.crt", "tls.crt", "tls.key"] {
-        for (after, expected) in [
-            (new.pem.as_str(), "joins two blocks"),
-            ("subject=new\n", "has text after the dashes"),
-            ("\r", "has the line ends CR"),
-        ] {
+        for after in [new.pem.as_str(), "subject=new\n", "\r"] {
             let mut joined = good.clone();
             joined.insert(name, format!("{}{after}", good[name].trim_end()));
             let said = problem_messages(&THREE, [&joined, &good, &good, &good], now());
-            assert!(said.iter().any(|one| one.contains(&format!("{name} {expected}"))), "{name}: {said:?}");
+            assert!(
+                said.iter().any(|one| one.contains(&format!("{name} {MISPLACED_MARKER}"))),
+                "{name}: {said:?}"
+            );
         }
     }
     let needless = format!("{}{}", new.pem.trim_end(), third.pem);
@@ -372,7 +434,7 @@ fn joined_blocks_in_the_secret_of_a_client_are_only_warned_of() {
         {
             assert_eq!(problem_messages(&THREE, all, now()), [""; 0], "{name}");
             let said = file_warning(&required(&desired, &[]), &all.map(|one| Some(secret(one)))).unwrap();
-            assert!(said.contains(named) && said.contains(&format!("{name} joins two blocks")), "{said}");
+            assert!(said.contains(named) && said.contains(&format!("{name} {MISPLACED_MARKER}")), "{said}");
         }
     }
 }
@@ -406,7 +468,7 @@ fn the_config_map_keeps_its_ca_while_the_operator_reads_none() {
         observed.credentials.trust = trust.map(str::to_owned);
         // It lacks the endpoints, so an apply is due. An earlier release has published a key.
         let found = json!({"data": {"ca.crt": format!("{AUTHORITY}{}", PKCS1.1)}});
-        observed.children.insert((ObjectKind::ConfigMap, "main-connection".to_owned()), found);
+        observed.objects.children.insert((ObjectKind::ConfigMap, "main-connection".to_owned()), found);
         let data = plan(desired, &observed).ensure.into_iter().find_map(|ensure| {
             let Ensure::Apply { kind: ObjectKind::ConfigMap, manifest } = ensure else { return None };
             Some(manifest["data"].clone())
@@ -495,11 +557,12 @@ fn a_mirror_has_all_cas_and_no_key_of_a_file_however_an_editor_has_saved_it() {
 #[test]
 fn what_is_wrong_with_the_files_of_a_ca_is_named() {
     let (good, key) = (AUTHORITY, KeyPair::generate().unwrap().serialize_pem());
+    let misplaced = format!("tls.crt {MISPLACED_MARKER} 1,");
     let cases = [
         ("", key.as_str(), "tls.crt is empty"),
-        (&format!("\u{feff}{good}"), &key, "tls.crt has a byte-order mark"),
-        (&good.chars().flat_map(|letter| [letter, '\0']).collect::<String>(), &key, "tls.crt is in UTF-16"),
-        (&good.replace('\n', "\r"), &key, "tls.crt has the line ends CR"),
+        (&format!("\u{feff}{good}"), &key, misplaced.as_str()),
+        (&good.chars().flat_map(|letter| [letter, '\0']).collect::<String>(), &key, &misplaced),
+        (&good.replace('\n', "\r"), &key, &misplaced),
         (good, "\n", "tls.key is empty"),
         (
             good,
@@ -553,12 +616,13 @@ fn a_ca_that_has_not_issued_the_servers_certificate_is_not_published() {
     let (good, other) = (secret(&fields(PKCS1, AUTHORITY)), ca("other").pem);
     for (trust, is_published) in [(other.clone(), false), (format!("{other}{AUTHORITY}"), true)] {
         let (desired, operator) = (desired(), secret(&fields(PKCS1, &trust)));
-        assert_eq!(rejects_server_certificate(&operator, &good), !is_published);
 
         let mut observed = quorate_fixtures::healthy();
         observed.record = plan(&desired, &observed).record.unwrap_or(observed.record);
         let secrets = [&good, &good, &operator, &good].map(|secret| Some(secret.clone()));
-        observed.examination.files.chains = read_chains(&required(&desired, &[]), &secrets, None);
+        let chains = read_chains(&required(&desired, &[]), &secrets, None);
+        assert_eq!(rejects_server_certificate(&chains), !is_published);
+        observed.objects.files.chains = chains;
         observed.credentials.trust = Some(trust);
         let line = other.lines().nth(2).unwrap();
         assert_eq!(format!("{:?}", plan(&desired, &observed).ensure).contains(line), is_published);

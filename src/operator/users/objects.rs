@@ -21,9 +21,9 @@ use quorate_plan::names;
 use quorate_plan::names::is_name;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::read_limits::read_limits;
-use quorate_plan::tls::chains::rejects_server_certificate;
+use quorate_plan::tls::chains::{read_chains, rejects_server_certificate};
 use quorate_plan::tls::credentials::{ClientCa, SecretState};
-use quorate_plan::tls::{credentials, pem};
+use quorate_plan::tls::{credentials, pem, user_certificates};
 use quorate_plan::users::consent;
 use quorate_plan::users::status::Obstacle;
 use serde_json::Value;
@@ -32,8 +32,8 @@ use super::watch::cluster_of;
 use crate::change::Key;
 use crate::cluster::observe::objects::is_member_name;
 use crate::context::Context;
-use crate::failure::{ApplyError, ObserveError};
-use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
+use crate::failure::{ApplyError, ObserveError, Verb};
+use crate::metrics::{Amount, ObjectGauge, Sample, boolean_series, one};
 use crate::read::{list, read};
 use crate::scope::Scope;
 use crate::write::{create_with_inherited, publish_events, put_status, write};
@@ -42,9 +42,9 @@ use crate::write::{create_with_inherited, publish_events, put_status, write};
 #[derive(Clone, Debug, PartialEq)]
 pub struct UserSample {
     pub ready: bool,
-    /// Whether etcd enforces its permissions, as far as is known.
+    /// Whether etcd enforces the user's permissions, as far as is known.
     pub enforced: bool,
-    /// Bytes in the keys and values that it may write.
+    /// Bytes in the keys and values that the user may write.
     pub size_bytes: i64,
 }
 
@@ -52,12 +52,12 @@ impl Sample for UserSample {
     const KIND: &'static str = "EtcdUser";
     const GAUGES: &'static [ObjectGauge<Self>] = &[
         ("user_ready", "1 while an EtcdUser's permissions and Secret are as its spec says.", |sample| {
-            truth(sample.ready)
+            boolean_series(sample.ready)
         }),
         (
             "user_enforced",
             "0 while the auth of an EtcdUser's cluster is off, or its budget is not enforced.",
-            |sample| truth(sample.enforced),
+            |sample| boolean_series(sample.enforced),
         ),
         (
             "user_size_bytes",
@@ -129,7 +129,7 @@ pub(super) async fn read_secret(
     .await
 }
 
-/// Root's certificate, and the CA of the users' certificates, or why that cannot be used. `None` if there is no such CA.
+/// Root's certificate, and the CA of the users' certificates or why that cannot be used. The CA is `None` if the cluster has none.
 pub(super) async fn read_certificates(
     context: &Context,
     desired: &Desired,
@@ -147,13 +147,12 @@ pub(super) async fn read_certificates(
         };
         return Ok((root, Some(ca)));
     };
-    // Users get its CAs, and must keep theirs while it has none, or the wrong ones.
+    // EtcdUsers get the CAs of the operator's Secret. They must keep their present CAs while it has none, or the wrong ones.
     let operator = named(&own.operator).await?;
     let server = named(&own.server).await?;
-    let is_wrong = operator
-        .as_ref()
-        .zip(server.as_ref())
-        .is_some_and(|(operator, server)| rejects_server_certificate(operator, server));
+    let server_peer_operator = [server.clone(), None, operator.clone()];
+    let chains = read_chains(&user_certificates::required(desired, &[]), &server_peer_operator, None);
+    let is_wrong = rejects_server_certificate(&chains);
     let root = credentials::operator_identity(operator.as_ref())
         .filter(|root| !is_wrong && pem::is_loadable(&root.authority));
     let Some((ca, identity)) = desired.spec.tls.ca_secret_ref.as_ref().zip(root.as_ref()) else {
@@ -197,7 +196,7 @@ pub(super) async fn read_consents(
     Ok(consent::consents(access, &labels))
 }
 
-/// The members that run, those in the Service first. A new cluster has none there before its users are right.
+/// The addresses of the running members, those in the Service first. A new cluster has none there before its users are synced.
 /// Also returns the limits for reading their keys.
 pub(super) async fn list_member_addresses(
     context: &Context,
@@ -246,7 +245,9 @@ pub(super) async fn put_secret(
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
     let patch = kube::api::Patch::Merge(manifest);
-    write(context, "patch", format!("Secret {name}"), api.patch(&name, &parameters, &patch)).await.map(drop)
+    write(context, Verb::Patch, format!("Secret {name}"), api.patch(&name, &parameters, &patch))
+        .await
+        .map(drop)
 }
 
 /// Writes the status if it has changed, and an event if its reason has.
@@ -263,14 +264,14 @@ pub(super) async fn write_status(
             enforced: status.reason != Some(Reason::NotEnforced.to_string()),
             size_bytes: status.size_bytes.unwrap_or_default(),
         };
-        context.metrics.tell(&namespace, &name, &sample);
+        context.metrics.set_sample(&namespace, &name, &sample);
     }
     let before = user.status.clone().unwrap_or_default();
     if before == status {
         return Ok(());
     }
     user.metadata.resource_version =
-        put_status::<EtcdUser>(context, (&namespace, &name), user.resource_version().as_deref(), &status)
+        put_status::<EtcdUser>(context, &namespace, &name, user.resource_version().as_deref(), &status)
             .await?
             .resource_version;
     let note = |reason: &str| Some((Reason::parse(reason)?, status.conditions.first()?.message.clone()));

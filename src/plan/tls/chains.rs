@@ -25,7 +25,7 @@ pub struct Chain {
     pub leaf_expires: Timestamp,
     /// Purpose of the Secret with the `ca.crt`.
     pub verifier: Use,
-    /// Name of that Secret.
+    /// Name of the Secret with the `ca.crt`.
     pub ca_secret: String,
     pub anchors: Vec<Anchor>,
     /// Whether `tls.crt` also leads to a CA that is not in this `ca.crt`, as with a cross certificate.
@@ -35,23 +35,23 @@ pub struct Chain {
 /// A trusted CA at which a chain ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anchor {
-    /// Hash of its name and key, which a renewal keeps.
+    /// Hash of the CA's name and key, which a renewal keeps.
     pub id: String,
     pub begins: Timestamp,
     pub expires: Timestamp,
-    /// When the first intermediate CA on the way to it expires; [`Timestamp::MAX`] if there is none.
+    /// When the first intermediate CA on the way to this CA expires; [`Timestamp::MAX`] if there is none.
     pub intermediate_expires: Timestamp,
 }
 
 impl Anchor {
-    /// When it or an intermediate CA expires.
+    /// When this CA or an intermediate CA expires, whichever is earlier.
     pub fn valid_until(&self) -> Timestamp {
         self.expires.min(self.intermediate_expires)
     }
 }
 
 impl Chain {
-    /// Go accepts a certificate if any of its chains is valid, so the one that lasts longest counts.
+    /// The anchor that is valid longest. Go accepts a certificate if any of its chains is valid.
     pub fn best_anchor(&self) -> Option<&Anchor> {
         self.anchors.iter().max_by_key(|anchor| anchor.valid_until())
     }
@@ -77,7 +77,7 @@ pub fn read_chains(
         Some((one.secret, secret.as_ref()?))
     };
     // A single member has no peers.
-    let has_peers = supplied.iter().any(|one| one.use_ == Use::Peer && one.is_needed_by_members());
+    let has_peers = supplied.iter().any(|one| one.use_ == Use::Peer && one.is_presented());
     let peer = if has_peers { find(Use::Peer) } else { None };
     let wanted = [
         (Use::Peer, peer, Use::Peer),
@@ -88,7 +88,8 @@ pub fn read_chains(
         (Use::Server, find(Use::Server), Use::Client),
     ];
     let read = |(use_, holder, verifier): (Use, Option<(&str, &Secret)>, Use)| {
-        let ((name, secret), (ca_name, ca_secret)) = (holder?, find(verifier)?);
+        let (name, secret) = holder?;
+        let (ca_name, ca_secret) = find(verifier)?;
         let sent = use_.chain(secret, "tls.crt").ok()?;
         let trusted = verifier.chain(ca_secret, "ca.crt").ok()?;
         let sent = parse_all(&sent);
@@ -107,16 +108,12 @@ pub fn read_chains(
     wanted.into_iter().filter_map(read).collect()
 }
 
-/// Whether no CA in the Secret `operator` has issued the certificate in the Secret `server`. `false` if either cannot be read.
-pub fn rejects_server_certificate(operator: &Secret, server: &Secret) -> bool {
-    let (Ok(sent), Ok(trusted)) =
-        (Use::Server.chain(server, "tls.crt"), Use::Operator.chain(operator, "ca.crt"))
-    else {
-        return false;
-    };
-    let sent = parse_all(&sent);
-    let Some((leaf, intermediates)) = sent.split_first() else { return false };
-    find_anchors(leaf, intermediates, &parse_all(&trusted)).0.is_empty()
+/// Whether no CA in the Secret `operator` has issued the certificate in the Secret `server`; `false` if either cannot be read. Those
+/// CAs must then not be published, because clients would refuse the members with them.
+pub fn rejects_server_certificate(chains: &[Chain]) -> bool {
+    chains
+        .iter()
+        .any(|chain| chain.use_ == Use::Server && chain.verifier == Use::Operator && chain.anchors.is_empty())
 }
 
 /// The CAs that members read in a Secret; `None` if there are none.
@@ -162,7 +159,7 @@ fn find_anchors(
     }
 }
 
-/// If ring does not support the CA's type of key, only the name is compared.
+/// Whether the CA has signed the certificate. If ring does not support the CA's type of key, only the name is compared.
 fn has_issued(ca: &X509Certificate, certificate: &X509Certificate) -> bool {
     ca.subject().as_raw() == certificate.issuer().as_raw()
         && matches!(

@@ -27,7 +27,7 @@ impl ClientCa {
         }
     }
 
-    /// The CA in a user's Secret, or why it cannot be used. Members must trust it by the Secret `server`.
+    /// The CA in a user's Secret, or why it cannot be used. Members must trust it through the `ca.crt` of the Secret `server`.
     pub fn own(
         ca: Option<&Secret>,
         server: Option<&Secret>,
@@ -52,7 +52,7 @@ impl ClientCa {
             .to_owned())
     }
 
-    /// When the certificate in these fields ends, if this CA has signed it and its key is there.
+    /// When the certificate in these fields expires, if this CA has signed it and the fields have its key.
     fn signed_until(&self, fields: &Fields) -> Option<Timestamp> {
         let certificate = fields.get("tls.crt")?.clone();
         let key = fields.get("tls.key")?.clone();
@@ -76,7 +76,7 @@ impl ClientCa {
     }
 }
 
-/// The fields of a client certificate, which `field` returns by name.
+/// Collects the fields of a client certificate. `field` returns the value for a name.
 pub fn certificate_fields(field: impl Fn(&str) -> Option<String>) -> Fields {
     CERTIFICATE.into_iter().filter_map(|name| Some((name.to_owned(), field(name)?))).collect()
 }

@@ -13,32 +13,34 @@ use quorate_etcd::address::ClientIdentity;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
-use super::pem::{each_certificate, first_block, text_field, trust, with_certificate, wrong_encoding};
-use super::pem_file::PemFile;
+use super::pem::{
+    describe_skipped_block, each_certificate, first_certificate, is_encrypted, text_field, trust,
+    with_certificate,
+};
 use crate::desired::Desired;
 use crate::names;
 use crate::ownership::Holder;
 
-/// Certificates are valid from this time before their creation on, because clocks may differ.
+/// Certificates are backdated by this time, because clocks may differ.
 pub const CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(10);
 
-/// Stage of a replacement.
+/// The stage of a CA rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RotationStage {
-    /// There is only one authority.
+    /// There is only one CA.
     Settled,
-    /// The new authority signs leaf certificates, and both are trusted, since this time.
+    /// The new CA signs leaf certificates, and both CAs are trusted, since this time.
     Overlap(Timestamp),
-    /// Only the new authority is trusted, by each member from its next start on.
+    /// Only the new CA is trusted, by each member from its next start on.
     Retiring,
 }
 
 /// Result of test connections to a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Presented {
-    /// Whether it serves the certificate that is in its Secret.
+    /// Whether the member serves the certificate that is in its Secret.
     pub current: bool,
-    /// Whether it accepts a certificate of the old authority; `None` if that is unknown.
+    /// Whether the member accepts a certificate of the old CA; `None` if that is unknown.
     pub accepts_old: Option<bool>,
 }
 
@@ -53,15 +55,15 @@ pub struct ClientCa {
     pub ends: Timestamp,
 }
 
-/// What a member says to a certificate of such a CA. The greatest answer is that of all members together.
+/// Whether a member accepts a certificate of a [`ClientCa`]. The greatest value stands for all members together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acceptance {
-    /// It has not been asked.
+    /// The member has not been asked.
     Unknown,
     Accepted,
     /// The test connection has failed for this reason.
     Failed(String),
-    /// It has started before the CA was added to `ca.crt`.
+    /// The member started before the CA was added to `ca.crt`.
     Refused,
 }
 
@@ -72,7 +74,7 @@ pub struct Credentials {
     pub authority: SecretState<CertificateAuthority>,
     /// The CA of `spec.tls.caSecretRef`, if that is set and the operator creates the certificates.
     pub kept_ca: Option<SecretState<KeyPairPem>>,
-    /// The owners of their Secret, if Quorate has created it.
+    /// The owners of the Secret with the CAs, if Quorate has created it.
     pub owners: Option<Owners>,
     /// State of each leaf Secret, by its name. A missing Secret has no entry.
     pub leafs: BTreeMap<String, LeafState>,
@@ -86,20 +88,20 @@ pub struct Credentials {
     pub looked_at: Timestamp,
     /// Content of each member's Secret.
     pub stored: BTreeMap<String, MemberSecret>,
-    /// Results of test connections to each member, which are only made while the authorities are being replaced.
+    /// Results of test connections to each member, which are only made during a CA rotation.
     pub presented: BTreeMap<String, Presented>,
     /// Problems of the user's own Secrets.
     pub problems: Vec<SecretProblem>,
     /// Messages about properties that the user's own certificates lack and that only other clients need, not the
     /// members.
     pub hints: Vec<String>,
-    /// The authorities of the server certificates as PEM, if the user brings the Secrets.
+    /// The CAs of the server certificates as PEM, if the user brings the Secrets.
     pub trust: Option<String>,
     /// State of etcd's auth; `None` if no member was asked in this observation.
     pub auth: Option<Auth>,
-    /// Whether the EtcdUsers have yet to be brought to their specs in this etcd, since the operator started.
+    /// Whether the EtcdUsers have yet to be synced to this etcd since the operator started.
     pub awaits_users: bool,
-    /// Why that has failed.
+    /// Why the sync of the EtcdUsers has failed.
     pub users_failure: Option<String>,
     /// Why the user's own server certificate lets clients get past auth.
     pub bypass: Option<String>,
@@ -107,12 +109,12 @@ pub struct Credentials {
     pub file_warning: Option<String>,
     /// IDs of the mirrors that have fenced the cluster's roles; `None` if no member was asked.
     pub fenced_by: Option<Vec<String>>,
-    /// Members that do not know the authority of the operator's certificate. Only checked if the user brings the
-    /// Secrets.
+    /// Members that do not know the CA of the operator's certificate. Only checked if the user brings the Secrets.
     pub refused_by: BTreeSet<String>,
-    /// The CA of `spec.tls.caSecretRef` if the user brings the Secrets, or why it cannot be used. It only signs the certificates of EtcdUsers.
+    /// The CA of `spec.tls.caSecretRef` if the user brings the Secrets, or why it cannot be used. This CA only signs the certificates
+    /// of EtcdUsers.
     pub users_ca: Option<Result<ClientCa, String>>,
-    /// What the members that answer say to that CA.
+    /// Whether each member that answers accepts certificates of `users_ca`.
     pub acceptance: BTreeMap<String, Acceptance>,
 }
 
@@ -127,11 +129,10 @@ pub struct Owners {
 /// State of etcd's auth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Auth {
-    /// It is off.
     Off,
-    /// It is on, but a user has turned it on, and the cluster's clients have no etcd user.
+    /// A user has turned auth on, and the cluster's clients have no etcd user.
     Unfinished,
-    /// It is on, and the cluster's clients have an etcd user.
+    /// Auth is on, and the cluster's clients have an etcd user.
     On,
 }
 
@@ -170,12 +171,11 @@ impl std::fmt::Debug for Credentials {
 /// State of a Secret.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum SecretState<T> {
-    /// It does not exist.
     #[default]
     Missing,
-    /// It cannot be used, for this reason.
+    /// The Secret cannot be used, for this reason.
     Damaged(String),
-    /// It can be used, with this content.
+    /// The Secret can be used, and has this content.
     Usable(T),
 }
 
@@ -186,24 +186,24 @@ pub struct CertificateAuthority {
     pub client: Signer,
     /// Signs the certificates of peers.
     pub peer: Signer,
-    /// Stage of their replacement.
+    /// The stage of the CA rotation.
     pub stage: RotationStage,
-    /// The latest request for a replacement that was accepted.
+    /// The latest request for a rotation that was accepted.
     pub handled_request: Option<String>,
-    /// When the first of both expires.
+    /// When the earlier of the two CAs expires.
     pub ends: Timestamp,
-    /// Whether both may sign another authority.
+    /// Whether both CAs may sign another CA.
     pub may_cross: bool,
     /// resourceVersion of the Secret. Each change is made only to that version.
     pub resource_version: String,
 }
 
-/// An authority, and its predecessor while that is being replaced. There is no `Debug`, so that they are never logged.
+/// A CA, and its predecessor during a rotation. There is no `Debug`, so that the keys are never logged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Signer {
-    /// The current authority.
+    /// The current CA.
     pub pair: KeyPairPem,
-    /// The previous authority, and the certificate that it has signed for the key in `pair`.
+    /// The previous CA, and the cross certificate that it has signed for the key in `pair`.
     pub old: Option<(KeyPairPem, String)>,
 }
 
@@ -237,11 +237,11 @@ pub enum LeafKind {
 /// State of a leaf Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeafState {
-    /// It is valid until this time.
+    /// The certificates are valid until this time.
     Good(Timestamp),
-    /// It exists, but cannot be checked, because its authority is missing.
+    /// The Secret exists, but cannot be checked, because its CA is missing.
     Unjudged,
-    /// It must be renewed, for this reason.
+    /// The certificates must be renewed, for this reason.
     Renew(String),
 }
 
@@ -259,7 +259,7 @@ pub fn wanted(desired: &Desired, members: &[String]) -> Vec<Leaf> {
 }
 
 impl Leaf {
-    /// Names of the certificate and key fields, with the authority that must have signed each certificate.
+    /// Names of the certificate and key fields, with the CA that must have signed each certificate.
     pub fn pairs<'a>(
         &self,
         authority: &'a CertificateAuthority,
@@ -275,7 +275,7 @@ impl Leaf {
         }
     }
 
-    /// Names and content of the fields with trusted authorities.
+    /// Names and content of the fields with trusted CAs.
     pub fn trust(&self, authority: &CertificateAuthority) -> Vec<(&'static str, String)> {
         let client = authority.client.trust(authority.stage);
         match self.kind {
@@ -288,7 +288,7 @@ impl Leaf {
 }
 
 impl Signer {
-    /// The trusted authorities as PEM.
+    /// The trusted CAs as PEM.
     pub fn trust(&self, stage: RotationStage) -> String {
         match (stage, &self.old) {
             (RotationStage::Overlap(_), Some((old, _))) => {
@@ -301,7 +301,7 @@ impl Signer {
     }
 }
 
-/// Reads the Secret with the authorities.
+/// Reads the Secret with the CAs.
 pub fn authority(secret: Option<&Secret>) -> SecretState<CertificateAuthority> {
     let Some(secret) = secret else { return SecretState::Missing };
     match read_authority(secret) {
@@ -310,7 +310,7 @@ pub fn authority(secret: Option<&Secret>) -> SecretState<CertificateAuthority> {
     }
 }
 
-/// Reads the Secret of `spec.tls.caSecretRef`. A CA that ends before `needed_until` would be replaced at once.
+/// Reads the Secret of `spec.tls.caSecretRef`. A CA that expires before `needed_until` is refused, since it would be replaced at once.
 pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<KeyPairPem> {
     let Some(secret) = secret else { return SecretState::Missing };
     let read = || {
@@ -337,7 +337,8 @@ pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), Str
         let pair = KeyPairPem { certificate: each_certificate(&chain).next().unwrap_or_default(), key };
         check_pair(&pair, "tls.crt").map(|end| (pair, end))
     };
-    let (pair, end) = read().map_err(|why| wrong_encoding(secret, &["tls.crt", "tls.key"]).unwrap_or(why))?;
+    let (pair, end) =
+        read().map_err(|why| describe_skipped_block(secret, &["tls.crt", "tls.key"]).unwrap_or(why))?;
     with_certificate(&pair.certificate, can_issue).map_err(|why| format!("tls.crt {why}"))?;
     Ok((pair, end))
 }
@@ -345,7 +346,6 @@ pub(super) fn signing_ca(secret: &Secret) -> Result<(KeyPairPem, Timestamp), Str
 /// Why the text of a CA's files cannot be read.
 fn why_unreadable(chain: &str, key: &str) -> Option<String> {
     const CONVERT: &str = "convert it with openssl pkcs8 -topk8 -nocrypt -in tls.key -out new.key";
-    let key_file = PemFile::parse(key);
     Some(if chain.trim().is_empty() {
         "tls.crt is empty".to_owned()
     } else if chain.contains('\r') && !chain.trim_end().contains('\n') {
@@ -354,12 +354,10 @@ fn why_unreadable(chain: &str, key: &str) -> Option<String> {
         return None;
     } else if key.trim().is_empty() {
         "tls.key is empty".to_owned()
-    } else if key_file.is_encrypted() {
+    } else if is_encrypted(key) {
         format!("tls.key has a passphrase; {CONVERT}")
-    } else if key_file
-        .all_blocks()
-        .iter()
-        .any(|block| matches!(block.label(), "RSA PRIVATE KEY" | "EC PRIVATE KEY"))
+    } else if key.contains("-----BEGIN RSA PRIVATE KEY-----")
+        || key.contains("-----BEGIN EC PRIVATE KEY-----")
     {
         format!("tls.key is not in PKCS#8; {CONVERT}")
     } else {
@@ -367,7 +365,7 @@ fn why_unreadable(chain: &str, key: &str) -> Option<String> {
     })
 }
 
-/// Checks that what the operator signs with a CA is accepted.
+/// Checks that the certificates which the operator signs with this CA will be accepted.
 fn can_issue(ca: &X509Certificate) -> Result<(), String> {
     if !ca.is_ca() {
         return Err("is no CA".to_owned());
@@ -414,7 +412,7 @@ fn read_authority(secret: &Secret) -> Result<CertificateAuthority, String> {
     })
 }
 
-/// Reads the authority for `client` or `peer`, and the time at which it expires.
+/// Reads the CA for `client` or `peer`, and the time at which it expires.
 fn read_signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Signer, Timestamp), String> {
     let pair = |which: &str| -> Result<(KeyPairPem, Timestamp), String> {
         let certificate = format!("{use_}-ca{which}.crt");
@@ -437,7 +435,7 @@ fn read_signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Sig
     Ok((Signer { pair: now, old }, ends))
 }
 
-/// Whether an authority may sign another one.
+/// Whether a CA may sign another CA.
 fn may_cross(certificate: &str) -> bool {
     let read = with_certificate(certificate, |certificate| {
         let constraints = certificate.basic_constraints().ok().flatten();
@@ -446,7 +444,7 @@ fn may_cross(certificate: &str) -> bool {
     read == Ok(true)
 }
 
-/// Checks a leaf Secret against the authorities.
+/// Checks a leaf Secret against the CAs.
 pub fn leaf(
     leaf: &Leaf,
     secret: &Secret,
@@ -480,7 +478,7 @@ pub(super) fn signed_until(pair: &KeyPairPem, name: &str, ca: &KeyPairPem) -> Re
     Ok(end)
 }
 
-/// A certificate that expires together with its CA would not be valid for longer after a renewal.
+/// Whether a certificate lasts long enough. One that expires together with its CA would not be valid for longer after a renewal.
 pub(super) fn needs_no_renewal(ends: Timestamp, ca_ends: Timestamp, needed_until: Timestamp) -> bool {
     ends > needed_until || ends >= ca_ends
 }
@@ -506,8 +504,7 @@ pub fn lacking_name(secret: &Secret, names: &[String]) -> Option<String> {
     Some(format!("it lacks the name {}", lacking.ok()??))
 }
 
-/// Whether these authorities have signed the certificates in a Secret. This identifies a Secret that has lost its
-/// labels.
+/// Whether these CAs have signed the certificates in a Secret. This identifies a Secret that has lost its labels.
 pub fn is_of(leaf: &Leaf, secret: &Secret, authority: &CertificateAuthority) -> bool {
     leaf.pairs(authority).into_iter().all(|(certificate, _, signer)| {
         let old = signer.old.as_ref().map(|(old, _)| old);
@@ -527,7 +524,7 @@ pub fn stored(secret: &Secret) -> Option<MemberSecret> {
             .map_err(|error| error.to_string())
     });
     Some(MemberSecret {
-        server: first_block(&certificate)?.to_vec(),
+        server: first_certificate(&certificate)?.to_vec(),
         version,
         issued: begin.ok()? + CLOCK_SKEW,
     })
@@ -557,6 +554,16 @@ pub struct SecretProblem {
     pub what: String,
     /// When the certificate expires, if that is the problem.
     pub ends: Option<Timestamp>,
+}
+
+impl SecretProblem {
+    /// Whether members or the operator use the Secret. Only the Secret for applications is used by neither.
+    pub(crate) fn is_needed_by_members(&self, desired: &Desired) -> bool {
+        desired.secrets().is_none_or(|secrets| {
+            secrets.client.as_ref() != Some(&self.secret)
+                || [&secrets.server, &secrets.peer, &secrets.operator].contains(&&self.secret)
+        })
+    }
 }
 
 /// Reads the operator's client certificate.

@@ -2,22 +2,18 @@
 //! are in [`super::rotation`].
 //!
 //! etcd cannot be asked what it has loaded. So the operator notes the content of the Secrets on each Pod when it first sees the Pod
-//! ([`names::LOADED_FILES`]). A restarted container reads the files again, but they lag behind the Secrets. So a change of the
+//! ([`crate::names::LOADED_FILES`]). A restarted container reads the files again, but they lag behind the Secrets. So a change of the
 //! Secrets is noted, too, and counts as loaded only by a container that has started well after that.
 //!
 //! **Invariant:** in doubt the note keeps the older files. That may cost a restart, but hides no expiry.
 
-use std::collections::BTreeMap;
-
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::ResourceExt;
+use k8s_openapi::api::core::v1::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::chains::{Bundle, Chain, digest_of_bytes, read_bundle};
 use super::user_certificates::Use;
-use crate::names;
 
 /// The field of the Secret in `spec.auth.jwt`.
 const TOKEN_KEY: &str = "jwt-token.pem";
@@ -26,27 +22,16 @@ const TOKEN_KEY_DIGITS: usize = 4;
 /// A kubelet updates the files at once when an annotation of the Pod changes. This leaves time for a busy node, and for its clock.
 const KUBELET_DELAY: SignedDuration = SignedDuration::from_secs(30);
 
-/// What is known about these files in one cluster.
+/// What is known about the CAs and the token key in one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedFiles {
     /// What a new Pod would load; `None` if the cluster has no such files, or one of them cannot be read.
     pub in_secrets: Option<Files>,
     /// The chains of the user's own certificates.
     pub chains: Vec<Chain>,
-    /// The notes on the Pods, by member.
-    pub loaded: BTreeMap<String, LoadedFiles>,
 }
 
-impl ObservedFiles {
-    /// Whether the CAs of the operator's Secret must not be published, because clients would refuse the members with them.
-    pub(crate) fn rejects_server_certificate(&self) -> bool {
-        let is_rejected = |chain: &Chain| {
-            chain.use_ == Use::Server && chain.verifier == Use::Operator && chain.anchors.is_empty()
-        };
-        self.chains.iter().any(is_rejected)
-    }
-}
-
+/// The trusted CAs and the token key of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Files {
@@ -54,7 +39,7 @@ pub struct Files {
     client_cas: Bundle,
     #[serde(skip_serializing_if = "Bundle::is_empty")]
     peer_cas: Bundle,
-    /// The beginning of a hash.
+    /// The first `TOKEN_KEY_DIGITS` of the token key's hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_key: Option<String>,
 }
@@ -94,33 +79,24 @@ impl Files {
     }
 }
 
-/// The note on a Pod.
+/// What a member has loaded, as noted in the annotation [`crate::names::LOADED_FILES`] of its Pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedFiles {
     files: Files,
-    /// Set while the Secrets have other files.
+    /// Set while the files in the Secrets differ from `files`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     change: Option<Change>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Change {
-    /// Hash of the other files.
+    /// Hash of the files in the Secrets.
     version: String,
     since: Timestamp,
 }
 
 impl LoadedFiles {
-    /// The notes that can be read, by the name of their Pod.
-    pub fn of_pods<'a>(pods: impl IntoIterator<Item = &'a Pod>) -> BTreeMap<String, Self> {
-        let read = |pod: &Pod| {
-            let note = serde_json::from_str(pod.annotations().get(names::LOADED_FILES)?).ok()?;
-            Some((pod.name_any(), note))
-        };
-        pods.into_iter().filter_map(read).collect()
-    }
-
-    /// What the container that has `started` then has loaded.
+    /// The files loaded by the container that started at `started`.
     pub(crate) fn files<'a>(
         &'a self,
         in_secrets: Option<&'a Files>,
@@ -137,7 +113,7 @@ impl LoadedFiles {
         }
     }
 
-    /// The note that a Pod should have. One without a note is assumed to have what the Secrets have now.
+    /// The note that a Pod should have. A Pod without a note is assumed to have loaded what the Secrets have now.
     pub(crate) fn updated(
         note: Option<&Self>,
         in_secrets: &Files,

@@ -5,7 +5,6 @@ pub mod client_ca;
 pub mod credentials;
 pub mod loaded_files;
 pub mod pem;
-mod pem_file;
 pub mod revocation;
 pub mod rotation;
 pub mod user_certificates;

@@ -1,7 +1,8 @@
 //! Which certificates were issued to EtcdUsers and to mirrors of other namespaces, and which of them are revoked.
 //!
-//! Both are in one ConfigMap. The controllers of users and mirrors write the [`Ledger`], and that of the cluster makes the revocation list of
-//! it, which etcd reads for each new connection. A holder's own Secret would not do as a record: its namespace can change or delete it.
+//! Both are in one ConfigMap. The controllers of users and mirrors write the [`Ledger`], and the cluster's controller makes the
+//! revocation list from it, which etcd reads for each new connection. A holder's own Secret would not do as a record: its namespace
+//! can change or delete it.
 //!
 //! **Invariants:**
 //! - U-6: a certificate is revoked when its EtcdUser is gone or asks for that, or when its mirror's namespace loses the consent. It stays
@@ -26,7 +27,7 @@ use crate::names;
 
 /// The ConfigMap's key for the revocation list, in DER.
 pub const CRL_FILE: &str = "client.crl";
-/// Its key for the ledger.
+/// The ConfigMap's key for the ledger.
 pub const ISSUED: &str = "issued.json";
 /// A ConfigMap has at most 1 MiB.
 const MAX_BYTES: usize = 900_000;
@@ -41,7 +42,7 @@ pub struct Ledger(BTreeMap<String, Issued>);
 struct Issued {
     #[serde(flatten)]
     holder: Holder,
-    /// Hash of its common name.
+    /// Hash of the certificate's common name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     login: Option<String>,
     expires: Timestamp,
@@ -70,7 +71,7 @@ impl Holder {
         }
     }
 
-    /// The same user before its present request for a revocation.
+    /// This holder as it was before its present request for a revocation.
     #[must_use]
     pub fn before_request(self) -> Self {
         Self { request: None, ..self }
@@ -86,14 +87,14 @@ impl Holder {
 }
 
 impl Ledger {
-    /// Reads it from its ConfigMap.
+    /// Reads the ledger from its ConfigMap.
     pub fn of(config_map: &Value) -> Result<Self, serde_json::Error> {
         let text = config_map.get("data").and_then(|data| data.get(ISSUED)?.as_str());
         text.map_or_else(|| Ok(Self::default()), serde_json::from_str)
     }
 
-    /// Adds a certificate, unless it is known. If there is no room, the namespace with the most certificates loses its oldest, so that no
-    /// namespace can push out those of another.
+    /// Adds a certificate, unless it is known. If the ledger is full, the namespace with the most certificates loses its oldest, so
+    /// that no namespace can push out those of another.
     pub fn record(&mut self, holder: &Holder, certificate: &str) {
         let Some((serial, expires)) = serial_number(certificate).zip(end_of(certificate).ok()) else {
             return;
@@ -161,7 +162,7 @@ impl Ledger {
         serial_number(certificate).and_then(|serial| self.0.get(&serial)?.revoked).is_some()
     }
 
-    /// The name in etcd that a user needs instead of its own, if a revoked certificate has that.
+    /// The name in etcd that a user needs instead of its own, if a revoked certificate has its own name.
     pub fn new_name(&self, user: &EtcdUser) -> Option<String> {
         let own = user.user_name();
         let revoked = self.0.values().filter(|issued| issued.revoked.is_some() && issued.holder.name == own);
@@ -173,7 +174,7 @@ impl Ledger {
         (2..taken.len() + 3).map(|number| format!("{own}/{number}")).find(is_free)
     }
 
-    /// The serial numbers of the revoked certificates, and since when they are.
+    /// The serial numbers of the revoked certificates, each with the time of its revocation.
     pub fn revoked(&self) -> impl Iterator<Item = (Vec<u8>, Timestamp)> {
         let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
         self.0.iter().filter_map(move |(serial, issued)| {

@@ -1,11 +1,10 @@
-//! The replacement of a cluster's certificate authorities. This file decides which change is next; it makes no
-//! certificates.
+//! The rotation of a cluster's certificate authorities (CAs). This file decides which change is next; it makes no certificates.
 //!
-//! etcd reads its own certificate and key at every handshake, but the authorities that it trusts only when it starts
+//! etcd reads its own certificate and key at every handshake, but the CAs that it trusts only when it starts
 //! (`client/pkg/transport/listener.go`: `GetCertificate` against `ClientCAs` and `RootCAs`; tried on 3.5, 3.6 and 3.7).
-//! So a member does not trust a new authority before a restart. It need not do so at first: the old authority also
-//! signs the new one's key (the *cross certificate*), and every leaf certificate of the new authority is sent together
-//! with it. Such a leaf is accepted by everything that trusts the old authority, the new one or both.
+//! So a member does not trust a new CA before a restart. It need not do so at first: the old CA also signs the new one's key
+//! (the *cross certificate*), and every leaf certificate of the new CA is sent together with it. Such a leaf is accepted by
+//! everything that trusts the old CA, the new one or both.
 //!
 //! | stage | signs | trusted, in files | leafs are sent with | ends when |
 //! |---|---|---|---|---|
@@ -16,18 +15,17 @@
 //!
 //! In `retiring` the members are restarted one at a time (`rules/maintenance/restart.rs`), so a rotation restarts each member once.
 //!
-//! **Storage:** all of it is in the Secret of the authorities. Each change of the stage is one write with the
-//! resourceVersion of the observed Secret, so a crash leaves either the old stage or the new one. The fields are
-//! `<use>-ca.crt` and `<use>-ca.key` (the current authority), `<use>-ca-old.crt`, `<use>-ca-old.key` and
-//! `<use>-ca-cross.crt` (except in `settled`), with `client` and `peer` as use; and `stage`, `since` and
-//! `handled-request`.
+//! **Storage:** the whole state is in the Secret of the CAs. Each change of the stage is one write with the resourceVersion of
+//! the observed Secret, so a crash leaves either the old stage or the new one. The fields are `<use>-ca.crt` and `<use>-ca.key`
+//! (the current CA), `<use>-ca-old.crt`, `<use>-ca-old.key` and `<use>-ca-cross.crt` (except in `settled`), with `client` and
+//! `peer` as use; and `stage`, `since` and `handled-request`.
 //!
 //! **Invariant: every certificate of the cluster is accepted for `renewBefore` after it was replaced.** A member with
 //! the files of any stage, and a process that has read them in the same stage or in the one before, accepts the leaf
-//! certificates of all members: until every member serves a leaf of B, all of them trust A. The trusted authorities
-//! that a process has read at its start are never newer than those in its mounted files. A member's certificates and
-//! trusted authorities are in one Secret, whose files the kubelet replaces all at once. So a member that serves the
-//! certificate in its Secret will also read the trusted authorities of that Secret at its next start.
+//! certificates of all members: until every member serves a leaf of B, all of them trust A. The trusted CAs that a process
+//! has read at its start are never newer than those in its mounted files. A member's certificates and trusted CAs are in one
+//! Secret, whose files the kubelet replaces all at once. So a member that serves the certificate in its Secret will also read
+//! the trusted CAs of that Secret at its next start.
 
 use quorate_api::reason::Reason;
 
@@ -37,16 +35,16 @@ use crate::desired::Desired;
 /// A change of the stage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RotationStep {
-    /// `settled` → `overlap`: a new authority is created.
+    /// `settled` → `overlap`: a new CA is created.
     Rotate {
         /// The reason, for the event.
         why: String,
-        /// The user's request that it fulfils.
+        /// The user's request that this rotation fulfils.
         request: Option<String>,
     },
     /// `overlap` → `retiring`.
     Retire,
-    /// `retiring` → `settled`: the old authority is deleted.
+    /// `retiring` → `settled`: the old CA is deleted.
     Forget,
 }
 
@@ -91,7 +89,7 @@ pub fn due(desired: &Desired, credentials: &Credentials, members: &[String]) -> 
                     (authority.ends < now + before * 3).then(|| format!("old ones end at {}", authority.ends))
                 }
             };
-            // An authority that may not sign another one cannot sign its successor.
+            // A CA that may not sign another CA cannot sign its successor.
             if authority.may_cross { why.map(|why| RotationStep::Rotate { why, request }) } else { None }
         }
         RotationStage::Overlap(since) => {

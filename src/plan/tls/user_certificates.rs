@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
+use pem::Pem;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::ring::default_provider;
 use rustls::crypto::ring::sign::any_supported_type;
@@ -27,8 +28,9 @@ use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo, X509Certi
 use x509_parser::public_key::PublicKey;
 
 use super::credentials::{SecretProblem, common_name};
-use super::pem::{is_plain, text_field, wrong_encoding};
-use super::pem_file::{Block, PemFile, Reader};
+use super::pem::{
+    Reader, blocks_read_by_etcd, describe_skipped_block, is_encrypted, is_plain_certificate, text_field,
+};
 use crate::desired::Desired;
 use crate::names;
 
@@ -51,15 +53,15 @@ pub struct UserCertificates<'a> {
     pub use_: Use,
     /// Name of the Secret.
     pub secret: &'a str,
-    /// DNS names that its certificate must have.
+    /// DNS names that the certificate must have.
     pub names: Vec<String>,
     /// The beginning that a wildcard name must have, if the certificate does not have the names of all members. etcd
     /// then does a reverse lookup of the connecting address (`client/pkg/transport/listener_tls.go`), and the resulting
     /// name ends with the domain of the Kubernetes cluster.
     pub reverse: Option<String>,
-    /// The common name that it must have.
+    /// The common name that the certificate must have.
     pub common_name: Option<&'static str>,
-    /// The common name without which etcd has no user for it.
+    /// The common name without which etcd has no user for the certificate.
     pub user: Option<String>,
     /// DNS names that only other clients need, with the purpose of each.
     pub hints: Vec<(String, &'static str)>,
@@ -97,7 +99,8 @@ pub fn required<'a>(desired: &'a Desired, members: &[String]) -> Vec<UserCertifi
     all
 }
 
-/// etcd's HTTP gateway passes requests on with the server certificate. One without a login runs as the user of that common name.
+/// Warns if the server certificate lets clients bypass auth. etcd's HTTP gateway passes requests on with that certificate, so a request
+/// without a login runs as the user of its common name.
 pub fn describe_gateway_bypass(desired: &Desired, server: Option<&Secret>) -> Option<String> {
     if !desired.spec.auth.enabled {
         return None;
@@ -117,7 +120,7 @@ pub fn file_warning(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -
     supplied.iter().zip(secrets).find_map(|(one, secret)| {
         let name = one.secret;
         let secret = secret.as_ref()?;
-        if let Some(what) = wrong_encoding(secret, &["ca.crt"]) {
+        if let Some(what) = describe_skipped_block(secret, &["ca.crt"]) {
             return Some(format!("A CA in the Secret {name} is ignored, because {what}."));
         }
         if one.use_.is_read_by_members() {
@@ -126,7 +129,7 @@ pub fn file_warning(supplied: &[UserCertificates], secrets: &[Option<Secret>]) -
         // A restore runs etcdctl with the operator's Secret.
         let what = check_only_certificates(secret)
             .err()
-            .or_else(|| wrong_encoding(secret, &["tls.crt", "tls.key"]))?;
+            .or_else(|| describe_skipped_block(secret, &["tls.crt", "tls.key"]))?;
         Some(format!("etcdctl may fail with the Secret {name}, because {what}."))
     })
 }
@@ -148,12 +151,12 @@ pub fn problems(
         let (what, ends) = match secret.as_ref().map(|secret| check_secret(one, secret)) {
             None => ("does not exist".to_owned(), None),
             Some(Err(what)) => {
-                let named = |secret| wrong_encoding(secret, &["tls.crt", "tls.key", "ca.crt"]);
+                let named = |secret| describe_skipped_block(secret, &["tls.crt", "tls.key", "ca.crt"]);
                 (secret.as_ref().and_then(named).unwrap_or(what), None)
             }
             Some(Ok(end)) if end <= now => (format!("tls.crt ended at {end}"), Some(end)),
             Some(Ok(end)) => match why_refused(one, one.use_.verifier(), supplied, secrets, now) {
-                Some(why) if one.is_needed_by_members() => (why, None),
+                Some(why) if one.is_presented() => (why, None),
                 Some(_) | None if end <= now + renew_before => (format!("tls.crt ends at {end}"), Some(end)),
                 Some(_) | None => continue,
             },
@@ -165,9 +168,10 @@ pub fn problems(
 
 /// Whether members and operator can work with their Secrets now, in spite of these problems.
 pub fn are_usable(desired: &Desired, problems: &[SecretProblem], now: Timestamp) -> bool {
-    let Some(secrets) = desired.secrets() else { return false };
-    let is_needed = |name: &String| [&secrets.server, &secrets.peer, &secrets.operator].contains(&name);
-    problems.iter().all(|problem| !is_needed(&problem.secret) || problem.ends.is_some_and(|end| end > now))
+    let is_harmless = |problem: &SecretProblem| {
+        !problem.is_needed_by_members(desired) || problem.ends.is_some_and(|end| end > now)
+    };
+    desired.secrets().is_some() && problems.iter().all(is_harmless)
 }
 
 /// Finds properties that the certificates lack and that only other clients need, not the members.
@@ -199,7 +203,7 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
             ));
         }
         let refused_by = |verifier| why_refused(one, verifier, supplied, secrets, now);
-        if !one.is_needed_by_members()
+        if !one.is_presented()
             && let Some(why) = refused_by(one.use_.verifier())
         {
             found.push(format!("Members will refuse the certificate in {}: {why}.", one.secret));
@@ -220,9 +224,9 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
 }
 
 impl UserCertificates<'_> {
-    /// Whether members need the Secret. A single member has no peers, and no member needs the certificate of the
-    /// applications.
-    pub(super) fn is_needed_by_members(&self) -> bool {
+    /// Whether the certificate is presented on connections of the members or the operator. A single member mounts its peer
+    /// certificate, but has no peer to present it to.
+    pub(super) fn is_presented(&self) -> bool {
         match self.use_ {
             Use::Server | Use::Operator => true,
             Use::Peer => self.names.len() > 1,
@@ -232,7 +236,7 @@ impl UserCertificates<'_> {
 }
 
 impl Use {
-    /// The Secret with the authorities against which the certificate is checked.
+    /// The Secret with the CAs against which the certificate is checked.
     fn verifier(self) -> Self {
         match self {
             Self::Server => Self::Operator,
@@ -245,16 +249,15 @@ impl Use {
         matches!(self, Self::Server | Self::Peer)
     }
 
-    /// What only Go skips in the Secret of a client must not hold back the members' restarts.
+    /// The program whose reading of the files counts. A block that only Go skips in a client's Secret must not hold back the members'
+    /// restarts.
     fn reader(self) -> Reader {
         if self.is_read_by_members() { Reader::Etcd } else { Reader::Operator }
     }
 
     /// The certificates in a field. Other PEM blocks are ignored.
     pub(super) fn chain(self, secret: &Secret, name: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-        PemFile::parse(&text_field(secret, name)?)
-            .certificates(self.reader())
-            .ok_or_else(|| format!("{name} is not PEM"))
+        self.reader().certificates(&text_field(secret, name)?).ok_or_else(|| format!("{name} is not PEM"))
     }
 }
 
@@ -278,38 +281,36 @@ fn check_secret(supplied: &UserCertificates, secret: &Secret) -> Result<Timestam
 /// etcd and etcdctl parse every block of `ca.crt` as a certificate, and do not start if one is not (`tlsutil.NewCertPool`).
 fn check_only_certificates(secret: &Secret) -> Result<(), String> {
     // The type TRUSTED CERTIFICATE passes unless openssl has appended trust settings to the certificate.
-    let is_plain_certificate = |block: &Block| {
-        block.label().ends_with("CERTIFICATE") && block.decode().is_some_and(|der| is_plain(&der))
-    };
+    let is_accepted =
+        |block: &Pem| block.tag().ends_with("CERTIFICATE") && is_plain_certificate(block.contents());
     let file = text_field(secret, "ca.crt")?;
-    let blocks = PemFile::parse(&file).blocks(Reader::Etcd);
-    if blocks.iter().filter_map(Block::decode).any(|der| has_negative_serial(&der)) {
+    let blocks: Vec<Option<Pem>> = blocks_read_by_etcd(&file).map(|block| pem::parse(block).ok()).collect();
+    if blocks.iter().flatten().any(|block| has_negative_serial(block.contents())) {
         return Err(
             "ca.crt has a certificate with a negative serial number, which etcd refuses. Issue that CA again"
                 .to_owned(),
         );
     }
-    if !blocks.iter().all(is_plain_certificate) {
+    if !blocks.iter().all(|block| block.as_ref().is_some_and(is_accepted)) {
         return Err("ca.crt has a block that is not a plain certificate, such as a key or a TRUSTED CERTIFICATE. Keep only blocks of the type CERTIFICATE".to_owned());
     }
     Ok(())
 }
 
-/// Go refuses these since 1.23 (`parseCertificate` in crypto/x509).
-fn has_negative_serial(der: &CertificateDer) -> bool {
+/// Go refuses a certificate with a negative serial number since 1.23 (`parseCertificate` in crypto/x509).
+fn has_negative_serial(der: &[u8]) -> bool {
     X509Certificate::from_der(der)
         .is_ok_and(|(_, certificate)| certificate.raw_serial().first().is_some_and(|byte| byte & 0x80 != 0))
 }
 
-/// Checks that the key belongs to the certificate. It may be PKCS#8, PKCS#1 or SEC1, as cert-manager, cfssl and openssl
+/// Checks that the key belongs to the certificate. The key may be PKCS#8, PKCS#1 or SEC1, as cert-manager, cfssl and openssl
 /// write them: etcd supports all of them.
-fn check_key(use_: Use, pem: &str, certificate: &X509Certificate) -> Result<(), String> {
-    let file = PemFile::parse(pem);
-    let key = file.private_key(use_.reader()).ok_or_else(|| {
+fn check_key(use_: Use, file: &str, certificate: &X509Certificate) -> Result<(), String> {
+    let key = use_.reader().private_key(file).ok_or_else(|| {
         let encrypted = "tls.key is encrypted, and etcd supports no passphrase. Store it without one";
-        if file.is_encrypted() { encrypted } else { "tls.key is not a private key" }
+        if is_encrypted(file) { encrypted } else { "tls.key is not a private key" }
     })?;
-    let ring = Ring::of(certificate);
+    let ring = RingSupport::of(certificate);
     if !ring.signs && use_ == Use::Operator {
         return Err(format!("tls.key cannot be used by the operator: {}", ring.describe_supported_keys()));
     }
@@ -331,14 +332,14 @@ fn check_key(use_: Use, pem: &str, certificate: &X509Certificate) -> Result<(), 
 }
 
 /// Whether ring supports the key of a certificate.
-struct Ring {
+struct RingSupport {
     signs: bool,
     verifies: bool,
     /// Size of the key in bits.
     size: usize,
 }
 
-impl Ring {
+impl RingSupport {
     fn of(certificate: &X509Certificate) -> Self {
         match certificate.public_key().parsed() {
             Ok(PublicKey::EC(point)) => {
@@ -362,7 +363,7 @@ impl Ring {
     }
 }
 
-/// Checks the trusted authorities. Go also accepts a certificate that is itself among them.
+/// Checks the trusted CAs. Go also accepts a certificate that is itself among them.
 fn check_authorities(authorities: &[CertificateDer], leaf: &CertificateDer) -> Result<(), String> {
     let first = authorities.first().ok_or("ca.crt has no certificate in a block of the type CERTIFICATE")?;
     let (_, certificate) = X509Certificate::from_der(first)
@@ -467,18 +468,18 @@ fn why_refused(
         builder.build().ok()?.verify_client_cert(leaf, between, now).map(drop)
     };
     let error = verified.err()?;
-    // An authority that was recreated with the same name has another key.
+    // A CA that was recreated with the same name has another key.
     let is_unknown = matches!(
         error,
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)
     );
     // ring checks these certificates in place of etcd. So only errors count that both find, and a certificate that is
-    // itself among the authorities is accepted, as etcd does.
+    // itself among the CAs is accepted, as etcd does.
     match one.use_ {
         Use::Peer | Use::Operator | Use::Client if !is_unknown || authorities.contains(leaf) => None,
         Use::Server if !is_unknown => Some(format!("the operator refuses tls.crt ({error})")),
         Use::Server | Use::Peer | Use::Operator | Use::Client => {
-            let skipped = wrong_encoding(trusted, &["ca.crt"])
+            let skipped = describe_skipped_block(trusted, &["ca.crt"])
                 .map(|what| format!(", where one is ignored because {what}"));
             let cause = skipped.unwrap_or_else(|| ", so one of these two files is wrong".to_owned());
             Some(format!("tls.crt is not signed by a CA in the ca.crt of {verifier}{cause}"))

@@ -30,11 +30,11 @@ pub(crate) fn add_missing_owners(Inputs { desired, observed }: Inputs) -> Option
     all.extend(owner(desired).as_array().into_iter().flatten().cloned());
     let metadata =
         json!({"name": owners.secret, "resourceVersion": owners.resource_version, "ownerReferences": all});
-    Some(Ensure::Apply { kind: ObjectKind::Secret, manifest: json!({"metadata": metadata}) })
+    Some(Ensure::Patch { kind: ObjectKind::Secret, patch: json!({"metadata": metadata}) })
 }
 
 /// Whether Kubernetes may be about to delete the Secret, because only an earlier EtcdCluster and its volumes own it. A new cluster
-/// must not get certificates of a CA that is gone a moment later.
+/// must not get certificates of a CA that is about to disappear.
 pub(crate) fn may_be_collected(Inputs { desired, observed }: Inputs) -> bool {
     let owners = observed.credentials.owners.as_ref().map_or(&[][..], |owners| &owners.references);
     observed.record.cluster_id.is_none()

@@ -1,10 +1,10 @@
 //! The CAs and the certificates that they sign, or the problems of the user's own.
 
-use quorate_api::reason::Reason;
 use quorate_etcd::flags::PeerPorts;
 
 use super::ca_owners;
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Ensure, Plan};
 use crate::cluster::Cluster;
 use crate::desired::Desired;
@@ -25,11 +25,11 @@ pub(super) fn plan_certificates(cluster: &Cluster, plan: &mut Plan) -> Option<St
     let inputs = cluster.inputs;
     let Inputs { desired, observed } = inputs;
     let secret = names::authority(&desired.name);
-    if observed.taken.contains_key(&(ObjectKind::Secret, secret.clone())) {
+    if observed.objects.taken.contains_key(&(ObjectKind::Secret, secret.clone())) {
         return None;
     }
-    let gains_tls =
-        desired.gains_tls() && observed.pods.values().all(|pod| pod.peer_ports == PeerPorts::Single);
+    let is_enabling_tls =
+        desired.is_enabling_tls() && observed.pods.values().all(|pod| pod.peer_ports == PeerPorts::Single);
     let of_another = |pod: &MemberPod| pod.owner_uid.is_some() && !owns_pod(desired, pod);
     match &observed.credentials.authority {
         SecretState::Usable(_) if ca_owners::may_be_collected(inputs) => {
@@ -62,7 +62,7 @@ pub(super) fn plan_certificates(cluster: &Cluster, plan: &mut Plan) -> Option<St
             None
         }
         SecretState::Missing
-            if observed.credentials.leafs.is_empty() && (observed.pods.is_empty() || gains_tls) =>
+            if observed.credentials.leafs.is_empty() && (observed.pods.is_empty() || is_enabling_tls) =>
         {
             if let Some((kept, why)) = kept_ca_problem(inputs, None) {
                 let may_come = observed.credentials.kept_ca == Some(SecretState::Missing);
@@ -101,7 +101,7 @@ fn kept_ca_problem<'a>(inputs: Inputs<'a>, present: Option<&str>) -> Option<(&'a
 fn plan_leaf_certificates(inputs: Inputs, plan: &mut Plan) {
     let Inputs { desired, observed } = inputs;
     for leaf in wanted(desired, &holders(desired, &observed.record, &observed.volumes)) {
-        if observed.taken.contains_key(&(ObjectKind::Secret, leaf.secret.clone())) {
+        if observed.objects.taken.contains_key(&(ObjectKind::Secret, leaf.secret.clone())) {
             continue;
         }
         match observed.credentials.leafs.get(&leaf.secret) {
@@ -183,14 +183,14 @@ impl From<TlsProblem<'_>> for Finding {
     fn from(problem: TlsProblem) -> Self {
         match problem {
             TlsProblem::AwaitsKeptCa { may_come: true, .. } | TlsProblem::KeptCaDiffers { .. } => {
-                Self::waiting(Reason::SecretDamaged, problem)
+                Self::waiting(ClusterReason::SecretDamaged, problem)
             }
             TlsProblem::UnusableCa { .. } | TlsProblem::Unusable(_) | TlsProblem::AwaitsKeptCa { .. } => {
-                Self::stalled(Reason::SecretDamaged, problem)
+                Self::stalled(ClusterReason::SecretDamaged, problem)
             }
-            TlsProblem::Expired(_) => Self::stalled(Reason::CertificateExpired, problem),
-            TlsProblem::Expiring(_) => Self::waiting(Reason::CertificateExpiring, problem),
-            TlsProblem::UnknownCa { .. } => Self::stalled(Reason::CertificateRefused, problem),
+            TlsProblem::Expired(_) => Self::stalled(ClusterReason::CertificateExpired, problem),
+            TlsProblem::Expiring(_) => Self::waiting(ClusterReason::CertificateExpiring, problem),
+            TlsProblem::UnknownCa { .. } => Self::stalled(ClusterReason::CertificateRefused, problem),
         }
     }
 }

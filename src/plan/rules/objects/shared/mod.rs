@@ -8,12 +8,11 @@ use self::certificates::{plan_certificates, secret_problem, unknown_ca};
 use self::user_cas::{ca_problems, note_loaded_files};
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::desired::Desired;
 use crate::facts::budget;
 use crate::manifests::network;
 use crate::observed::Inputs;
 use crate::steps::objects::{ensure_object, taken_names};
-use crate::tls::credentials::SecretProblem;
+use crate::tls::chains::rejects_server_certificate;
 use crate::tls::pem;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -24,10 +23,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let trust = if desired.secrets().is_some() {
         plan.report_all(ca_problems(inputs));
         let problems =
-            observed.credentials.problems.iter().filter(|problem| is_needed_by_members(desired, problem));
+            observed.credentials.problems.iter().filter(|problem| problem.is_needed_by_members(desired));
         plan.report_all(problems.map(|problem| secret_problem(observed, problem)));
         plan.report_all(unknown_ca(inputs));
-        let is_wrong = observed.internal().files.rejects_server_certificate();
+        let is_wrong = rejects_server_certificate(&observed.objects.files.chains);
         observed.credentials.trust.clone().filter(|trust| !is_wrong && pem::is_loadable(trust.as_bytes()))
     } else if desired.tls() {
         plan_certificates(cluster, plan)
@@ -41,7 +40,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         ensure_object(observed, kind, manifest, plan);
         // The patch names the resourceVersion, which an apply would change.
         if plan.ensure.len() == planned {
-            plan.ensure.extend(removal.map(|manifest| Ensure::Apply { kind, manifest }));
+            plan.ensure.extend(removal.map(|patch| Ensure::Patch { kind, patch }));
         }
     }
 }
@@ -50,15 +49,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 pub(crate) fn report_client_secret(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let problems =
-        observed.credentials.problems.iter().filter(|problem| !is_needed_by_members(desired, problem));
+        observed.credentials.problems.iter().filter(|problem| !problem.is_needed_by_members(desired));
     if desired.secrets().is_some() {
         plan.report_all(problems.map(|problem| secret_problem(observed, problem)));
     }
-}
-
-fn is_needed_by_members(desired: &Desired, problem: &SecretProblem) -> bool {
-    desired.secrets().is_none_or(|secrets| {
-        secrets.client.as_ref() != Some(&problem.secret)
-            || [&secrets.server, &secrets.peer, &secrets.operator].contains(&&problem.secret)
-    })
 }

@@ -1,12 +1,12 @@
 //! The user's CAs that expire, in the Secrets or in the members' memory, and the note of what each member has loaded.
 
 use jiff::Timestamp;
-use quorate_api::reason::Reason;
 use quorate_etcd::tls_failure::TlsFailure;
 use serde_json::json;
 
 use crate::actions::Ensure;
 use crate::actions::finding::Finding;
+use crate::actions::reason::ClusterReason;
 use crate::desired::Desired;
 use crate::facts::loaded_files::{
     awaiting_renewed_ca, cuts_off_after_restart, refused_after_restart, started_before_their_ca,
@@ -21,11 +21,11 @@ use crate::tls::user_certificates::{Use, are_usable};
 
 /// Notes on each Pod what its etcd has loaded. Nothing is written while the Secrets keep these files.
 pub(super) fn note_loaded_files(Inputs { desired, observed }: Inputs<'_>) -> Vec<Ensure> {
-    let files = &observed.internal().files;
+    let files = &observed.objects.files;
     let Some(in_secrets) = &files.in_secrets else { return Vec::new() };
     let mut notes = Vec::new();
     for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod) && !pod.deleting) {
-        let before = files.loaded.get(name);
+        let before = pod.loaded_files.as_ref();
         let note = LoadedFiles::updated(before, in_secrets, pod.running_since, observed.now);
         if before != Some(&note) {
             notes.push(Ensure::Annotate {
@@ -39,7 +39,7 @@ pub(super) fn note_loaded_files(Inputs { desired, observed }: Inputs<'_>) -> Vec
     notes
 }
 
-/// The most urgent problem comes first.
+/// The problems of the user's CAs, the most urgent first.
 pub(super) fn ca_problems(inputs: Inputs<'_>) -> Vec<CaProblem<'_>> {
     let Inputs { desired, observed } = inputs;
     let mut problems = Vec::new();
@@ -64,14 +64,15 @@ pub(super) fn ca_problems(inputs: Inputs<'_>) -> Vec<CaProblem<'_>> {
 /// Members whose loaded CA has expired, while new Pods would get a valid one.
 fn with_expired_ca(inputs: Inputs<'_>) -> Vec<&str> {
     let Inputs { desired, observed } = inputs;
-    let internal = observed.internal();
+
     let mut members = with_expired_peer_ca(inputs);
     let is_valid = |chain: &Chain| chain.use_ == Use::Operator && chain.is_accepted_at(observed.now);
-    // etcd's alert also shows it for members without a note.
+    // etcd's TLS alert also shows the expiry for members without a note.
     if are_usable(desired, &observed.credentials.problems, observed.now)
-        && internal.files.chains.iter().any(is_valid)
+        && observed.objects.files.chains.iter().any(is_valid)
     {
-        let refusing = internal.tls_failures.iter().filter(|(_, failure)| **failure == TlsFailure::Expired);
+        let refusing =
+            observed.members.tls_failures.iter().filter(|(_, failure)| **failure == TlsFailure::Expired);
         members.extend(refusing.map(|(name, _)| name.as_str()));
     }
     members.sort_unstable();
@@ -91,7 +92,7 @@ fn pending_restarts(inputs: Inputs<'_>) -> Option<CaProblem<'_>> {
 
 /// The CA in the Secrets that expires first, if that is within `renewBefore`.
 fn first_end_in_secrets(Inputs { desired, observed }: Inputs<'_>) -> Option<CaEnd<'_>> {
-    let ends = observed.internal().files.chains.iter().filter_map(|chain| {
+    let ends = observed.objects.files.chains.iter().filter_map(|chain| {
         let anchor = chain.best_anchor()?;
         Some(if anchor.intermediate_expires < anchor.expires {
             CaEnd { secret: &chain.secret, file: "tls.crt", time: anchor.intermediate_expires }
@@ -131,13 +132,13 @@ impl From<CaProblem<'_>> for Finding {
     fn from(problem: CaProblem) -> Self {
         match problem {
             CaProblem::Expired(_) | CaProblem::LoadedExpired { .. } => {
-                Self::stalled(Reason::CertificateExpired, problem)
+                Self::stalled(ClusterReason::CertificateExpired, problem)
             }
-            CaProblem::Unusable(_) => Self::stalled(Reason::CertificateRefused, problem),
+            CaProblem::Unusable(_) => Self::stalled(ClusterReason::CertificateRefused, problem),
             CaProblem::Expiring(_)
             | CaProblem::RestartsPending { .. }
             | CaProblem::RestartsHeld { .. }
-            | CaProblem::LoadedUnknown { .. } => Self::waiting(Reason::CertificateExpiring, problem),
+            | CaProblem::LoadedUnknown { .. } => Self::waiting(ClusterReason::CertificateExpiring, problem),
         }
     }
 }
