@@ -22,52 +22,36 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// With TLS 1.3 the alert about a client's certificate arrives one round trip after the handshake.
 const ALERT_DEADLINE: Duration = Duration::from_millis(500);
 
+/// The outcome of a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Handshake {
     /// The member accepted our certificate and served this one (DER).
     Accepted(Vec<u8>),
     /// The member does not trust the CA of our certificate.
     UnknownAuthority,
-    /// Any other failure; it tells nothing about the certificates.
+    /// The member's certificate lacks the name that was dialled.
+    WrongName(String),
+    /// The member's certificate is refused for another reason.
+    InvalidCertificate(String),
+    /// Any other failure, including a missed deadline. Nothing is known about the certificates then.
     Failed(String),
 }
 
+/// Makes one handshake with a member.
 pub async fn probe(address: &Address, identity: &ClientIdentity) -> Handshake {
-    match try_handshake(address, identity).await {
-        Ok(served) => Handshake::Accepted(served),
-        Err(HandshakeError::UnknownCa) => Handshake::UnknownAuthority,
-        Err(error) => Handshake::Failed(error.to_string()),
-    }
-}
-
-/// Why a handshake has failed, in more detail than the exported [`Handshake`] can have.
-#[derive(Debug, thiserror::Error)]
-pub enum HandshakeError {
-    #[error("the member does not know the CA of the client certificate")]
-    UnknownCa,
-    /// The member's certificate lacks the name that was dialled.
-    #[error("{0}")]
-    WrongName(std::io::Error),
-    /// The member's certificate is refused for another reason.
-    #[error("{0}")]
-    InvalidCertificate(std::io::Error),
-    #[error("no answer within {}s", DEADLINE.as_secs())]
-    Deadline,
-    #[error("{0}")]
-    Other(std::io::Error),
-}
-
-/// Returns the certificate that the member serves, as DER.
-pub async fn try_handshake(address: &Address, identity: &ClientIdentity) -> Result<Vec<u8>, HandshakeError> {
-    let result = tokio::time::timeout(DEADLINE, shake_tls12(address, identity)).await;
-    result.map_err(|_| HandshakeError::Deadline)?.map_err(|error| match tls_error(&error) {
-        Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA)) => HandshakeError::UnknownCa,
+    let error = match tokio::time::timeout(DEADLINE, shake_tls12(address, identity)).await {
+        Ok(Ok(served)) => return Handshake::Accepted(served),
+        Ok(Err(error)) => error,
+        Err(_) => return Handshake::Failed(format!("no answer within {}s", DEADLINE.as_secs())),
+    };
+    match tls_error(&error) {
+        Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA)) => Handshake::UnknownAuthority,
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        )) => HandshakeError::WrongName(error),
-        Some(rustls::Error::InvalidCertificate(_)) => HandshakeError::InvalidCertificate(error),
-        Some(_) | None => HandshakeError::Other(error),
-    })
+        )) => Handshake::WrongName(error.to_string()),
+        Some(rustls::Error::InvalidCertificate(_)) => Handshake::InvalidCertificate(error.to_string()),
+        Some(_) | None => Handshake::Failed(error.to_string()),
+    }
 }
 
 /// Why the handshake fails, if the member answers and TLS is the cause.
@@ -113,11 +97,11 @@ fn tls_error(error: &std::io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// A clock that is ahead.
+/// A clock that is ahead by this time.
 #[derive(Debug)]
-struct Later(Duration);
+struct ClockAhead(Duration);
 
-impl TimeProvider for Later {
+impl TimeProvider for ClockAhead {
     fn current_time(&self) -> Option<UnixTime> {
         Some(UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs()) + self.0))
     }
@@ -127,7 +111,7 @@ impl TimeProvider for Later {
 /// checked before the issuer, so this needs neither the CA nor a client certificate, and the handshake never completes.
 pub async fn probe_expiry(address: &Address, time: Duration) -> Result<Option<u64>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_details(provider, Arc::new(Later(time)))
+    let config = ClientConfig::builder_with_details(provider, Arc::new(ClockAhead(time)))
         .with_safe_default_protocol_versions();
     let config = config
         .map_err(|error| error.to_string())?

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::EtcdUser;
-use quorate_client::handshake::{HandshakeError, try_handshake};
+use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::address::{Address, ClientIdentity};
 use quorate_plan::names::is_name;
 use tempfile::TempDir;
@@ -25,7 +25,7 @@ const FILES: [(&str, &str); 3] =
 
 /// Files with a client certificate, which are deleted when this is dropped.
 pub(super) struct CertificateFiles {
-    folder: TempDir,
+    directory: TempDir,
     /// Variables with user and password, if the certificate does not name the user.
     login: Vec<(&'static str, OsString)>,
 }
@@ -98,24 +98,24 @@ impl CertificateFiles {
 
     fn store(secret: &Secret, name: &str) -> anyhow::Result<Self> {
         let private = std::fs::Permissions::from_mode(0o700);
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("quorate-ctl-")
             .permissions(private)
             .tempdir()
             .context("could not make a private directory for the client certificate")?;
         for (key, _) in FILES {
-            write_private(&folder.path().join(key), &required_field(secret, name, key)?)
+            write_private(&directory.path().join(key), &required_field(secret, name, key)?)
                 .with_context(|| format!("could not store {key} for etcdctl"))?;
         }
-        Ok(Self { folder, login: Vec::new() })
+        Ok(Self { directory, login: Vec::new() })
     }
 
     /// Finds out by which name to address this machine, `127.0.0.1` or `localhost`: etcdctl accepts only a name that
     /// the certificate of the member behind `port` has, and in mode Secrets the user has chosen the names. If the
-    /// handshake does not tell, the first name is used that it has not refused.
+    /// handshakes are inconclusive, the first name that was not refused is used.
     pub(super) async fn name_of(&self, port: u16, server: &str) -> anyhow::Result<&'static str> {
-        const REPEATED_HANDSHAKES: usize = 3;
-        let read = |key: &str| std::fs::read(self.folder.path().join(key));
+        const MAX_HANDSHAKE_RETRIES: usize = 3;
+        let read = |key: &str| std::fs::read(self.directory.path().join(key));
         let identity = ClientIdentity {
             authority: read("ca.crt")?,
             certificate: read("tls.crt")?,
@@ -123,15 +123,15 @@ impl CertificateFiles {
         };
         for name in [ADDRESS, "localhost"] {
             let address = Address { dial: format!("{ADDRESS}:{port}"), name: name.to_owned() };
-            let mut handshake = try_handshake(&address, &identity).await;
+            let mut handshake = probe(&address, &identity).await;
             // A port that is forwarded through a slow apiserver can miss the deadline.
-            for _ in 0..REPEATED_HANDSHAKES {
-                if !matches!(handshake, Err(HandshakeError::Deadline | HandshakeError::Other(_))) {
+            for _ in 0..MAX_HANDSHAKE_RETRIES {
+                if !matches!(handshake, Handshake::Failed(_)) {
                     break;
                 }
-                handshake = try_handshake(&address, &identity).await;
+                handshake = probe(&address, &identity).await;
             }
-            if !matches!(handshake, Err(HandshakeError::WrongName(_))) {
+            if !matches!(handshake, Handshake::WrongName(_)) {
                 return Ok(name);
             }
         }
@@ -146,7 +146,7 @@ impl CertificateFiles {
     pub(super) fn environment(&self) -> impl Iterator<Item = (&'static str, OsString)> {
         FILES
             .iter()
-            .map(|(key, variable)| (*variable, self.folder.path().join(key).into()))
+            .map(|(key, variable)| (*variable, self.directory.path().join(key).into()))
             .chain(self.login.clone())
     }
 }
@@ -177,15 +177,15 @@ mod tests {
     fn files_are_private_and_go_with_the_value() {
         let credentials =
             CertificateFiles::store(&secret(&["ca.crt", "tls.crt", "tls.key"]), "main-client").unwrap();
-        let folder = credentials.folder.path().to_owned();
+        let directory = credentials.directory.path().to_owned();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode(&folder), 0o700);
+        assert_eq!(mode(&directory), 0o700);
         for (_, path) in credentials.environment() {
             assert_eq!(mode(path.as_ref()), 0o600);
             assert_eq!(std::fs::read(&path).unwrap(), b"PEM");
         }
         drop(credentials);
-        assert!(!folder.exists());
+        assert!(!directory.exists());
     }
 
     /// The name that is chosen for a server whose certificate has `names`.
