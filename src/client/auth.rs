@@ -31,8 +31,8 @@ pub enum AuthError {
 }
 
 /// Whether auth is on. etcd's `AuthStatus` goes through the raft log, and our client does not offer it. Instead a user
-/// that does not exist asks for a token: the error says whether auth is on. While it is, the member logs a warning with
-/// the user's name, so the name says what the request is for.
+/// that does not exist asks for a token, and the error shows whether auth is on. While it is, the member logs a warning with
+/// the user's name, so the name explains the request.
 pub async fn is_enabled(address: &Address, dialer: &Dialer) -> Result<bool, AuthError> {
     let asked = async {
         let client = dialer.connect(address).await?;

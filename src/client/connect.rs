@@ -33,13 +33,13 @@ pub enum ConnectError {
     Refused { dial: String, source: etcd_client::Error },
 }
 
-/// The credentials with which members are dialled. It has no `Debug`, so that they are never logged.
+/// The credentials with which members are dialled. There is no `Debug`, so that they are never logged.
 #[derive(Clone, Default)]
 pub struct Dialer {
     /// `None` without TLS.
     pub identity: Option<ClientIdentity>,
     pub login: Option<Login>,
-    /// Without these, every connection logs in.
+    /// Connections to reuse. Without them, every connection logs in.
     pub sessions: Option<Sessions>,
 }
 
@@ -56,7 +56,7 @@ pub async fn connect(address: &Address, identity: Option<&ClientIdentity>) -> Re
 }
 
 impl Dialer {
-    /// One without a password.
+    /// A dialer without a password.
     pub fn new(identity: Option<&ClientIdentity>) -> Self {
         Self { identity: identity.cloned(), ..Self::default() }
     }
@@ -68,7 +68,7 @@ impl Dialer {
         sessions.get_or((address.dial.clone(), certificate.unwrap_or_default(), login.clone()), open).await
     }
 
-    /// Connects for a long watch: a member that has lost its leader ends it. Otherwise it would be silent for ever.
+    /// Connects for a long watch, which a member then ends when it loses its leader. Otherwise the watch would be silent for ever.
     pub async fn connect_to_watch(&self, address: &Address) -> Result<Client, ConnectError> {
         self.dial(address, ConnectOptions::new().with_require_leader(true)).await
     }
@@ -129,7 +129,8 @@ impl Sessions {
     }
 }
 
-/// Any change of users or roles outdates all signed tokens, and the client logs in again only when one has expired.
+/// Whether etcd still accepts the connection's token. Any change of users or roles outdates all signed tokens, and the client logs
+/// in again only when one has expired.
 async fn is_accepted(client: &Client) -> bool {
     let mut keys = client.kv_client();
     let read = keys.get("\0", Some(GetOptions::new().with_serializable().with_count_only()));

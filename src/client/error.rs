@@ -36,8 +36,8 @@ fn with_causes(mut text: String, error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Removes the `Debug` forms that libraries put into their messages. kube appends that of the apiserver's answer. A connection that has
-/// failed before has that of tonic's error, which ends with the system's message.
+/// Removes the `Debug` forms that libraries put into their messages. kube appends the `Debug` form of the apiserver's answer. The error
+/// of a connection that has failed before has that of tonic's error, which ends with the system's message.
 fn readable_message(text: String) -> String {
     if let Some((message, _)) = text.split_once(" (Status { status: ")
         && text.ends_with("})")

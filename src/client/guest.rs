@@ -1,4 +1,4 @@
-//! Requests to members that Quorate does not run. They may need a password, and have their metrics at the client port.
+//! Requests to guests: members that Quorate does not run. Guests may need a password, and have their metrics at the client port.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -36,8 +36,8 @@ pub(crate) async fn read_metrics(
     Ok(parse(&String::from_utf8_lossy(&read_http(address, identity, "/metrics").await?)))
 }
 
-/// A page from the client port or, since that may have only gRPC, from the port that an EtcdCluster has for HTTP. The host of a
-/// forwarded port is not the guest.
+/// Reads a page from the client port or, since that may serve only gRPC, from the port that an EtcdCluster has for HTTP. The second
+/// port is not tried for a forwarded port, whose host is not the guest.
 async fn read_http(
     address: &Address,
     identity: Option<&ClientIdentity>,
@@ -77,9 +77,9 @@ pub(crate) async fn inspect_guest(
         let auth = tokens.is_some() || is_on(&client).await.map_err(failed)?;
         // Without the permission to read, the survey reports the member.
         let found = client.get(key, Some(GetOptions::new().with_serializable())).await;
-        let is_it =
+        let is_object =
             |value: &[u8]| value.starts_with(b"k8s:enc:") || String::from_utf8_lossy(value).contains(&uid);
-        let holds_object = found.is_ok_and(|found| found.kvs().iter().any(|pair| is_it(pair.value())));
+        let holds_object = found.is_ok_and(|found| found.kvs().iter().any(|pair| is_object(pair.value())));
         let v2 = read_http(address, dialer.identity.as_ref(), "/v2/keys").await.unwrap_or_default();
         Ok(Inspection {
             auth,

@@ -1,6 +1,6 @@
 //! Asks one member for its status, or for a linearizable read, again and again over one connection.
 //!
-//! It speaks gRPC by h2 alone: an operator holds thousands of these connections, and a whole client for each would need several
+//! This module speaks gRPC by h2 alone: an operator holds thousands of these connections, and a whole client for each would need several
 //! times the memory.
 
 use std::time::Duration;
@@ -18,22 +18,22 @@ use crate::handshake::{client_config, connect_tcp, connect_tls};
 
 /// A read takes milliseconds, and an election up to two seconds.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// A message of gRPC begins with a flag for compression and its length. That of the request is empty.
+/// An empty gRPC message: only the flag for compression, and the length.
 const EMPTY_MESSAGE: [u8; 5] = [0; 5];
 /// A `RangeRequest` with `key: "\0"` and `count_only: true`.
 const RANGE: [u8; 10] = [0, 0, 0, 0, 5, 0x0a, 1, 0, 0x48, 1];
 /// A status has a hundred bytes, and a line for each alarm.
 const MAX_ANSWER_BYTES: usize = 16 * 1024;
 
-/// The part of a member's status that does not change while it is well.
+/// The part of a member's status that does not change while the member is healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pulse {
     Answered {
-        /// 0 if it has none.
+        /// The leader's ID; 0 if the member has no leader.
         leader: u64,
         term: u64,
         learner: bool,
-        /// Number of its errors and alarms.
+        /// Number of the member's errors and alarms.
         errors: usize,
     },
     /// The connection or the request has failed.
@@ -52,7 +52,7 @@ impl Pulse {
         }
     }
 
-    /// Whether it is a voter without a leader.
+    /// Whether the member is a voter without a leader.
     pub fn lacks_leader(self) -> bool {
         matches!(self, Self::Answered { leader: 0, learner: false, .. })
     }
@@ -93,7 +93,7 @@ struct Connection {
 }
 
 impl Heartbeat {
-    /// It connects with its first request.
+    /// The connection is opened by the first request.
     pub fn new(address: Address, identity: Option<ClientIdentity>) -> Self {
         Self { address, identity, connection: None, revision: 0 }
     }
@@ -115,7 +115,7 @@ impl Heartbeat {
         self.revision
     }
 
-    /// Whether a linearizable read ends in time. One that is refused has ended.
+    /// Whether a linearizable read ends in time. A refused read counts as ended.
     pub async fn reads(&mut self) -> bool {
         tokio::time::timeout(DEADLINE, self.call("KV/Range", &RANGE)).await.is_ok()
     }
@@ -128,7 +128,8 @@ impl Heartbeat {
         Some(status)
     }
 
-    /// The connection is kept only if it has answered. So one that was closed is reported once, as it is when etcd has restarted.
+    /// Calls a gRPC method. The connection is kept only if the member has answered. So a closed connection, as after a restart of etcd,
+    /// is reported once.
     async fn call(&mut self, method: &str, message: &'static [u8]) -> Option<Vec<u8>> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,

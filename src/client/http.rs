@@ -18,7 +18,7 @@ use crate::handshake::{client_config, connect_tls};
 /// Metrics and states are answered from memory, so a longer wait means a network that drops packets.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// etcd's metrics have about 100 KiB. A longer page is cut off, since the beginning of `/v2/keys` shows that there are some.
-const MAX_ANSWER: usize = 1 << 20;
+const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 type Answer = io::Result<(StatusCode, Vec<u8>)>;
 
@@ -27,7 +27,7 @@ pub async fn read(host: &str, path: &str) -> Result<Vec<u8>, String> {
     read_page(host, async { send_request(TcpStream::connect(host).await?, host, path).await }).await
 }
 
-/// The same at a member's client port.
+/// The body of a 200 answer at a member's client port, with TLS if there is an `identity`.
 pub async fn read_from(
     address: &Address,
     identity: Option<&ClientIdentity>,
@@ -51,7 +51,7 @@ async fn read_page(host: &str, answer: impl Future<Output = Answer>) -> Result<V
 }
 
 /// Whether a health check fails: `host` takes the request, and answers 503 or not in time. A port that a NetworkPolicy or a
-/// mesh keeps closed tells nothing.
+/// mesh keeps closed does not count as a failure.
 pub(crate) async fn health_check_fails(host: &str, path: &str) -> bool {
     let Ok(Ok(stream)) = tokio::time::timeout(DEADLINE, TcpStream::connect(host)).await else { return false };
     let Ok(answer) = tokio::time::timeout(DEADLINE, send_request(stream, host, path)).await else {
@@ -85,12 +85,12 @@ async fn send_request(
     let mut answer =
         sender.send_request(request.map_err(io::Error::other)?).await.map_err(io::Error::other)?;
     let mut body = Vec::new();
-    while body.len() < MAX_ANSWER
+    while body.len() < MAX_ANSWER_BYTES
         && let Some(frame) = answer.frame().await
     {
         body.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
     }
-    body.truncate(MAX_ANSWER);
+    body.truncate(MAX_ANSWER_BYTES);
     Ok((answer.status(), body))
 }
 
@@ -119,7 +119,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_answers_is_read_up_to_the_limit() {
-        let long = "x".repeat(MAX_ANSWER);
+        let long = "x".repeat(MAX_ANSWER_BYTES);
         let routes = axum::Router::new().route("/page", axum::routing::get(long.repeat(2)));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = listener.local_addr().unwrap().to_string();

@@ -24,7 +24,7 @@ pub fn add_to_hash(sum: u32, key: &[u8], value: &[u8], [created, modified, versi
     sum.wrapping_add(crc32c::crc32c_append(crc32c::crc32c_append(head, key), value))
 }
 
-/// Hashes one member's keys at a revision. An address may be a Service, which leads to any of them: with `member` only this one's
+/// Hashes one member's keys at a revision. An address may be a Service, which leads to any member: with `member` only that member's
 /// answers count. `largest` has the sizes at that revision, if they are known.
 pub async fn hash_keys(
     address: &Address,
@@ -44,7 +44,7 @@ pub async fn hash_keys(
         };
         let pages = KeyPages::of_member(KeyRanges::of(&[]), revision, page_keys);
         let hash = hash_pages(&mut client, pages).await.map_err(|error| error_message(&error))?;
-        // The client reconnects by itself.
+        // The client reconnects by itself, possibly to another member.
         status_of(&mut client, member).await?;
         Ok(KeyHash::of_keys(hash))
     };

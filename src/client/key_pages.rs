@@ -67,13 +67,13 @@ impl KeyPages {
         Some((from, options, if self.keys == 1 { LARGEST_KEY } else { LARGEST_PAGE }))
     }
 
-    /// Returns to pages of one key, and says whether they had more. etcd has built the whole answer that was too large, so
+    /// Returns to pages of one key. The result is whether pages had more before. etcd has built the whole answer that was too large, so
     /// halving the page would make it build several more.
     pub(crate) fn shrink(&mut self) -> bool {
         std::mem::replace(&mut self.keys, 1) > 1
     }
 
-    /// Takes the answers of one or more members to that request, and returns the keys of each in the range that all have covered.
+    /// Takes the answers of one or more members to [`Self::request`], and returns the keys of each in the range that all have covered.
     pub(crate) fn accept(&mut self, answers: Vec<GetResponse>) -> Vec<Vec<KeyValue>> {
         let fitting = answers.iter().filter_map(fitting_keys).fold(self.most_keys, u64::min).max(1);
         if let Some(page) = answers.iter().filter_map(full_page).min_by_key(|page| page.last) {

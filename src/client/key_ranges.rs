@@ -60,7 +60,7 @@ impl KeyRanges {
         self.from.as_ref().map(|from| (from.clone(), range_end(from, self.bits)))
     }
 
-    /// Goes on behind a page. Later pages will have up to `page_keys`.
+    /// Continues after a page. Later pages will have up to `page_keys`.
     pub(crate) fn continue_after(&mut self, page: FullPage, page_keys: u64) {
         self.from = Some([page.last, &[0]].concat());
         self.step = 1;
@@ -73,7 +73,7 @@ impl KeyRanges {
         }
     }
 
-    /// Goes on behind the current range, which has no more keys.
+    /// Continues after the current range, which has no more keys.
     pub(crate) fn leave(&mut self) {
         let Some(from) = self.from.take() else { return };
         let next = range_end(&from, self.bits);

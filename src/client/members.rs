@@ -8,6 +8,7 @@ use std::time::Duration;
 use etcd_client::{AlarmAction, AlarmType, Client, DowngradeOptions, Error, GetOptions, MemberAddOptions};
 use futures::{StreamExt, TryStreamExt};
 use quorate_etcd::address::{Address, ClientIdentity, Login};
+use quorate_etcd::error::MemberError;
 use quorate_etcd::hash::{
     CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participant, Participants, WithCredentials,
 };
@@ -33,7 +34,7 @@ use crate::survey::{
 /// without an answer by then has an unknown outcome.
 const DEADLINE: Duration = Duration::from_secs(8);
 
-/// How many such requests run at the same time. etcd writes them to its log together.
+/// How many requests of a [`Call::Nudge`] run at the same time. etcd writes them to its log together.
 const MAX_CONCURRENT_NUDGES: usize = 64;
 
 /// gRPC to the members' client ports.
@@ -44,7 +45,7 @@ pub struct Dialled {
 }
 
 impl Dialled {
-    /// The same client with another login, or none.
+    /// A client with another login, or none, that shares the open connections.
     #[must_use]
     pub fn logged_in(&self, login: Option<Login>) -> Self {
         Self { login, sessions: self.sessions.clone() }
@@ -130,9 +131,7 @@ impl Members for Dialled {
         Box::pin(async move {
             let compared =
                 async { compare_keys(&Connected::with_dialers(dialers).await?, revision, &progress).await };
-            compared
-                .await
-                .map_err(|error| error.message(|id| name_of(&members.get(&id)?.participant)))
+            compared.await.map_err(|error| error.message(|id| name_of(&members.get(&id)?.participant)))
         })
     }
 
@@ -216,7 +215,7 @@ impl Members for Dialled {
     }
 }
 
-/// A member's DNS name begins with its own.
+/// The member's name, which is the first label of its DNS name.
 fn name_of(member: &Participant) -> Option<String> {
     let host = &member.address.name;
     let is_name = !host.is_empty() && host.parse::<IpAddr>().is_err();
@@ -231,7 +230,7 @@ async fn with_deadline<T>(request: impl Future<Output = Result<T, ChangeError>>)
 }
 
 async fn connect_to_member(member: &Address, dialer: &Dialer) -> Result<Client, ChangeError> {
-    dialer.connect(member).await.map_err(|error| ChangeError::Wait(chain(&error)))
+    dialer.connect(member).await.map_err(|error| ChangeError::Wait(MemberError::classify(chain(&error))))
 }
 
 /// Reads the member list after a linearizable read, as in a survey.

@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 pub(crate) const LONG_DEADLINE: Duration = Duration::from_mins(30);
 /// The reader pauses whenever its waits for a member add up to this time.
 const BURST_DURATION: Duration = Duration::from_millis(20);
-/// So many large members are read at the same time, of all clusters, and as many small ones. Each needs up to 8 MiB.
+/// How many large members are read at the same time, of all clusters; as many small ones are read beside them. Each needs up to 8 MiB.
 const MAX_CONCURRENT_READERS: u32 = 9;
 
 /// Waits until so many members may be read. A large one takes minutes, so small ones have a queue of their own.
@@ -34,7 +34,7 @@ impl Pace {
         Self { since: Instant::now(), busy: Duration::ZERO }
     }
 
-    /// `busy` is the longest time that one member took for the last page.
+    /// Pauses if that is due. `busy` is the longest time that one member took for the last page.
     pub(crate) async fn rest(&mut self, busy: Duration) {
         self.busy += busy;
         if self.busy >= BURST_DURATION {

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_etcd::ClusterId;
 use quorate_etcd::address::Address;
-use quorate_etcd::survey::{Answer, NoAnswer, Survey};
+use quorate_etcd::error::MemberError;
+use quorate_etcd::survey::{Answer, Survey};
 
 use crate::connect::Dialer;
 use crate::survey::survey;
@@ -14,14 +15,14 @@ pub struct Reached {
     pub addresses: BTreeMap<String, Address>,
     pub dialer: Dialer,
     pub survey: Survey,
-    /// Those whose data were found wrong, and that have not left yet.
+    /// The members whose data were found wrong, and that have not left yet.
     pub discarded: BTreeSet<String>,
-    /// Whether the operator has recorded that their data differ, and that it is not decided whose are right.
+    /// Whether the operator has recorded that the members' data differ, and that it is not decided whose are right.
     pub differ: bool,
     pub is_tie: bool,
 }
 
-/// It has the state of each member.
+/// No member reads with quorum. The text has the state of each member.
 #[derive(Debug, thiserror::Error)]
 #[error("no member reads with quorum ({0})")]
 pub struct NoQuorum(String);
@@ -55,10 +56,10 @@ impl Reached {
     }
 
     fn no_quorum(&self) -> NoQuorum {
-        let state = |(name, answer): (&String, &Result<Answer, NoAnswer>)| match answer {
+        let state = |(name, answer): (&String, &Result<Answer, MemberError>)| match answer {
             Ok(_) if self.discarded.contains(name) => format!("{name} has wrong data"),
             Ok(_) => format!("{name} has no quorum"),
-            Err(silence) => format!("{name}: {silence}"),
+            Err(why) => format!("{name}: {why}"),
         };
         NoQuorum(self.survey.iter().map(state).collect::<Vec<_>>().join("; "))
     }

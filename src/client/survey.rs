@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{AlarmAction, AlarmType, Client, GetOptions};
 use futures::future::join_all;
 use quorate_etcd::address::Address;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::flags::METRICS_PORT;
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::metrics::Metrics;
@@ -29,8 +30,8 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// member serves again.
 pub const HASH_DEADLINE: Duration = Duration::from_mins(10);
 
-/// The same deadline where a user waits at a terminal.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// How long one member may take for its hash while a user waits at a terminal.
+pub const INTERACTIVE_HASH_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Asks all members at the same time.
 pub async fn survey(members: BTreeMap<String, Address>, dialer: &Dialer) -> Survey {
@@ -39,19 +40,19 @@ pub async fn survey(members: BTreeMap<String, Address>, dialer: &Dialer) -> Surv
     join_all(questions).await.into_iter().collect()
 }
 
-pub(crate) async fn survey_one(address: &Address, dialer: &Dialer) -> Result<Answer, NoAnswer> {
+pub(crate) async fn survey_one(address: &Address, dialer: &Dialer) -> Result<Answer, MemberError> {
     tokio::time::timeout(DEADLINE, ask_member(address, dialer)).await.unwrap_or_else(|_| Err(no_answer()))
 }
 
 /// The error of a member that has let the deadline pass.
-pub fn no_answer() -> NoAnswer {
-    format!("no answer within {}s", DEADLINE.as_secs())
+pub fn no_answer() -> MemberError {
+    MemberError::other(format!("no answer within {}s", DEADLINE.as_secs()))
 }
 
-async fn ask_member(address: &Address, dialer: &Dialer) -> Result<Answer, NoAnswer> {
-    let mut client = dialer.connect(address).await.map_err(|error| chain(&error))?;
-    let status = client.status().await.map_err(|error| error_message(&error))?;
-    let header = status.header().ok_or("a status without a header")?;
+async fn ask_member(address: &Address, dialer: &Dialer) -> Result<Answer, MemberError> {
+    let mut client = dialer.connect(address).await.map_err(|error| MemberError::classify(chain(&error)))?;
+    let status = client.status().await.map_err(|error| MemberError::classify(error_message(&error)))?;
+    let header = status.header().ok_or_else(|| MemberError::other("a status without a header"))?;
     Ok(Answer {
         cluster_id: ClusterId(header.cluster_id()),
         member_id: MemberId(header.member_id()),
@@ -98,9 +99,9 @@ pub async fn hashes(
         let answer = if late {
             Err("not asked, because another member is still computing its hash".to_owned())
         } else {
-            comparable_hash(&address, dialer, revision, PATIENCE).await
+            comparable_hash(&address, dialer, revision, INTERACTIVE_HASH_DEADLINE).await
         };
-        late |= begun.elapsed() >= PATIENCE;
+        late |= begun.elapsed() >= INTERACTIVE_HASH_DEADLINE;
         found.insert(name, answer);
     }
     found
@@ -124,13 +125,14 @@ pub(crate) async fn comparable_hash(
             GetOptions::new().with_all_keys().with_count_only().with_serializable().with_revision(revision);
         client.get("", Some(all)).await.map(|answer| answer.count()).map_err(|error| error_message(&error))
     };
-    let count =
-        tokio::time::timeout(PATIENCE, count).await.map_err(|_| "its keys were not counted in time")??;
+    let count = tokio::time::timeout(INTERACTIVE_HASH_DEADLINE, count)
+        .await
+        .map_err(|_| "its keys were not counted in time")??;
     Ok(if count == 0 { KeyHash { hash: 0, ..found } } else { found })
 }
 
-/// Asks one member for its hash at a revision. An address may be a Service, which leads to any of them: with `member` only this
-/// one is asked.
+/// Asks one member for its hash at a revision. An address may be a Service, which leads to any member: with `member` only that
+/// member is asked.
 pub async fn hash(
     address: &Address,
     dialer: &Dialer,
@@ -163,7 +165,7 @@ async fn ask_hash(
     Ok(KeyHash { hash: answer.hash(), compact_revision: answer.compact_version() })
 }
 
-/// Asks every member for its peer connections. etcd tells them in its metrics only.
+/// Asks every member for its peer connections, which etcd reports only in its metrics.
 pub(crate) async fn ask_for_peers(members: BTreeMap<String, Address>) -> Peers {
     let questions = members.into_iter().map(|(name, address)| async move {
         (name, metrics(&address).await.and_then(|metrics| active_peers(&metrics)))
@@ -171,7 +173,8 @@ pub(crate) async fn ask_for_peers(members: BTreeMap<String, Address>) -> Peers {
     join_all(questions).await.into_iter().collect()
 }
 
-/// The members from which one receives a message within this time. Its connection with a dead node stays for minutes.
+/// The members from which this member receives a message within this time. Connections do not show that: one with a dead node stays
+/// for minutes.
 pub(crate) async fn listen_for_members(
     address: &Address,
     within: Duration,
@@ -200,7 +203,7 @@ pub(crate) async fn is_ready(address: &Address) -> bool {
     read(&metrics_address(address), "/readyz").await.is_ok()
 }
 
-/// A learner refuses linearizable reads of clients, but makes one for this check.
+/// Whether a member is known not to reach the leader. A learner refuses linearizable reads of clients, but makes one for this check.
 pub(crate) async fn is_cut_off(address: &Address) -> bool {
     health_check_fails(&metrics_address(address), "/readyz/linearizable_read").await
 }

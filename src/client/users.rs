@@ -1,4 +1,4 @@
-//! Reads and changes users and roles, as root. In etcd even a read of them goes through the log, so many are sent at once.
+//! Reads and changes users and roles, as root. In etcd even a read of them goes through the log, so many requests are sent at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub struct Admin {
     address: Address,
     identity: ClientIdentity,
     hashes: Semaphore,
-    /// Without clients the pauses would only prolong an outage.
+    /// Whether changes pause so that clients can log in. Without clients the pauses would only prolong an outage.
     pub pauses_for_logins: bool,
     /// When the first change since the last pause was sent.
     changing_since: Mutex<Option<Instant>>,
@@ -218,7 +218,7 @@ impl Admin {
         }
     }
 
-    /// All changes wait for the lock, so one pause holds them all.
+    /// Pauses after a burst of changes. All changes wait for the lock, so one pause holds them all.
     async fn leave_time_for_logins(&self) {
         let mut since = self.changing_since.lock().await;
         if since.take_if(|since| since.elapsed() >= CHANGE_BURST_DURATION).is_some() {

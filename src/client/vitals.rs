@@ -15,7 +15,7 @@ use crate::survey::{metrics, metrics_address};
 
 /// How long a sample takes. A CPU quota is granted for periods of up to a second.
 const SAMPLE_DURATION: Duration = Duration::from_secs(2);
-/// Pause between two probes of a member. It is no multiple of the usual period of a CPU quota.
+/// Pause between two probes of a member, chosen to be no multiple of the usual period of a CPU quota.
 const PROBE_INTERVAL: Duration = Duration::from_millis(170);
 
 /// Gauges that are above 0 during work that takes a member's disk or CPU.
@@ -31,7 +31,7 @@ pub async fn sample(members: &BTreeMap<String, Address>, identity: Option<&Clien
     let measured = join_all(
         members.iter().map(async |(name, address)| Some((name.clone(), sample_vitals(address).await?))),
     );
-    // An idle member does not sync, so each commits an entry that changes nothing. One that fails to has no samples.
+    // An idle member does not sync, so each commits an entry that changes nothing. A member that fails to do so has no time for a sync.
     let etcd = Dialled::default();
     let entries = async {
         tokio::time::sleep(SAMPLE_DURATION / 4).await;
@@ -44,7 +44,7 @@ pub async fn sample(members: &BTreeMap<String, Address>, identity: Option<&Clien
     measured.into_iter().flatten().collect()
 }
 
-/// `None` if the port is closed.
+/// Measures one member; `None` if its port is closed.
 async fn sample_vitals(address: &Address) -> Option<Vitals> {
     let before = metrics(address).await.ok();
     let begun = Instant::now();
@@ -52,10 +52,10 @@ async fn sample_vitals(address: &Address) -> Option<Vitals> {
     let mut answer = Duration::ZERO;
     let mut count = 0;
     while begun.elapsed() < SAMPLE_DURATION {
-        let times = measure_latency(&metrics_address(address)).await?;
-        connect = connect + times.0;
-        answer = answer + times.1;
-        count = count + 1;
+        let (connect_time, answer_time) = measure_latency(&metrics_address(address)).await?;
+        connect += connect_time;
+        answer += answer_time;
+        count += 1;
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
     let after = metrics(address).await.ok();

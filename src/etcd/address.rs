@@ -1,6 +1,6 @@
 //! How a member is reached, and with which certificate.
 
-/// PEM files of a client. It has no `Debug`, so that keys are never logged.
+/// PEM files of a client. There is no `Debug`, so that keys are never logged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClientIdentity {
     /// CA that signed the members' server certificates.
@@ -19,7 +19,7 @@ pub struct Address {
     pub name: String,
 }
 
-/// User and password. It has no `Debug` either.
+/// User and password. There is no `Debug`, so that passwords are never logged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Login {
     pub user: String,
@@ -36,7 +36,7 @@ impl Address {
     }
 }
 
-/// The client URL that leads to one member alone. It may also advertise a Service or a load balancer, and etcd sorts the URLs.
+/// The client URL that leads to one member alone. A member may also advertise a Service or a load balancer, and etcd sorts the URLs.
 pub fn own_client_url<'a>(peer_urls: &[String], client_urls: &'a [String]) -> Option<&'a String> {
     let host = |url: &String| Address::of_url(url).map(|address| address.name);
     client_urls.iter().find(|url| host(url) == peer_urls.first().and_then(host)).or(client_urls.first())

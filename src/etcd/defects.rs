@@ -4,7 +4,7 @@ use crate::version::{Minor, Version};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Defect {
-    /// Those that [`Minor::floor`] names.
+    /// The defects of patches below [`Minor::floor`].
     OldRelease,
     /// A Range with an explicit, empty `range_end` is authorized as one key, and returns all keys from there on (`mkGteRange`).
     /// etcd 3.7 has the same code until 3.7.5, but decodes such a field as absent.
@@ -38,7 +38,7 @@ impl Defect {
         }
     }
 
-    /// Whether it lets a user exceed its permissions, and so matters only with auth.
+    /// Whether the defect lets a user exceed its permissions, and so matters only with auth.
     pub fn bypasses_auth(self) -> bool {
         matches!(self, Self::RangeBypassesAuth | Self::AlarmBypassesAuth)
     }

@@ -34,6 +34,8 @@ pub enum EtcdError {
     RequestTooLarge,
     /// A response exceeds the limit of the client.
     ResponseTooLarge,
+    /// The server has ended the TLS handshake because it shares no algorithm with the client.
+    NoCommonAlgorithm,
     /// Either end of a TLS connection rejects the other.
     Certificate,
     /// The server does not speak HTTP/2.
@@ -74,6 +76,7 @@ const TABLE: &[(&str, EtcdError)] = &[
     ("HTTP status code 413", EtcdError::RequestTooLarge),
     // From the client's libraries: tonic, rustls, h2 and std.
     ("message length too large", EtcdError::ResponseTooLarge),
+    ("HandshakeFailure", EtcdError::NoCommonAlgorithm),
     ("certificate", EtcdError::Certificate),
     ("received fatal alert", EtcdError::Certificate),
     ("HTTP/2 was not negotiated", EtcdError::NotHttp2),
@@ -87,6 +90,26 @@ impl EtcdError {
     /// Classifies an error message, or the reason why a watch was cancelled.
     pub fn of(message: &str) -> Option<Self> {
         TABLE.iter().find(|(part, _)| message.contains(part)).map(|(_, error)| *error)
+    }
+}
+
+/// A failed request to a member, for callers that tell errors apart.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct MemberError {
+    pub kind: Option<EtcdError>,
+    pub message: String,
+}
+
+impl MemberError {
+    /// An error with the message of etcd or of the transport.
+    pub fn classify(message: String) -> Self {
+        Self { kind: EtcdError::of(&message), message }
+    }
+
+    /// An error with a message of Quorate's own, whose wording decides nothing.
+    pub fn other(message: impl Into<String>) -> Self {
+        Self { kind: None, message: message.into() }
     }
 }
 
@@ -128,6 +151,7 @@ mod tests {
                 ResponseTooLarge,
             ),
             ("invalid peer certificate: UnknownIssuer", Certificate),
+            ("received fatal alert: HandshakeFailure", NoCommonAlgorithm),
             ("transport error: HTTP/2 was not negotiated", NotHttp2),
             ("Permission denied (os error 13)", FileAccess),
             ("etcdserver: request timed out, possibly due to previous leader failure", TimedOut),

@@ -36,7 +36,7 @@ pub enum Failure {
     /// Pages of the database are corrupt (bbolt).
     DatabaseDamaged,
     /// Reading the memory-mapped database faults: the file was truncated, its pages point beyond its end, or the disk
-    /// fails. Nothing else in etcd faults this way, and the signal tells no more.
+    /// fails. Nothing else in etcd faults this way, and the signal does not show which cause it was.
     DatabaseUnreadable,
     /// The WAL is there, but the database is missing (etcdserver/bootstrap.go).
     DatabaseMissing,
@@ -84,7 +84,7 @@ pub enum Failure {
     /// etcd rejects its command line (Go's package flag, embed/config.go, config/config.go).
     BadFlags,
     /// The data, or the cluster, are of a newer minor (etcdserver/version, storage/schema). A joining member also
-    /// reports this when no peer tells its version.
+    /// reports this when no peer reports its version.
     VersionRefused,
     OutOfMemory,
     /// Ended by a signal that did not come from the kubelet.
@@ -106,7 +106,7 @@ pub enum Remedy {
     /// The volume itself is unusable, or belongs to another member: replace the member with a new volume, and keep the
     /// old one.
     Replace,
-    /// It passes by itself, or the data are not at fault.
+    /// The failure ends by itself, or the data are not at fault.
     Wait,
     /// A user must decide.
     Ask,
@@ -118,7 +118,7 @@ const SIGINT: i32 = 2;
 const SIGNAL_EXIT_BASE: i32 = 128;
 const SIGNALS: RangeInclusive<i32> = 1..=64;
 
-/// etcd's last words after its removal, learnt from its own log or from a peer (etcdserver/server.go).
+/// etcd's last log line after its removal, learnt from its own log or from a peer (etcdserver/server.go).
 const REMOVED: &str = "data-dir used by this member must be removed";
 
 /// Disk errors, in etcd's lines as Go prints them and in the guard's messages as Rust does. They are looked for first:
@@ -135,12 +135,12 @@ const DISK: [(&str, Failure); 8] = [
 ];
 
 /// etcd cuts a torn record off its WAL after copying the segment. The guard starts etcd only on a whole or a torn WAL,
-/// so if this fails the disk is at fault. The warning before this line says how (server/storage/wal/repair.go); older
-/// guards did not keep that warning, and then the disk was full.
+/// so if this fails the disk is at fault. The warning before this line has the cause (server/storage/wal/repair.go). Guards
+/// in Pods of 0.1.0 (format 1) may not keep that warning; then a full disk is assumed.
 const UNREPAIRED: &str = "failed to repair WAL";
 
 /// Substrings of one line that identify the failure.
-const WORDS: [(&str, Failure); 60] = [
+const LOG_PATTERNS: [(&str, Failure); 60] = [
     // Go's runtime, and mmap.
     ("fatal error: out of memory", Failure::OutOfMemory),
     ("fatal error: runtime: out of memory", Failure::OutOfMemory),
@@ -231,12 +231,12 @@ impl Failure {
         if out_of_memory {
             return Some(Self::OutOfMemory);
         }
-        let unsaid = || match (signal, code, lines) {
+        let unrecognised = || match (signal, code, lines) {
             (Some(signal), _, _) => Some(Self::Killed { signal }),
             (None, None, []) => None,
-            (None, _, lines) => Some(Self::Unknown { line: last_word(lines) }),
+            (None, _, lines) => Some(Self::Unknown { line: last_message(lines) }),
         };
-        Self::of_lines(lines).or_else(unsaid)
+        Self::of_lines(lines).or_else(unrecognised)
     }
 
     /// Maps the guard's cause (src/guard/refusal.rs). The guard also calls a WAL damaged that the disk cannot read;
@@ -312,7 +312,7 @@ impl Failure {
             | Self::RolledBack => Remedy::Wipe,
             // A SIGBUS does not say whether the disk failed; a new volume helps in both cases.
             Self::DatabaseUnreadable | Self::DiskBroken | Self::ForeignVolume => Remedy::Replace,
-            // These pass: the other process ends, the DNS name gets published, the member list decides about a removed
+            // These end by themselves: the other process ends, the DNS name gets published, the member list decides about a removed
             // member, a join is retried with a new list, and lack of memory does not damage data.
             Self::VolumeInUse
             | Self::NameUnresolved
@@ -336,22 +336,22 @@ impl Failure {
     }
 }
 
-/// The error of an [`UNREPAIRED`] line describes the torn record, and may sound like a damaged WAL.
+/// Classifies one log line. The error of an [`UNREPAIRED`] line describes the torn record, and may sound like a damaged WAL.
 fn of_line(line: &str) -> Option<Failure> {
     if let Some(failure) = find_failure(&DISK, line) {
         return Some(failure);
     }
-    if line.contains(UNREPAIRED) { None } else { find_failure(&WORDS, line) }
+    if line.contains(UNREPAIRED) { None } else { find_failure(&LOG_PATTERNS, line) }
 }
 
 fn find_failure(table: &[(&str, Failure)], text: &str) -> Option<Failure> {
-    table.iter().find(|(words, _)| text.contains(words)).map(|(_, failure)| failure.clone())
+    table.iter().find(|(pattern, _)| text.contains(pattern)).map(|(_, failure)| failure.clone())
 }
 
 /// The line that best explains the failure: the newest known one, else the last.
-pub fn telling(lines: &[String]) -> Option<String> {
+pub fn explaining_line(lines: &[String]) -> Option<String> {
     let line =
-        lines.iter().rev().find(|line| of_line(line).is_some()).cloned().or_else(|| last_word(lines))?;
+        lines.iter().rev().find(|line| of_line(line).is_some()).cloned().or_else(|| last_message(lines))?;
     Some(plain_log_message(&line).unwrap_or(line))
 }
 
@@ -368,14 +368,14 @@ fn plain_log_message(line: &str) -> Option<String> {
 }
 
 /// The last line. If only a signal's registers follow it, the line before them.
-fn last_word(lines: &[String]) -> Option<String> {
-    let spoken = |line: &&String| !line.starts_with("[signal ");
-    lines.iter().rev().find(spoken).or(lines.last()).cloned()
+fn last_message(lines: &[String]) -> Option<String> {
+    let is_message = |line: &&String| !line.starts_with("[signal ");
+    lines.iter().rev().find(is_message).or(lines.last()).cloned()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Exit, Failure, telling};
+    use super::{Exit, Failure, explaining_line};
 
     #[test]
     fn the_message_is_the_line_that_explains_the_failure() {
@@ -387,9 +387,12 @@ mod tests {
         ]
         .map(str::to_owned);
         let wanted = r#"failed to save snapshot: write "x.snap": no space left on device"#;
-        assert_eq!(telling(&lines).as_deref(), Some(wanted));
-        assert_eq!(telling(&lines[2..]).as_deref(), Some("panic: failed to save snapshot [recovered]"));
-        assert_eq!(telling(&[]), None);
+        assert_eq!(explaining_line(&lines).as_deref(), Some(wanted));
+        assert_eq!(
+            explaining_line(&lines[2..]).as_deref(),
+            Some("panic: failed to save snapshot [recovered]")
+        );
+        assert_eq!(explaining_line(&[]), None);
     }
 
     /// etcd 3.6 ends like this on a full disk after a power failure. Older guards keep only the second line.
@@ -408,14 +411,14 @@ mod tests {
         );
         assert_eq!(of(&lines[1..]), Some(Failure::DiskFull));
         assert_eq!(
-            telling(&lines).as_deref(),
+            explaining_line(&lines).as_deref(),
             Some("failed to copy: write 0.wal.broken: input/output error")
         );
-        // A full disk cuts a record off in its middle, and etcd describes that with the words of a damaged WAL.
+        // A full disk cuts a record off in its middle, and etcd describes that with the message of a damaged WAL.
         let cut = lines[1].replace("unexpected EOF", "unexpected EOF: [wal] max entry size limit exceeded");
         let full = [lines[0].replace("input/output error", "no space left on device"), cut.clone()];
         assert_eq!(of(&full), Some(Failure::DiskFull));
-        assert!(telling(&full).unwrap().contains("no space left on device"));
+        assert!(explaining_line(&full).unwrap().contains("no space left on device"));
         assert_eq!(of(&full[1..]), Some(Failure::DiskFull));
         let damaged = r#"{"level":"warn","msg":"failed to repair","error":"walpb: crc mismatch"}"#;
         assert_eq!(of(&[damaged.to_owned(), cut]), Some(Failure::WalDamaged));

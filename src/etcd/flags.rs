@@ -13,7 +13,7 @@ pub const GATEWAY_PORT: u16 = 2383;
 /// Port for metrics and probes, in plain HTTP.
 pub const METRICS_PORT: u16 = 2381;
 /// etcd's data directory inside the member's volume.
-pub const DATA_DIR: &str = "/var/lib/etcd/data";
+const DATA_DIR: &str = "/var/lib/etcd/data";
 /// Where the member's certificates are mounted.
 pub const TLS_DIR: &str = "/etc/quorate/tls";
 
@@ -31,32 +31,32 @@ pub const SMALL_DATABASE: u64 = 32 << 20;
 const SNAPSHOT_COUNT: &str = "snapshot-count";
 /// etcd defragments its database at start if that frees so many MiB.
 const DEFRAGMENTATION: &str = "bootstrap-defrag-threshold-megabytes";
-/// etcd's default since 3.6, and plenty: a usual entry has 1 KB, not 1 MB.
+/// The highest snapshot count: etcd's default since 3.6, and plenty, since a usual entry has 1 KB, not 1 MB.
 const MAX_ENTRIES: u64 = 10_000;
-/// Lower values slow down a busy member: it writes nothing else for the 10 ms of a snapshot.
+/// The lowest snapshot count for a small volume. Lower values slow down a busy member: it writes nothing else for the 10 ms of a snapshot.
 const MIN_ENTRIES: u64 = 100;
-/// The same with a memory limit that is too low for any log.
-const MIN_IN_MEMORY: u64 = 20;
+/// The fewest entries that are planned to be in memory, even if the memory limit is too low for any log.
+const MIN_ENTRIES_IN_MEMORY: u64 = 20;
 /// From 3.6 on, etcd shortens the log in its memory after this many entries (`memorySnapshotCount` in server/etcdserver/server.go).
 const TRIMMED_ENTRIES: u64 = 100;
 pub const CATCH_UP: &str = "snapshot-catchup-entries";
-/// etcd's default for it. A member that lacks more entries gets the leader's database.
+/// etcd's default for [`CATCH_UP`]. A member that lacks more entries gets the leader's database.
 pub const CATCH_UP_ENTRIES: u64 = 5000;
 /// etcd's default for `--max-request-bytes`.
 pub(crate) const LARGEST_ENTRY: u64 = 3 << 19;
 /// What an entry is assumed to take however small requests are, with the structures around it.
 const SMALLEST_ENTRY: u64 = 4 << 10;
-/// A member replays this many entries in seconds. With more, a copy of the database is usually faster.
-const MAX_KEPT: u64 = 100_000;
+/// The most entries kept for a member that lags. It replays this many in seconds; with more, a copy of the database is usually faster.
+const MAX_CATCH_UP_ENTRIES: u64 = 100_000;
 /// The WAL segments with the last snapshot, the current one and the preallocated one: 64 MB each.
 const WAL_SEGMENT_BYTES: u64 = 3 * 64_000_000;
 
-/// Whether a member without data founds a cluster or joins one.
+/// Whether a member without data bootstraps a cluster or joins one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialState {
-    /// It founds a cluster together with the other members of `initial_cluster`.
+    /// The member bootstraps a cluster together with the other members of `initial_cluster`.
     New,
-    /// It joins the running cluster of the other members of `initial_cluster`.
+    /// The member joins the running cluster of the other members of `initial_cluster`.
     Existing,
 }
 
@@ -70,12 +70,12 @@ pub enum PeerPorts {
     BothPlain,
     /// One port with TLS, and one without.
     Mixed,
-    /// The same with a self-signed certificate, and without verifying peers.
+    /// Like `Mixed`, but with a self-signed certificate, and without verifying peers.
     Unverified,
 }
 
 impl PeerPorts {
-    /// What these arguments set.
+    /// The peer ports that these arguments of etcd set.
     pub fn of(arguments: &[String]) -> Self {
         let urls = arguments.iter().find_map(|argument| argument.strip_prefix("--listen-peer-urls="));
         match urls.filter(|urls| urls.contains(',')) {
@@ -117,7 +117,7 @@ pub struct Flags<'a> {
     pub log_level: &'a str,
     /// Whether etcd compares its data with its peers' at start.
     pub checked: bool,
-    /// Whether the leader compares the hashes of compactions, as in earlier releases, whose templates must keep their hashes. A
+    /// Whether the leader compares the hashes of compactions. Pods of 0.1.0 (format 1) do, and their templates must keep their hashes. A
     /// peer that was restarted since the last compaction computes its hash anew and serves no client meanwhile, every minute until
     /// the next compaction (`CompactHashCheck` in server/etcdserver/corrupt.go). So the operator compares the data instead.
     pub compares_compactions: bool,
@@ -197,21 +197,14 @@ impl Flags<'_> {
     }
 }
 
-/// `--snapshot-count`, unless the user sets it: so low that the WAL never fills the volume, however large the entries
-/// are. All members have the same log, so all disks would fill at the same time. The WAL gets half of what the database
-/// leaves free. The other half is for a copy of the database, which a member needs when it receives a snapshot or
-/// defragments.
-pub fn snapshot_count(
-    volume_bytes: u64,
-    quota_bytes: u64,
-    extra: &BTreeMap<String, String>,
-) -> Option<String> {
-    log_limits(Minor::V3_6, Some((volume_bytes, quota_bytes)), None, extra).pop()
-}
-
-/// The flags that keep etcd's log within the volume, as in [`snapshot_count`], and within half of the memory limit, unless the user
-/// sets them. A member holds in memory the entries for followers that lag, and those since its last snapshot. From 3.6 on it holds
-/// only 100 of the latter while it runs, but still reads all of them when it starts.
+/// The flags that keep etcd's log within the volume and within half of the memory limit, unless the user sets them.
+///
+/// `--snapshot-count` is so low that the WAL never fills the volume, however large the entries are. All members have the same log, so
+/// all disks would fill at the same time. The WAL gets half of what the database leaves free. The other half is for a copy of the
+/// database, which a member needs when it receives a snapshot or defragments.
+///
+/// A member holds in memory the entries for followers that lag, and those since its last snapshot. From 3.6 on it holds only 100 of
+/// the latter while it runs, but still reads all of them when it starts.
 ///
 /// Only `--max-request-bytes` bounds an entry. The usual size does not: it can change at any time, in all members at once, and a
 /// shorter log takes a restart.
@@ -228,13 +221,14 @@ pub fn log_limits(
         entries(volume.saturating_sub(quota).saturating_sub(WAL_SEGMENT_BYTES))
             .clamp(MIN_ENTRIES, MAX_ENTRIES)
     });
-    let in_memory = memory_bytes.map(|bytes| entries(bytes).max(MIN_IN_MEMORY));
+    let in_memory = memory_bytes.map(|bytes| entries(bytes).max(MIN_ENTRIES_IN_MEMORY));
     let trims = |all: u64| minor > Minor::V3_5 && all >= 2 * TRIMMED_ENTRIES;
     let fits = in_memory.map(|all| if trims(all) { all } else { all / 2 }.min(MAX_ENTRIES));
     let count = on_volume.into_iter().chain(fits).min();
     let kept =
         in_memory.zip(count).map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
-    let kept = kept.and_then(|kept| unless_set(minor, extra, CATCH_UP, &kept.min(MAX_KEPT).to_string()));
+    let kept =
+        kept.and_then(|kept| unless_set(minor, extra, CATCH_UP, &kept.min(MAX_CATCH_UP_ENTRIES).to_string()));
     let count = if extra.contains_key(SNAPSHOT_COUNT) {
         None
     } else {
@@ -243,14 +237,14 @@ pub fn log_limits(
     count.into_iter().chain(kept).collect()
 }
 
-/// The flag that makes etcd tell a quiet watch the current revision every 5 s, if the watch asks for that, unless the user sets it.
+/// The flag that makes etcd send a quiet watch the current revision every 5 s, if the watch asks for that, unless the user sets it.
 /// etcd's ten minutes are longer than the history that a kube-apiserver keeps. So after a member's restart it cannot resume its quiet
 /// watches, reads those resources again, and ends its own clients' watches of them.
 pub fn progress_interval(minor: Minor, extra: &BTreeMap<String, String>) -> Option<String> {
     unless_set(minor, extra, "watch-progress-notify-interval", "5s")
 }
 
-/// A flag that is experimental in 3.5. etcd 3.6 knows both names, and refuses to start with both.
+/// The flag `name`, unless the user sets it. The flag is experimental in 3.5; etcd 3.6 knows both names, and refuses to start with both.
 fn unless_set(minor: Minor, extra: &BTreeMap<String, String>, name: &str, value: &str) -> Option<String> {
     let prefix = if minor == Minor::V3_5 { "experimental-" } else { "" };
     (!extra.keys().any(|flag| flag.ends_with(name))).then(|| format!("--{prefix}{name}={value}"))
@@ -271,7 +265,7 @@ pub fn much_free_space(quota_bytes: u64) -> u64 {
     (quota_bytes / 20).clamp(1 << 20, 100 << 20)
 }
 
-/// Whether these arguments make etcd defragment its database at start, as those of earlier releases do.
+/// Whether these arguments make etcd defragment its database at start, as in Pods of 0.1.0 (format 1).
 pub fn is_defragmented(arguments: &[String]) -> bool {
     arguments.iter().any(|argument| argument.contains(DEFRAGMENTATION) && !argument.ends_with("=0"))
 }
@@ -335,8 +329,8 @@ fn transport_security() -> Vec<String> {
     ]
 }
 
-/// Strict reconfiguration checks and the corruption checks; two learners where the minor allows it. A member that is
-/// defragmented tells the clients that use gRPC's health checks.
+/// Strict reconfiguration checks and the corruption checks; two learners where the minor allows it. During a defragmentation a
+/// member fails gRPC's health checks, so clients that use them avoid it.
 fn safety_flags(minor: Minor, checked: bool, compares_compactions: bool) -> Vec<String> {
     let (flag, gate) = if compares_compactions {
         ("compact-hash-check-enabled", "CompactHashCheck")
@@ -369,7 +363,7 @@ mod tests {
 
     fn count(volume_bytes: u64, quota_bytes: u64, extra: &[(&str, &str)]) -> Option<u64> {
         let extra = extra.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let flag = snapshot_count(volume_bytes, quota_bytes, &extra)?;
+        let flag = log_limits(Minor::V3_6, Some((volume_bytes, quota_bytes)), None, &extra).pop()?;
         Some(flag.strip_prefix("--snapshot-count=").unwrap().parse().unwrap())
     }
 
@@ -404,7 +398,7 @@ mod tests {
             flags(Minor::V3_7, 16 * GIB, &[]),
             "--snapshot-count=1986 --snapshot-catchup-entries=5361"
         );
-        for (largest, kept) in [("65536", 40_860), ("100", MAX_KEPT)] {
+        for (largest, kept) in [("65536", 40_860), ("100", MAX_CATCH_UP_ENTRIES)] {
             assert_eq!(
                 flags(Minor::V3_6, 5 * GIB, &[("max-request-bytes", largest)]),
                 format!("--snapshot-count=10000 --snapshot-catchup-entries={kept}")

@@ -1,9 +1,8 @@
 //! Compares the data of members by their hashes.
 //!
-//! It is separate from the survey because hashing reads the whole database: it runs once an hour, and when a member may
-//! differ. etcd's own checks only tell that *some* member differs (when tried, one changed value stopped a healthy
-//! member), and silently skip members that do not answer. Only a strict majority of equal hashes tells which member is
-//! wrong.
+//! The comparison is separate from the survey because hashing reads the whole database: it runs once an hour, and when a member may
+//! differ. etcd's own checks only report that *some* member differs (when tried, one changed value stopped a healthy
+//! member), and silently skip members that do not answer. Only a strict majority of equal hashes shows which member is wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +14,14 @@ use crate::survey::Answer;
 /// Hash of one member's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyHash {
-    /// Over all keys and their history between the two revisions.
+    /// Covers all keys and their history, from `compact_revision` to the requested revision.
     pub hash: u32,
     /// The revision up to which history was compacted. Only hashes over the same history can be compared.
     pub compact_revision: i64,
 }
 
 impl KeyHash {
-    /// A hash that the reader of all keys has computed. It covers no history.
+    /// A hash that a client has computed by reading all keys, and that covers no history.
     pub fn of_keys(hash: u32) -> Self {
         Self { hash, compact_revision: i64::MAX }
     }
@@ -49,10 +48,10 @@ pub struct Participant {
     pub address: Address,
     /// A learner answers only serializable reads of keys.
     pub learner: bool,
-    /// Whether reading its keys takes long.
+    /// Whether reading the member's keys takes long.
     pub is_large: bool,
     pub is_leader: bool,
-    /// The most keys that one request may ask of it.
+    /// The most keys that one request may ask of the member.
     pub page_keys: u64,
 }
 
@@ -107,13 +106,14 @@ pub enum Depth {
 }
 
 /// What hashes were made of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Subject {
     Revisions,
     Leases,
     Users,
     Keys,
     /// etcd's own hash.
+    #[default]
     History,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! **Rule** (etcd, server/etcdserver/server.go; tried on 3.5.35, 3.6.16, 3.7.3): etcd refuses to add, remove or promote
 //! a member while too few voters are started or were connected for the last five seconds. That means "wait", not
-//! "failed". A call without an answer may have taken effect; only the member list tells.
+//! "failed". A call without an answer may have taken effect; only the member list shows whether it has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::address::{Address, ClientIdentity, Login};
-use crate::error::{EtcdError, is_from_server};
+use crate::error::{EtcdError, MemberError, is_from_server};
 use crate::hash::{
     CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials,
 };
@@ -59,7 +59,7 @@ pub struct Roll {
 pub enum ChangeError {
     /// Not now: etcd refuses, or was not asked. The operator tries again later.
     #[error("the member list is not changed yet: {0}")]
-    Wait(String),
+    Wait(MemberError),
     #[error("etcd refuses: {0}")]
     Refused(String),
     /// No answer: the change may have taken effect.
@@ -137,7 +137,7 @@ pub trait Members: Send + Sync {
 
     /// Asks every member for its peer connections.
     fn peers(&self, members: BTreeMap<String, Address>) -> Asked<'_, Peers>;
-    /// Whether a member's etcd says that it is ready. Its kubelet asks only once a second.
+    /// Whether a member's etcd reports that it is ready. The member's kubelet asks only once a second.
     fn is_ready(&self, member: Address) -> Asked<'_, bool>;
     /// Whether a member is known not to reach the leader. A learner's status does not show that: it names its last leader
     /// for ever. etcd promotes it as long as it has nine tenths of the log (tried on 3.5.35, 3.6.16, 3.7.3).
@@ -149,7 +149,7 @@ pub trait Members: Send + Sync {
         identity: Option<ClientIdentity>,
     ) -> Asked<'_, Result<GuestMetrics, NoAnswer>>;
 
-    /// Examines such a member. `object` is the key and the UID of an object of this Kubernetes cluster.
+    /// Examines a member that Quorate does not run. `object` is the key and the UID of an object of this Kubernetes cluster.
     fn inspect(
         &self,
         member: Address,
@@ -173,8 +173,11 @@ impl ChangeError {
     /// Classifies an error text. Only an etcd error that is not a timeout is a definite "no".
     pub fn of(message: String) -> Self {
         use EtcdError::{Leadership, LearnerNotReady, TimedOut, TooManyLearners, Unhealthy};
-        match EtcdError::of(&message) {
-            Some(Unhealthy | LearnerNotReady | TooManyLearners | Leadership) => Self::Wait(message),
+        let kind = EtcdError::of(&message);
+        match kind {
+            Some(Unhealthy | LearnerNotReady | TooManyLearners | Leadership) => {
+                Self::Wait(MemberError { kind, message })
+            }
             Some(TimedOut) => Self::Unknown(message),
             _ if is_from_server(&message) => Self::Refused(message),
             _ => Self::Unknown(message),
@@ -200,14 +203,20 @@ impl std::fmt::Display for Call {
 
 #[cfg(test)]
 mod tests {
-    use super::ChangeError;
+    use super::*;
 
     /// Texts of etcd 3.5.35, 3.6.16 and 3.7.3.
     #[test]
     fn temporary_refusals_are_recognised() {
         let of = |message: &str| ChangeError::of(message.to_owned());
         let wait = "etcdserver: can only promote a learner member which is in sync with leader";
-        assert_eq!(of(wait), ChangeError::Wait(wait.to_owned()));
+        assert_eq!(
+            of(wait),
+            ChangeError::Wait(MemberError {
+                kind: Some(EtcdError::LearnerNotReady),
+                message: wait.to_owned()
+            })
+        );
         let refused = "etcdserver: member not found";
         assert_eq!(of(refused), ChangeError::Refused(refused.to_owned()));
         let unknown = "etcdserver: request timed out";

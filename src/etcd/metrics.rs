@@ -18,7 +18,7 @@ pub const QUOTA: &str = "etcd_server_quota_backend_bytes";
 pub const COMPACTED: &str = "etcd_debugging_mvcc_compact_revision";
 pub const STARTED: &str = "process_start_time_seconds";
 
-/// The gRPC methods of applications that the operator's observations never call. They do call `Range` and `Watch`.
+/// The gRPC methods of applications that the operator's observations never call. Observations do call `Range` and `Watch`.
 const APPLICATION_METHODS: [&str; 12] = [
     "Put",
     "DeleteRange",
@@ -71,7 +71,7 @@ impl Metrics {
         self.0.get(name).copied()
     }
 
-    /// The same for a count or a size.
+    /// The value of a count or a size without labels.
     pub fn whole(&self, name: &str) -> Option<u64> {
         self.get(name).map(to_count)
     }
@@ -94,7 +94,7 @@ impl Metrics {
         })
     }
 
-    /// `None` if it does not count its gRPC calls.
+    /// `None` if the member does not count its gRPC calls.
     pub fn requests(&self) -> Option<Requests> {
         const STARTED_CALLS: &str = "grpc_server_started_total";
         const BY_LIBRARY: &str = "etcd_server_client_requests_total";
@@ -148,7 +148,7 @@ impl Metrics {
         )
     }
 
-    /// `labels` are those before `le`, such as `To="a",`.
+    /// The buckets of a histogram. `labels` are those before `le`, such as `To="a",`.
     pub fn histogram(&self, name: &str, labels: &str) -> Histogram {
         let begin = format!("{name}_bucket{{{labels}le=\"");
         let bucket = |(series, count): (&String, &f64)| {

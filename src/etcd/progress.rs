@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use crate::MemberId;
 
-/// After a longer interruption the keys that were read may have been damaged since.
+/// How long a position can be resumed. After a longer interruption the keys that were read may have been damaged since.
 const VALID_FOR: Duration = Duration::from_mins(15);
 
 /// Members that have been equal so far have the same number.
 pub type GroupNumbers = BTreeMap<MemberId, u32>;
 
-/// Clones share the position. The owner takes a new one when a member's database may have been exchanged.
+/// The position of a comparison, which clones share. The owner takes a new `Progress` when a member's database may have been replaced.
 #[derive(Clone, Debug, Default)]
 pub struct Progress(Arc<Mutex<Option<Position>>>);
 
@@ -36,7 +36,7 @@ impl Progress {
         is_valid.then_some((next_key, groups))
     }
 
-    /// Without a next key the comparison is complete.
+    /// Stores the position. Without a next key the comparison is complete.
     pub fn note(&self, next_key: Option<&[u8]>, groups: &GroupNumbers, now: Instant) {
         *self.lock() =
             next_key.map(|key| Position { next_key: key.to_vec(), groups: groups.clone(), reached: now });

@@ -17,12 +17,12 @@ pub fn margin(voters: usize, healthy: usize) -> Option<usize> {
 pub enum Needed {
     /// The other healthy voters have no quorum.
     Quorum {
-        /// How many they are.
+        /// The number of other healthy voters.
         beside: usize,
-        /// How many must be healthy.
+        /// How many voters must be healthy.
         quorum: usize,
     },
-    /// It is healthy, and another voter is not.
+    /// The voter is healthy, and another voter is not.
     OtherDown {
         /// How many voters are healthy, including this one.
         healthy: usize,

@@ -9,12 +9,12 @@ use std::collections::BinaryHeap;
 
 use crate::flags::LARGEST_ENTRY;
 
-/// Larger pages are hardly faster.
+/// The most keys in a page. Larger pages are hardly faster.
 pub const MOST_KEYS: u64 = 512;
 /// One answer may take a quarter of the memory limit. The log may take half.
 const MEMORY_DIVISOR: u64 = 4;
-/// A member without a limit is read as if it had this one.
-const WITHOUT_LIMIT: u64 = 2 << 30;
+/// The memory limit that is assumed for a member that has none.
+const DEFAULT_MEMORY_BYTES: u64 = 2 << 30;
 /// An unknown limit is assumed to be the size of the data, within these bounds.
 const ASSUMED_LIMIT_RANGE: (u64, u64) = (256 << 20, 768 << 20);
 
@@ -42,11 +42,12 @@ impl ReadLimits {
     /// Adds a member, with its memory limit and its `--max-request-bytes`, if it has them. The strictest member counts.
     #[must_use]
     pub fn with_member(self, memory_bytes: Option<u64>, request_bytes: Option<u64>) -> Self {
-        let memory_bytes = memory_bytes.unwrap_or(WITHOUT_LIMIT).min(self.memory_bytes.unwrap_or(u64::MAX));
+        let memory_bytes =
+            memory_bytes.unwrap_or(DEFAULT_MEMORY_BYTES).min(self.memory_bytes.unwrap_or(u64::MAX));
         Self { memory_bytes: Some(memory_bytes), request_bytes: self.request_bytes.max(request_bytes) }
     }
 
-    /// For unknown settings where no user waits, as in the check of a backup. It also spares members with very little memory.
+    /// Limits for unknown settings where no user waits, as in the check of a backup. They also spare members with very little memory.
     pub fn cautious(used_bytes: u64) -> Self {
         Self::default()
             .with_member(Some(used_bytes.clamp(ASSUMED_LIMIT_RANGE.0 / 2, ASSUMED_LIMIT_RANGE.1)), None)
@@ -64,7 +65,7 @@ impl ReadLimits {
         (answer_bytes / largest_value).saturating_sub(1).clamp(1, MOST_KEYS)
     }
 
-    /// The same if the sizes are known. A page fits even if the largest entries are neighbours.
+    /// The most keys in one page if the sizes of the entries are known. A page fits even if the largest entries are neighbours.
     pub fn page_keys_for(self, used_bytes: u64, largest: &LargestEntries) -> u64 {
         let mut free_bytes = self.answer_bytes(used_bytes);
         for (fitting, Reverse(bytes)) in (0_u64..).zip(largest.0.clone().into_sorted_vec()) {

@@ -1,7 +1,8 @@
-//! What the members say about themselves and the cluster. "Did not answer" is a value, never a zero.
+//! What the members report about themselves and the cluster. "Did not answer" is a value, never a zero.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::error::MemberError;
 use crate::version::Minor;
 use crate::{ClusterId, MemberId};
 
@@ -9,21 +10,21 @@ use crate::{ClusterId, MemberId};
 pub struct Answer {
     pub cluster_id: ClusterId,
     pub member_id: MemberId,
-    /// The leader that it follows; `None` if it sees no leader.
+    /// The leader that the member follows; `None` if it sees no leader.
     pub leader: Option<MemberId>,
     pub learner: bool,
     pub raft_term: u64,
-    /// Raft index that it has applied.
+    /// The last raft index that the member has applied.
     pub applied_index: u64,
     pub revision: i64,
-    /// Size of its database file in bytes.
+    /// Size of the database file in bytes.
     pub db_size_bytes: i64,
-    /// The part of it that data use. The rest is free pages.
+    /// The bytes of the database file that data use. The rest is free pages.
     pub db_used_bytes: i64,
     pub version: String,
-    /// The minor version in whose format its data are. etcd 3.5 does not tell it.
+    /// The minor version in whose format the member's data are. etcd 3.5 does not report it.
     pub format: Option<Minor>,
-    /// The lower minor version for which the cluster keeps its data, if it was asked to. etcd 3.5 does not tell it.
+    /// The lower minor version for which the cluster keeps its data, if it was asked to. etcd 3.5 does not report it.
     pub downgrade: Option<Minor>,
     pub errors: Vec<String>,
     /// Answers that need a leader and quorum, asked last; `None` if the member could not give them.
@@ -41,10 +42,10 @@ pub struct QuorumAnswer {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedMember {
     pub id: MemberId,
-    /// Its name; empty until it has started once.
+    /// Empty until the member has started once.
     pub name: String,
     pub peer_urls: Vec<String>,
-    /// Empty until it has started once.
+    /// Empty until the member has started once.
     pub client_urls: Vec<String>,
     pub learner: bool,
 }
@@ -57,11 +58,11 @@ pub enum Alarm {
     Corrupt,
 }
 
-/// What the metrics of a member say that Quorate does not run.
+/// Facts from the metrics of a guest, which is a member that Quorate does not run.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct GuestMetrics {
     pub quota_bytes: Option<u64>,
-    /// The members at whose peer URLs it has got an answer. A connection does not show that, since either side may open it.
+    /// The members at whose peer URLs the guest has got an answer. A connection does not show that, since either side may open it.
     pub dialled: BTreeSet<MemberId>,
 }
 
@@ -72,7 +73,7 @@ pub struct Inspection {
     /// The kind of token that a login has returned.
     pub tokens: Option<Tokens>,
     pub has_v2_keys: bool,
-    /// Whether it has the key that was asked for, with that UID or encrypted.
+    /// Whether etcd has the key that was asked for, with the given UID or encrypted.
     pub holds_object: bool,
 }
 
@@ -82,18 +83,18 @@ pub enum Tokens {
     Signed,
 }
 
-/// Why a member did not answer: the chain of errors in one line.
+/// Why a member did not answer: the chain of errors in one line. It is only shown; [`MemberError`] has a kind, too.
 pub type NoAnswer = String;
 
 /// The answer or error of each member, by name.
-pub type Survey = BTreeMap<String, Result<Answer, NoAnswer>>;
+pub type Survey = BTreeMap<String, Result<Answer, MemberError>>;
 
 /// The active peer connections of each asked member, by its name. A hung process keeps its connections, so only a
 /// member without any is known to be down.
 pub type Peers = BTreeMap<String, Result<BTreeSet<MemberId>, NoAnswer>>;
 
 impl Answer {
-    /// Whether a hash or a defragmentation of its database would keep its clients waiting.
+    /// Whether a hash or a defragmentation of the member's database would keep its clients waiting.
     pub fn is_large(&self) -> bool {
         u64::try_from(self.db_used_bytes).is_ok_and(|bytes| bytes > crate::flags::SMALL_DATABASE)
     }

@@ -40,7 +40,7 @@ impl Range {
         Self { key: key.into(), end: Vec::new() }
     }
 
-    /// All keys with a prefix. UTF-8 has no byte 0xff, so the last one can be raised.
+    /// All keys with a prefix. UTF-8 has no byte 0xff, so the prefix's last byte can be incremented.
     pub fn prefix(prefix: &str) -> Self {
         match prefix.as_bytes().split_last() {
             Some((last, rest)) => Self { key: prefix.into(), end: [rest, &[last + 1]].concat() },
@@ -89,7 +89,7 @@ impl Fences {
         self.mirrored.iter().any(|mirrored| mirrored.overlaps(range))
     }
 
-    /// Whether it might open a fence to grant this.
+    /// Whether granting this permission might open a fence.
     pub fn forbid(&self, grant: &Grant) -> bool {
         grant.kind != PermissionKind::Read
             && (self.has_unknown
@@ -127,9 +127,9 @@ pub enum AuthChange {
         user: String,
         role: String,
     },
-    /// To a role.
+    /// Grants a permission to a role.
     Grant(String, Grant),
-    /// From a role.
+    /// Revokes a permission from a role.
     Revoke(String, Range),
 }
 

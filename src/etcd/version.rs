@@ -40,7 +40,7 @@ impl Minor {
         version.parse().ok().map(|version: Version| version.minor)
     }
 
-    /// Its text, such as "3.6".
+    /// The minor version as text, such as "3.6".
     pub fn text(self) -> &'static str {
         match self {
             Self::V3_5 => "3.5",
@@ -60,7 +60,7 @@ impl Minor {
     }
 
     /// The oldest patch that a user may choose (etcd issues 19557, 20793, 20967; GHSA-xg4h-6gfc-h4m8, GHSA-6vch-q96h-7gc3).
-    /// It is not raised, because manifests in Git name these patches. Later defects are reported instead (`defects.rs`).
+    /// The floor is never raised, because manifests in Git name these patches. Later defects are reported instead (`defects.rs`).
     pub fn floor(self) -> Version {
         let patch = match self {
             Self::V3_5 => 33,

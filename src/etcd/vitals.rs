@@ -9,30 +9,30 @@ use crate::metrics::Requests;
 
 /// A member is slow if it takes this many times as long as each of the others.
 const SLOWNESS_FACTOR: u32 = 5;
-/// Shorter times never count. etcd's manual asks for syncs of 10 ms.
+/// A member whose times are shorter is never slow. etcd's manual asks for syncs of 10 ms.
 pub const MIN_SLOW_LATENCY: Duration = Duration::from_millis(50);
 /// A member that gets more than a quarter of a core is slow because of its load, which would follow the leadership and the clients.
 const STARVED_MILLICORES: u64 = 250;
 /// This many samples in a row must agree.
 pub const REQUIRED_SAMPLES: usize = 3;
-/// A write takes several such times, so clients begin to fail. One sample less is then enough.
+/// From this latency on clients begin to fail, since a write takes several times as long. One sample less is then enough.
 pub const SEVERE_LATENCY: Duration = Duration::from_millis(400);
-/// The size of the read by which the operator checks a member. Its other routine requests are empty.
+/// The size of the read by which the operator checks a member. The operator's other routine requests are empty.
 const CHECK_BYTES: u64 = 5;
 
 /// The mean times of one member during about two seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vitals {
-    /// To open a connection. The kernel answers that, so it shows the network alone.
+    /// The time to open a connection. The kernel answers that, so it shows the network alone.
     pub connect: Duration,
-    /// For the process to answer a request that needs neither the disk nor a lock.
+    /// The time for the process to answer a request that needs neither the disk nor a lock.
     pub answer: Duration,
-    /// To sync the log; `None` if its metrics do not tell.
+    /// The time to sync the log; `None` if the metrics lack it.
     pub sync: Option<Duration>,
     pub millicores: Option<u64>,
-    /// Whether it makes a backup, a hash or a defragmentation, or transfers its database.
+    /// Whether the member makes a backup, a hash or a defragmentation, or transfers its database.
     pub is_occupied: bool,
-    /// Its counters at the beginning and at the end; `None` if its metrics do not tell.
+    /// The request counters at the beginning and at the end; `None` if the metrics lack them.
     pub requests: Option<(Requests, Requests)>,
 }
 
@@ -43,9 +43,9 @@ pub type Sample = BTreeMap<String, Vitals>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bottleneck {
     Disk,
-    /// Its node gives it too little.
+    /// The node gives the member too little CPU.
     Cpu,
-    /// It uses all that its limit allows.
+    /// The member uses all the CPU that its limit allows.
     CpuLimit,
     Network,
 }
@@ -83,7 +83,7 @@ pub struct MemberLimits {
 }
 
 impl MemberLimits {
-    /// Those of its Pod, or of the spec if the Pod is unknown.
+    /// The limits of the member's Pod, or of the spec if the Pod is unknown.
     pub fn of(&self, member: &str) -> Limits {
         self.pods.get(member).map_or(self.spec, |pod| Limits {
             millicores: pod.millicores,
@@ -93,12 +93,12 @@ impl MemberLimits {
     }
 }
 
-/// What the last samples say.
+/// The conclusions from the last samples.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Examination {
-    /// The member that was slow in all of them.
+    /// The member that was slow in all samples.
     pub slow: Option<Slow>,
-    /// The members that were measured in all of them, and slow in none.
+    /// The members that were measured in all samples, and slow in none.
     pub fast: BTreeSet<String>,
     /// The members that are known to have had no client but the operator.
     pub without_clients: BTreeSet<String>,
@@ -114,13 +114,13 @@ impl Examination {
         self.slow.as_ref().is_some_and(|slow| slow.member == member)
     }
 
-    /// Takes the verdict of the last [`REQUIRED_SAMPLES`] samples. Fewer prove nothing, unless they are [`SEVERE_LATENCY`].
+    /// Draws the conclusions from the last [`REQUIRED_SAMPLES`] samples. Fewer prove nothing, unless they show [`SEVERE_LATENCY`].
     pub fn judge(&mut self, samples: &[Sample], limits: &MemberLimits) {
         let last = |count: usize| samples.get(samples.len().checked_sub(count)?..);
-        let is_grave =
+        let is_severe =
             |sample: &Sample| find_slow_member(sample, limits).is_some_and(|slow| slow.own >= SEVERE_LATENCY);
         let last = last(REQUIRED_SAMPLES - 1)
-            .filter(|last| last.iter().all(is_grave))
+            .filter(|last| last.iter().all(is_severe))
             .or(last(REQUIRED_SAMPLES))
             .unwrap_or_default();
         let found: Vec<Option<Slow>> = last.iter().map(|sample| find_slow_member(sample, limits)).collect();
@@ -139,7 +139,8 @@ impl Examination {
             names.filter(|name| has_clients(samples, name) == Some(false)).cloned().collect();
     }
 
-    /// Takes the bytes that a member's Go runtime holds. The warning ends at a lower level, so that it does not come and go.
+    /// Updates `short_of_memory` from the bytes that a member's Go runtime holds. The warning ends at a lower level than it begins, so
+    /// that it does not come and go.
     pub fn update_memory_warning(&mut self, member: &str, bytes: u64, limit: u64) {
         if is_near_limit(bytes, limit) {
             self.short_of_memory.insert(member.to_owned());
@@ -155,8 +156,9 @@ pub fn is_near_limit(bytes: u64, limit: u64) -> bool {
     bytes >= limit / 20 * 17
 }
 
-/// Whether a member has had other clients than the operator during or between the samples; `None` if none of them tells. etcd has no
-/// metric for connections, so a client that neither sends a request nor has a stream open is not seen. It does not wait either.
+/// Whether a member has had other clients than the operator during or between the samples; `None` if no sample has its counters. etcd
+/// has no metric for connections, so a client that neither sends a request nor has a stream open is not seen. A slow member does not
+/// delay such a client either.
 fn has_clients(samples: &[Sample], member: &str) -> Option<bool> {
     let counters: Vec<_> = samples.iter().filter_map(|sample| sample.get(member)?.requests).collect();
     let ((first, _), (_, last)) = (counters.first()?, counters.last()?);

@@ -302,7 +302,7 @@ fn only_the_namespace_over_its_budget_loses_writes() {
     assert_eq!([18, 19].map(|growth| usage.measurement_interval(growth, false).as_secs()), [60, 5]);
     let writes = |users: &[EtcdUser], usage: &Usage| {
         let mut verdicts = judge_all(&consents, None, users);
-        restrict_over_budget(&consents, (users, &mut verdicts), usage, now);
+        restrict_over_budget(&consents, users, &mut verdicts, usage, now);
         verdicts.iter().map(|verdict| verdict.grants[0].kind == PermissionKind::ReadWrite).collect::<Vec<_>>()
     };
     assert_eq!(writes(&users, &usage), [false, true]);
@@ -341,7 +341,7 @@ fn what_etcd_cannot_keep_apart_and_a_budget_without_effect_are_in_the_status() {
         let mut app = user("shop", "app", &json!([{"prefix": "/shop/"}]));
         app.spec.password = password;
         let now = Timestamp::UNIX_EPOCH;
-        let found = status(&app, None, (&present, &InSecret::Written(Some(now))), circumstances, now);
+        let found = status(&app, None, &present, &InSecret::Written(Some(now)), circumstances, now);
         let more =
             found.conditions[0].message.strip_prefix("The user shop/app has its permissions.").unwrap();
         assert_eq!(found.reason.as_deref(), Some(reason));
@@ -364,7 +364,7 @@ fn a_user_does_not_become_ready_before_the_members_accept_its_ca() {
         (&unknown, "ClusterNotReady"),
     ] {
         let circumstances = Circumstances { acceptance: Some(acceptance), ..Circumstances::default() };
-        let found = status(&app, None, (&present, &InSecret::Written(Some(now))), circumstances, now);
+        let found = status(&app, None, &present, &InSecret::Written(Some(now)), circumstances, now);
         assert_eq!(found.reason.as_deref(), Some(reason), "{acceptance:?}");
         app.status = Some(found);
     }
@@ -386,7 +386,7 @@ fn a_new_certificate_is_not_ready_because_the_one_before_was() {
     ] {
         let circumstances = Circumstances { acceptance: Some(&acceptance), ..Circumstances::default() };
         let secret = InSecret::Written(Timestamp::from_second(ends).ok());
-        let found = status(&app, None, (etcd, &secret), circumstances, now);
+        let found = status(&app, None, etcd, &secret, circumstances, now);
         assert_eq!(found.reason.as_deref(), Some(reason));
         app.status = Some(found);
     }

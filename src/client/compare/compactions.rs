@@ -36,7 +36,7 @@ pub async fn compaction_hashes(
     Ok(Some(CompactionHashes { last, revision, hashes }))
 }
 
-/// The revision of the last compaction, if it is above this one. The metrics have it too, but in a page of over 100 kB.
+/// The revision of the last compaction, if it is above `revision`. The metrics have it too, but in a page of over 100 kB.
 async fn compaction_after(member: &Member, revision: i64) -> Result<Option<i64>, NotCompared> {
     // A watch from a revision that still exists would make etcd read all changes since.
     if !is_compacted(member, revision).await? {
@@ -55,7 +55,8 @@ async fn compaction_after(member: &Member, revision: i64) -> Result<Option<i64>,
     Ok(answer.map(|answer| answer.compact_revision()).filter(|last| *last > revision))
 }
 
-/// The read is linearizable, so the member has applied every compaction that another one has reported.
+/// Whether the member has compacted a revision. The read is linearizable, so the member has applied every compaction that another
+/// one has reported.
 async fn is_compacted(member: &Member, revision: i64) -> Result<bool, NotCompared> {
     match member.range(&[0], GetOptions::new().with_revision(revision).with_count_only(), LARGEST_KEY).await {
         Ok(_) => Ok(false),
@@ -69,7 +70,8 @@ async fn kubernetes_compaction_before(member: &Member, last: i64) -> Option<i64>
     str::from_utf8(&record.value).ok()?.parse().ok()
 }
 
-/// A member has none if it has restarted since, or if the compaction before was still running.
+/// The hash that a member has stored for a compaction. It has none if it has restarted since, or if the compaction before was still
+/// running.
 async fn stored_hash(member: &Member, revision: i64) -> Result<Option<KeyHash>, NotCompared> {
     if !is_compacted(member, revision).await? {
         return Ok(None);

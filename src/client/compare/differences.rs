@@ -9,7 +9,7 @@ use quorate_etcd::hash::Participants;
 use super::lists::{self, Account, Partial};
 use super::lockstep::{Lockstep, fresh_revision};
 use super::member::{Connected, Member, NotCompared, Record, ask_each};
-use super::revisions::{self, catch_up, is_off, read_common_revision};
+use super::revisions::{self, catch_up, has_diverged, read_common_revision};
 use crate::connect::Dialer;
 use crate::key_ranges::KeyRanges;
 
@@ -17,7 +17,7 @@ use crate::key_ranges::KeyRanges;
 const MAX_READ_ATTEMPTS: usize = 10;
 
 pub struct Differences<T> {
-    /// Of each member. While clients write, they are not of the same instant.
+    /// The revision of each member. While clients write, these are not of the same instant.
     pub revisions: BTreeMap<MemberId, i64>,
     /// Whether members give the same write different revisions. Every later key would differ in that, so only values and leases count then.
     pub diverged: bool,
@@ -26,12 +26,12 @@ pub struct Differences<T> {
     pub has_more_keys: bool,
     /// Number of keys that changed too fast to be compared without a common revision.
     pub unsettled: usize,
-    /// Of voters only, as are the accounts.
+    /// The leases that only some voters have. Learners are not asked for leases or accounts.
     pub leases: Result<Partial<i64>, NotCompared>,
     pub accounts: Result<Partial<Account>, NotCompared>,
 }
 
-/// Stops after `limit` keys. Values may be large, so `keep` chooses what stays of a record.
+/// Finds the differences below `prefix`, up to `limit` keys. Values may be large, so `keep` chooses what is kept of a record.
 pub async fn find_differences<T>(
     members: &Participants,
     dialer: &Dialer,
@@ -42,7 +42,7 @@ pub async fn find_differences<T>(
     let members = &Connected::to(members, dialer).await?;
     let mut diverged = revisions::compare_revisions(&members.voters).await?.differ();
     for learner in &members.learners {
-        diverged = diverged || is_off(learner, &members.voters).await?;
+        diverged = diverged || has_diverged(learner, &members.voters).await?;
     }
     apply_log(members).await?;
     let mut found = Differences {
@@ -81,7 +81,7 @@ enum Key {
     Changing,
 }
 
-/// Tells a difference from a write that had reached only some members: it is still there when all have applied the log.
+/// Distinguishes a difference from a write that had reached only some members: a difference remains when all have applied the log.
 async fn recheck_key(
     members: &Connected,
     key: &[u8],

@@ -8,7 +8,7 @@ use quorate_etcd::progress::GroupNumbers;
 
 use super::member::Member;
 
-/// The number of each member's group. They are counted in the order of the IDs, so the same groups have the same numbers.
+/// The number of each member's group. Groups are numbered in the order of the IDs, so the same groups have the same numbers.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Groups(pub(super) GroupNumbers);
 
@@ -29,7 +29,7 @@ impl Groups {
         self.0.values().any(|group| *group != 0)
     }
 
-    /// The numbers serve as hashes, which therefore cannot collide.
+    /// The groups as the result of a comparison. The numbers serve as hashes, which therefore cannot collide.
     pub(super) fn about(self, subject: Subject) -> Compared {
         Compared {
             subject,

@@ -7,11 +7,11 @@ use quorate_etcd::progress::Progress;
 use super::groups::Groups;
 use super::lockstep::{Lockstep, fresh_revision};
 use super::member::{Connected, NotCompared};
-use super::revisions::is_off;
+use super::revisions::has_diverged;
 use crate::key_ranges::KeyRanges;
 use crate::pace::{LONG_DEADLINE, wait_for_turn};
 
-/// The voters must have equal revisions.
+/// Groups the voters and learners by their keys. The voters must have equal revisions.
 pub(super) async fn compare_all_keys(
     members: &Connected,
     progress: &Progress,
@@ -19,7 +19,7 @@ pub(super) async fn compare_all_keys(
     let mut groups = Groups::of(&members.all());
     let mut aligned = Connected { voters: members.voters.clone(), learners: Vec::new(), ..*members };
     for learner in &members.learners {
-        if is_off(learner, &members.voters).await? {
+        if has_diverged(learner, &members.voters).await? {
             groups.split(|id| id == learner.id);
         } else {
             aligned.learners.push(learner.clone());
@@ -30,7 +30,7 @@ pub(super) async fn compare_all_keys(
     Ok(groups)
 }
 
-/// Begins at `revision`, or else at a current one.
+/// Groups the members by their keys, beginning at `revision`, or else at a current one.
 pub(super) async fn read_in_lockstep(
     members: &Connected,
     revision: Option<i64>,
@@ -45,8 +45,8 @@ pub(super) async fn read_in_lockstep(
     let read = async {
         let revision = if revision.is_some() { revision } else { Some(fresh_revision(members).await?) };
         let mut pages = Lockstep::new(members, ranges, revision);
-        // It reads to the end: members that agree against a third one may still differ from each other.
-        // Of a single member it reads one page, which shows that it may read all keys.
+        // The loop reads to the end: members that agree against a third one may still differ from each other.
+        // Of a single member one page is read, which shows that the client may read all keys.
         while let Some(keys) = pages.next_differences().await?
             && all.len() > 1
         {

@@ -14,7 +14,7 @@ use crate::pace::wait_for_turn;
 /// Three rounds rule out an entry that is created and deleted once. One that clients create again and again is present at one member and
 /// absent at another in at most a quarter of the rounds, on average.
 const MAX_ROUNDS: u32 = 20;
-/// The pause grows by this with each round, so that the rounds keep step with no client.
+/// The pause grows by this with each round, so that the rounds cannot stay in step with a periodic client.
 const PAUSE_INCREMENT: Duration = Duration::from_millis(2);
 
 /// The entries that not all voters have, each with those that have it.
@@ -30,7 +30,7 @@ pub(super) async fn compare_leases(voters: &[Member]) -> Result<Partial<i64>, No
     lasting_differences(voters, leases_of).await
 }
 
-/// etcd has no pages for leases, and the client takes 4 MiB.
+/// Whether every voter's list of leases is too large to read. etcd has no pages for leases, and the client accepts 4 MiB.
 pub(super) async fn all_have_too_many_leases(voters: &[Member]) -> bool {
     let lists = join_all(voters.iter().map(leases_of)).await;
     lists.into_iter().all(|list| list.is_err_and(|error| error.kind == Some(EtcdError::ResponseTooLarge)))
@@ -93,7 +93,7 @@ async fn leases_of(member: &Member) -> Result<Vec<i64>, NotCompared> {
     Ok(member.ask(request, LeaseLeasesResponse::header).await?.leases().iter().map(LeaseStatus::id).collect())
 }
 
-/// Both requests go through the log, and the member answers from its own data when it applies them.
+/// A member's users and roles. Both requests go through the log, and the member answers from its own data when it applies them.
 async fn accounts_of(member: &Member) -> Result<Vec<Account>, NotCompared> {
     let users = |client: &Client| {
         let mut client = client.auth_client();

@@ -74,7 +74,7 @@ impl<'a> Lockstep<'a> {
         Err(NotCompared::because("the same request for keys gets different answers"))
     }
 
-    /// `None` at the end.
+    /// The next page of every member; `None` at the end.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Page>, NotCompared> {
         let mut attempts = 1..MAX_PAGE_ATTEMPTS;
         while self.next_key().is_some() {

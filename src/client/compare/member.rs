@@ -13,16 +13,16 @@ use crate::connect::{ConnectError, Dialer};
 use crate::error::{EtcdError, classify, error_message};
 use crate::key_pages::LARGEST_KEY;
 
-/// Above etcd's own timeout, whose message says more.
+/// Longer than etcd's own timeout, whose message is more helpful.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// An election, or a change of users or roles, fails the requests that are under way.
 const MAX_RETRIES: usize = 3;
 
-/// Why a comparison has no result. The same trouble gives the same text.
+/// Why a comparison has no result. The same cause always gives the same text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotCompared {
     member: Option<MemberId>,
-    /// Follows the member's name, if there is one.
+    /// The text that follows the member's name, if there is a member.
     cause: String,
     pub(super) kind: Option<EtcdError>,
 }
@@ -36,13 +36,15 @@ impl NotCompared {
         Self { member: Some(member), ..Self::because(cause) }
     }
 
-    /// The transport's messages vary from one attempt to the next, so they are left out.
+    /// Classifies a member's error. The transport's messages vary from one attempt to the next, so they are left out.
     fn of(member: MemberId, error: &Error) -> Self {
         let kind = classify(error);
         let message = error_message(error);
         let cause = match kind {
             Some(EtcdError::ResponseTooLarge) => "sends an answer that is too large".to_owned(),
-            Some(EtcdError::Certificate) => "fails the TLS handshake".to_owned(),
+            Some(EtcdError::Certificate | EtcdError::NoCommonAlgorithm) => {
+                "fails the TLS handshake".to_owned()
+            }
             _ if is_from_server(&message) || message.starts_with("auth: ") => {
                 format!("answers \"{message}\"")
             }
@@ -69,7 +71,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Also returns the key.
+    /// Splits a pair into its key and its record.
     pub(super) fn of(pair: KeyValue) -> (Vec<u8>, Self) {
         let lease = pair.lease();
         let created = pair.create_revision();
@@ -142,7 +144,8 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// The client reconnects by itself, and another Pod may have the address by then. So every header is checked.
+    /// Sends a request, with retries. The client reconnects by itself, and another Pod may have the address by then, so every header is
+    /// checked.
     pub(super) async fn ask<T, F: Future<Output = Result<T, Error>>>(
         &self,
         request: impl Fn(&Client) -> F,
@@ -167,7 +170,7 @@ impl Member {
         }
     }
 
-    /// `largest` limits the bytes of the answer.
+    /// Reads a range of keys. `largest` limits the bytes of the answer.
     pub(super) async fn range(
         &self,
         key: &[u8],
@@ -196,7 +199,7 @@ impl Member {
         self.revision_by(GetOptions::new()).await
     }
 
-    /// Its revision, however far it lags.
+    /// The member's revision, however far it lags.
     pub(super) async fn local_revision(&self) -> Result<i64, NotCompared> {
         self.revision_by(GetOptions::new().with_serializable()).await
     }

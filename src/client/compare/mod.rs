@@ -25,8 +25,8 @@ pub use self::member::{NotCompared, Record};
 use crate::connect::Dialer;
 use crate::error::EtcdError;
 
-/// Compares the members up to `depth`. The hashes only tell who equals whom in this comparison. They include learners if the subject is
-/// the keys.
+/// Compares the members up to `depth`. The hashes only show which members equal each other in this comparison. They include learners
+/// if the subject is the keys.
 pub async fn compare(
     members: &Participants,
     dialer: &Dialer,
@@ -61,7 +61,7 @@ pub(crate) async fn compare_keys(
 async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
     let mut groups = Groups::of(&members.voters);
     let leases = match lists::compare_leases(&members.voters).await {
-        // With an error, such a cluster would never get a new witness.
+        // With an error, no comparison could succeed in such a cluster, so it would never get a new witness of its data.
         Err(error)
             if error.kind == Some(EtcdError::ResponseTooLarge)
                 && lists::all_have_too_many_leases(&members.voters).await =>

@@ -14,10 +14,10 @@ use crate::key_pages::LARGEST_KEY;
 
 /// A round has no result if the writes pause in it, or a compaction overtakes it.
 const MAX_ROUNDS: usize = 30;
-/// Without a write in this time, the next round will probably find the members at rest.
-const NEXT_WRITE: Duration = Duration::from_millis(250);
+/// How long a round waits for a write. Without one, the next round will probably find the members at rest.
+const NEXT_WRITE_DEADLINE: Duration = Duration::from_millis(250);
 /// How long a learner may take to apply what the voters have.
-const CATCH_UP: Duration = Duration::from_secs(15);
+const CATCH_UP_DEADLINE: Duration = Duration::from_secs(15);
 
 pub(super) async fn compare_revisions(voters: &[Member]) -> Result<Groups, NotCompared> {
     let mut last = Groups::of(voters);
@@ -38,14 +38,15 @@ async fn run_round(voters: &[Member]) -> Result<Option<Groups>, NotCompared> {
     if before != after {
         return by_writes(voters, &after).await;
     }
-    // Each had this revision at the instant between the two readings.
+    // Each member had its revision at the instant between the two readings.
     let mut groups = Groups::of(voters);
     groups.split(|id| after.get(&id));
     Ok(Some(groups))
 }
 
-/// Revisions that move cannot be read at one instant. But members are equal only if they file the same write under the same revision.
-/// That one member has it elsewhere does not say where, so the remaining ones are compared by a write of their own.
+/// Groups the members while clients write. Moving revisions cannot be read at one instant, but members are equal only if they store
+/// the same write under the same revision. The members that lack the write there may still differ from each other, so they are
+/// compared by another write.
 async fn by_writes(
     voters: &[Member],
     revisions: &BTreeMap<MemberId, i64>,
@@ -72,7 +73,7 @@ async fn next_write(member: &Member) -> Result<Option<(Vec<u8>, i64)>, NotCompar
             let mut stream =
                 client.watch("", Some(WatchOptions::new().with_all_keys().with_fragment())).await?;
             let created = stream.message().await?;
-            timeout(NEXT_WRITE, stream.message()).await.unwrap_or(Ok(created))
+            timeout(NEXT_WRITE_DEADLINE, stream.message()).await.unwrap_or(Ok(created))
         }
     };
     let answer = member.ask(watch, |answer| answer.as_ref()?.header()).await?;
@@ -108,7 +109,7 @@ pub(super) async fn catch_up(learner: &Member, voters: &[Member], revision: i64)
     let committed =
         ask_each(voters, Member::status).await?.values().map(etcd_client::StatusResponse::raft_index).max();
     let begun = Instant::now();
-    while begun.elapsed() < CATCH_UP {
+    while begun.elapsed() < CATCH_UP_DEADLINE {
         // The revision in a status is older than its index, so it is read afterwards.
         let applied = learner.status().await?.raft_applied_index();
         let reached = learner.local_revision().await?;
@@ -122,7 +123,7 @@ pub(super) async fn catch_up(learner: &Member, voters: &[Member], revision: i64)
 
 /// Whether a learner's revision lies outside those that the voters have before and after it. Writes can hide a small gap, which then
 /// shows in the revisions of their keys.
-pub(super) async fn is_off(learner: &Member, voters: &[Member]) -> Result<bool, NotCompared> {
+pub(super) async fn has_diverged(learner: &Member, voters: &[Member]) -> Result<bool, NotCompared> {
     for _ in 0..2 {
         let before = read_common_revision(voters).await?;
         let reached = catch_up(learner, voters, before).await?;

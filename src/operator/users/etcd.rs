@@ -1,4 +1,4 @@
-//! Brings the users in one etcd to what is wanted.
+//! Changes the users and roles in one etcd to match the EtcdUsers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,17 +34,17 @@ pub(super) struct Members {
 /// The state of etcd after the last sync.
 #[derive(Default)]
 pub(super) struct Known {
-    /// `None` if that did not reach etcd.
+    /// `None` if the last sync did not reach etcd.
     pub(super) members: Option<Members>,
-    /// `None` if it is unknown.
+    /// `None` if the auth revision is unknown.
     auth_revision: Option<(ClusterId, u64)>,
     fenced: Fences,
-    /// The credentials that users have at that revision. To find out costs a login.
+    /// The credentials that users have at `auth_revision`. Checking one in etcd costs a login.
     credentials: BTreeMap<String, Credential>,
 }
 
 impl Members {
-    /// A member that reads with quorum, and the fenced keys.
+    /// Connects to a member that reads with quorum. Also returns the fenced keys.
     pub(super) async fn connect(&self) -> Result<(Box<dyn AuthStoreClient>, Fences), NoAnswer> {
         let mut why = "no member runs".to_owned();
         for address in &self.addresses {
@@ -66,7 +66,7 @@ impl Members {
     }
 }
 
-/// One sync.
+/// The connection and the state of etcd for one sync.
 struct Session<'a> {
     context: &'a Context,
     admin: Box<dyn AuthStoreClient>,
@@ -79,14 +79,14 @@ struct Session<'a> {
 struct Applied {
     /// The changes that etcd has confirmed.
     done: Vec<AuthChange>,
-    /// `Err` if it is not as wanted.
+    /// `Err` if the user is not as wanted.
     result: Result<(), InEtcd>,
-    /// Its credential, if that is certain now.
+    /// The user's credential in etcd, if it is known for certain.
     credential: Option<Credential>,
 }
 
 impl Known {
-    /// Whether no user, role or fence has changed since.
+    /// Whether no user, role or fence has changed since the last sync.
     pub(super) async fn still_holds(&self) -> bool {
         let Some(members) = &self.members else { return true };
         let Ok((admin, fenced)) = members.connect().await else { return false };
@@ -97,12 +97,13 @@ impl Known {
                 .is_some_and(|now| self.auth_revision.is_some_and(|(_, known)| known == now))
     }
 
-    /// There is nothing to check until the next sync.
+    /// Forgets the members, so that nothing is checked until the next sync.
     pub(super) fn disconnect(&mut self) {
         self.members = None;
     }
 
-    /// Updates the wanted users, and removes all others of Quorate's except those in `kept`. Returns the state of each of both.
+    /// Updates the wanted users, and removes Quorate's other users except those in `kept`. Returns the state of each user that was
+    /// updated or removed.
     pub(super) async fn sync(
         &mut self,
         context: &Context,
@@ -162,7 +163,7 @@ impl Known {
     }
 }
 
-/// Removes from the mirrors' fences what Quorate's users may no longer write, because a fence gives back all that it lists.
+/// Removes from the mirrors' fences what Quorate's users may no longer write, because lifting a fence grants all that it lists.
 async fn correct_fences(
     context: &Context,
     admin: &dyn AuthStoreClient,
@@ -199,7 +200,7 @@ impl Session<'_> {
                 &mut done,
             )
             .await?;
-            // Logins take turns, so they come after the permissions.
+            // Logins run one at a time, so they come after the permissions.
             let Some(wanted) = &wanted.credential else { return Ok(()) };
             let is_right = self.has_credential(name, wanted, known).await.map_err(InEtcd::Failed)?;
             if is_right == Some(false) {
@@ -212,7 +213,7 @@ impl Session<'_> {
         Applied { done, result, credential }
     }
 
-    /// `None` if that cannot be found out, and need not be.
+    /// Whether the user has this credential in etcd; `None` if that cannot be found out, and does not matter.
     async fn has_credential(
         &self,
         name: &str,
@@ -220,7 +221,7 @@ impl Session<'_> {
         known: Option<&Credential>,
     ) -> Result<Option<bool>, NoAnswer> {
         Ok(match known {
-            // It has just been added.
+            // The user has just been added.
             _ if !self.store.users.contains(name) => Some(true),
             Some(known) => Some(known == credential),
             None if self.is_enforced => Some(self.admin.has_credential(name, credential).await?),

@@ -1,7 +1,7 @@
 //! The controller of EtcdUsers. `quorate_plan::users` has its decisions and invariants.
 //!
-//! Its unit of work is a cluster with all its users. Each change of a user makes etcd refuse the requests that are under way, so changes are
-//! collected and sent together. And a user that a restore has brought back has no object that could be reconciled.
+//! The unit of work is a cluster with all its users. Each change of a user makes etcd refuse the requests that are under way, so
+//! changes are collected and sent together. And a user that a restore has brought back has no object that could be reconciled.
 
 mod etcd;
 mod objects;
@@ -30,12 +30,16 @@ use crate::reconcile::Action;
 use crate::scope::{Scope, Seen};
 use crate::tracked::Cause;
 
-/// Changes are collected until none has come for the first time, and at most for the second.
-const DEBOUNCE_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-/// Interval at which one member is asked whether users or fences have changed. That costs the same for any number of users.
+/// Changes are collected until none has come for this time.
+const DEBOUNCE: Duration = Duration::from_secs(1);
+/// The longest time for which changes are collected.
+const MAX_DEBOUNCE: Duration = Duration::from_secs(10);
+/// Interval at which one member is asked whether users or fences have changed. The cost does not depend on the number of users.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// Shortest and longest pause before something that has failed is tried again.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
+/// The shortest pause between two syncs without a change.
+const MIN_BACKOFF: Duration = Duration::from_secs(2);
+/// The longest pause before a failed sync is tried again.
+const MAX_BACKOFF: Duration = Duration::from_mins(5);
 
 struct Users {
     scopes: Vec<Scope>,
@@ -106,7 +110,7 @@ impl State {
         if self.sizes.advance(self.known.members.as_ref()).await {
             return false;
         }
-        // Sizes are asked for more often.
+        // This function is called more often for the sizes than the checks below are due.
         if self.checked.is_some_and(|checked| checked.elapsed() < CHECK_INTERVAL / 2) {
             return true;
         }
@@ -132,36 +136,34 @@ impl Users {
     ) -> Result<Action, ReconcileError> {
         if cause != Cause::Check {
             state.due = None;
-            state.failing = None;
-            if state.collecting.get_or_insert_with(Instant::now).elapsed() < DEBOUNCE_RANGE.1 {
-                return Ok(Action::Wait(DEBOUNCE_RANGE.0));
+            state.failing_since = None;
+            if state.collecting_since.get_or_insert_with(Instant::now).elapsed() < MAX_DEBOUNCE {
+                return Ok(Action::Wait(DEBOUNCE));
             }
         }
         let left = state.due.and_then(|due| due.checked_duration_since(Instant::now()));
         if let Some(left) = left
             && state.still_holds(context).await
         {
-            return Ok(Action::Quiet(
-                state.sizes.time_until_advance(left.clamp(DEBOUNCE_RANGE.0, CHECK_INTERVAL)),
-            ));
+            return Ok(Action::Quiet(state.sizes.time_until_advance(left.clamp(DEBOUNCE, CHECK_INTERVAL))));
         }
-        state.collecting = None;
+        state.collecting_since = None;
         state.due = None;
         let pause = match sync::sync_users(context, &self.scopes, key, state).await? {
             Outcome::NoUsers => return Ok(Action::Gone),
             Outcome::Settled(pause) => {
-                state.failing = None;
-                pause.max(BACKOFF_RANGE.0)
+                state.failing_since = None;
+                pause.max(MIN_BACKOFF)
             }
-            Outcome::Failed(longest) => (state.failing.get_or_insert_with(Instant::now).elapsed() / 4)
+            Outcome::Failed(longest) => (state.failing_since.get_or_insert_with(Instant::now).elapsed() / 4)
                 .min(longest)
-                .clamp(BACKOFF_RANGE.0, BACKOFF_RANGE.1),
+                .clamp(MIN_BACKOFF, MAX_BACKOFF),
         };
         state.due = Some(Instant::now() + pause);
         state.checked = Some(Instant::now());
         if state.sizes.advance(state.known.members.as_ref()).await {
             state.due = None;
-            return Ok(Action::Quiet(DEBOUNCE_RANGE.0));
+            return Ok(Action::Quiet(DEBOUNCE));
         }
         Ok(Action::Quiet(state.sizes.time_until_advance(pause.min(CHECK_INTERVAL))))
     }

@@ -14,10 +14,10 @@ use super::etcd::Members;
 /// How often a measurement is asked for its result.
 const RESULT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the size of a database with budgets is read.
-const WITH_BUDGET: Duration = Duration::from_secs(5);
+const BUDGET_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A failure makes the next pause so much longer.
-const AFTER_FAILURE: Duration = Duration::from_mins(1);
+/// A failed measurement lengthens the next pause by this time.
+const FAILURE_BACKOFF: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 pub(super) struct Sizes {
@@ -30,9 +30,9 @@ pub(super) struct Sizes {
     /// Why the last measurement has failed.
     failure: Option<String>,
     last: Option<Measured>,
-    /// When the last measurement has ended; after a failure, a time to come.
+    /// When the last measurement ended, plus [`FAILURE_BACKOFF`] if it failed.
     ended: Option<Instant>,
-    /// At most one. It ends when this is dropped.
+    /// The running measurement, if any. Dropping the set cancels it.
     running: JoinSet<Result<Measured, NoAnswer>>,
 }
 
@@ -63,7 +63,7 @@ impl Sizes {
                 let error =
                     failed.map_or_else(|error| error.to_string(), |failed| failed.err().unwrap_or_default());
                 tracing::warn!(error, "the keys of EtcdUsers were not measured; that is retried");
-                self.ended = Some(Instant::now() + AFTER_FAILURE);
+                self.ended = Some(Instant::now() + FAILURE_BACKOFF);
                 return self.failure.replace(error).is_none() && self.wanted.has_budget();
             }
             None if self.running.is_empty() => {
@@ -123,7 +123,7 @@ impl Sizes {
         if !self.running.is_empty() {
             RESULT_POLL_INTERVAL
         } else if self.wanted.has_budget() {
-            WITH_BUDGET.min(longest)
+            BUDGET_POLL_INTERVAL.min(longest)
         } else {
             longest
         }

@@ -42,13 +42,13 @@ use crate::ledger;
 use crate::scope::Scope;
 use crate::write::{apiserver_message, set_finalizer, update_inherited};
 
-/// What is remembered of one cluster. It only saves requests.
+/// What is remembered of one cluster between syncs. The state only saves requests.
 #[derive(Default)]
 pub(super) struct State {
-    /// The first change that was not acted on yet.
-    pub(super) collecting: Option<Instant>,
-    /// Since when something fails.
-    pub(super) failing: Option<Instant>,
+    /// When the first change arrived that no sync has handled yet.
+    pub(super) collecting_since: Option<Instant>,
+    /// Since when the syncs have been failing.
+    pub(super) failing_since: Option<Instant>,
     /// When everything is read again, even if nothing is known to have changed.
     pub(super) due: Option<Instant>,
     /// When etcd and the labels of namespaces were last read.
@@ -57,7 +57,7 @@ pub(super) struct State {
     pub(super) sizes: Sizes,
     /// The cluster's `spec.access`, and what it has meant for each namespace.
     pub(super) consents: (AccessSpec, Vec<NamespaceAccess>),
-    /// With the user's own certificates: the Secret whose `ca.crt` the EtcdUsers get, and what that was.
+    /// With the user's own certificates: the Secret whose `ca.crt` the EtcdUsers get, and the CAs that it had at the last sync.
     pub(super) trust: Option<(Key, Vec<u8>)>,
     /// New passwords that etcd may have, and the Secret does not, by user.
     unsaved: BTreeMap<String, String>,
@@ -65,16 +65,16 @@ pub(super) struct State {
     unwritten: BTreeMap<String, Fields>,
 }
 
-/// What a sync has left.
+/// The outcome of a sync.
 pub(super) enum Outcome {
     NoUsers,
-    /// Nothing is to do for this time.
+    /// No sync is needed for this long.
     Settled(Duration),
-    /// It is retried, after this time at the latest.
+    /// The sync is retried, after this time at the latest.
     Failed(Duration),
 }
 
-/// Users whose objects are read or written at the same time.
+/// How many users' objects are read or written at the same time.
 const MAX_CONCURRENT_USERS: usize = 8;
 /// Secrets are not watched, so one that was deleted or damaged is found after this time.
 const RESYNC_INTERVAL: Duration = Duration::from_hours(1);
@@ -86,29 +86,29 @@ struct Cluster {
     root: Option<ClientIdentity>,
     /// `None` if the users bring their own certificates.
     ca: Option<Result<ClientCa, String>>,
-    /// What the members say to that CA.
+    /// Whether the members accept certificates of `ca`.
     answers: Summary,
-    /// Why the namespaces of its selectors may not be listed.
+    /// Why the operator may not list the namespaces for `spec.access.namespaceSelectors`.
     unlisted: Option<String>,
 }
 
 struct User {
     object: EtcdUser,
     verdict: Verdict,
-    /// Its own Secret, or why none can be written.
+    /// The user's own Secret, or why none can be written.
     secret: Result<Option<Secret>, InSecret>,
-    /// Whether the certificate in that is revoked. The password is then replaced, too.
+    /// Whether the certificate in the Secret is revoked. The password is then replaced, too.
     is_revoked: bool,
     credential: Option<Credential>,
 }
 
 /// What a user's Secret should become.
 struct Draft {
-    /// `None` if it is up to date.
+    /// `None` if the Secret is up to date.
     manifest: Option<Value>,
-    /// The fields of its certificate.
+    /// The fields of the Secret's certificate.
     certificate: Fields,
-    /// For the ledger: that certificate, if the operator has issued it; then the one before, if a revocation replaces that.
+    /// For the ledger: the certificate, if the operator has issued it; then the previous one, if a revocation replaces it.
     issued: Vec<(Holder, String)>,
     /// The state of the Secret once it is written.
     written: InSecret,
@@ -119,7 +119,7 @@ struct Finished {
     secret: InSecret,
     /// The user, and the certificate that its Secret should have got.
     unwritten: Option<(String, Fields)>,
-    /// Whether its status or finalizer could not be written.
+    /// Whether the user's status or finalizer could not be written.
     has_failed: bool,
 }
 
@@ -129,7 +129,8 @@ pub(super) async fn sync_users(
     key: &Key,
     state: &mut State,
 ) -> Result<Outcome, ReconcileError> {
-    (state.consents, state.trust) = Default::default();
+    state.consents = Default::default();
+    state.trust = None;
     let found = objects::read_cluster(context, scopes, key).await?;
     let (mut users, mut kept) = objects::list_users(context, scopes, key).await?;
     let has_users = !users.is_empty();
@@ -137,7 +138,7 @@ pub(super) async fn sync_users(
     let ledger =
         revoke_certificates(context, found.as_ref().ok().map(|(_, desired)| desired), &users, &kept).await;
     let cluster = match found {
-        Ok(found) => Ok(read_cluster_details(context, found, state).await?),
+        Ok((object, desired)) => Ok(read_cluster_details(context, object, desired, state).await?),
         Err(obstacle) => Err(obstacle),
     };
     let (obstacle, stopping) = match &cluster {
@@ -179,7 +180,7 @@ pub(super) async fn sync_users(
         (_, obstacle) => Err(obstacle.unwrap_or(Obstacle::Missing)),
     };
     let cluster = cluster.as_ref().ok();
-    let mut has_failed = note_failure(context, cluster, &in_etcd, (has_users, &state.known));
+    let mut has_failed = note_failure(context, cluster, &in_etcd, has_users, &state.known);
     let with_states = users.into_iter().map(|user| {
         let found = in_etcd
             .as_ref()
@@ -191,8 +192,10 @@ pub(super) async fn sync_users(
         let unwritten = state.unwritten.remove(&user.object.etcd_name());
         let draft = draft_secret(
             cluster,
-            (&user, &found),
-            (unwritten.filter(|fields| !is_listed(usable, fields)), usable.is_some()),
+            &user,
+            &found,
+            unwritten.filter(|fields| !has_revoked_certificate(usable, fields)),
+            usable.is_some(),
             context.now(),
         );
         (user, found, draft)
@@ -211,7 +214,7 @@ pub(super) async fn sync_users(
     let of_cluster = cluster.map(Cluster::circumstances).unwrap_or_default();
     let each = drafts.into_iter().map(|(user, found, draft)| {
         let circumstances = state.sizes.circumstances(&user.object, of_cluster);
-        write_secret_and_status(context, user, (found, circumstances), draft, recorded.as_ref().err())
+        write_secret_and_status(context, user, found, circumstances, draft, recorded.as_ref().err())
     });
     let finished = run_concurrently(each.collect()).await;
     for Finished { secret, .. } in &finished {
@@ -238,12 +241,13 @@ pub(super) async fn sync_users(
     })
 }
 
-/// Tells the controller of the cluster whether etcd has the right users now. Returns whether the sync must be repeated for etcd.
+/// Reports to the cluster's controller whether etcd has the right users now. Returns whether the sync must be repeated for etcd.
 fn note_failure(
     context: &Context,
     cluster: Option<&Cluster>,
     in_etcd: &Result<BTreeMap<String, InEtcd>, Obstacle>,
-    (has_users, known): (bool, &Known),
+    has_users: bool,
+    known: &Known,
 ) -> bool {
     let Some(cluster) = cluster else { return false };
     let failure = match in_etcd {
@@ -257,7 +261,7 @@ fn note_failure(
     let Desired { namespace, name, uid, .. } = &cluster.desired;
     let Some(why) = failure else {
         if let Some(members) = &known.members {
-            context.memory.users_are_synced(uid, members.cluster_id);
+            context.memory.note_users_synced(uid, members.cluster_id);
         }
         return false;
     };
@@ -268,13 +272,14 @@ fn note_failure(
             "users of deleted EtcdUsers may be left in etcd; the removal is retried"
         );
     }
-    context.memory.users_have_failed(uid, why);
+    context.memory.note_users_failure(uid, why);
     true
 }
 
 async fn read_cluster_details(
     context: &Context,
-    (object, desired): (EtcdCluster, Desired),
+    object: EtcdCluster,
+    desired: Desired,
     state: &mut State,
 ) -> Result<Cluster, ReconcileError> {
     let access = desired.spec.access.clone().unwrap_or_default();
@@ -318,7 +323,7 @@ fn take_undecided_users(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) ->
 }
 
 impl Cluster {
-    /// Those that all its users share.
+    /// The circumstances that all users of the cluster share.
     fn circumstances(&self) -> Circumstances<'_> {
         Circumstances {
             has_signed_tokens: self.desired.spec.auth.jwt.is_some(),
@@ -327,7 +332,7 @@ impl Cluster {
         }
     }
 
-    /// Whether its users wait for the members' answers to the CA, which wake no sync.
+    /// Whether the users wait for the members to accept the CA. Such an answer wakes no sync.
     fn awaits_answers(&self, serves: bool) -> bool {
         !self.answers.is_unanimous() || self.answers.worst == Acceptance::Unknown && serves
     }
@@ -351,12 +356,12 @@ fn judge_users(
     let consents = &state.consents.1;
     let mut verdicts = judge_all(consents, cluster.object.cluster_id(), users);
     state.sizes.wanted = Ranges::of(consents, users, &verdicts);
-    let until = restrict_over_budget(consents, (users, &mut verdicts), &state.sizes.usage, now);
+    let until = restrict_over_budget(consents, users, &mut verdicts, &state.sizes.usage, now);
     state.sizes.cleans_up = until.is_some();
     (verdicts, until)
 }
 
-/// U-6. That needs no member, so it also holds for a cluster that is hibernated or being restored.
+/// Revokes certificates in the ledger (U-6). This needs no member, so it also works for a cluster that is hibernated or being restored.
 async fn revoke_certificates(
     context: &Context,
     cluster: Option<&Desired>,
@@ -372,8 +377,8 @@ async fn revoke_certificates(
     .await
 }
 
-/// Records [`Draft::issued`] of all users, also certificates of an earlier release. Returns `false` if another sync must follow,
-/// because a certificate that should be revoked was not in it.
+/// Records [`Draft::issued`] of all users, also certificates that were issued before the ledger (format 3, release 0.2.0). Returns `false` if
+/// another sync must follow, because a certificate that should be revoked was not in the ledger.
 async fn record_certificates(
     context: &Context,
     cluster: Option<&Cluster>,
@@ -395,7 +400,7 @@ async fn record_certificates(
     Ok(replaced.all(|(_, certificate)| ledger.is_revoked(certificate)))
 }
 
-fn is_listed(ledger: Option<&Ledger>, fields: &Fields) -> bool {
+fn has_revoked_certificate(ledger: Option<&Ledger>, fields: &Fields) -> bool {
     ledger.zip(fields.get("tls.crt")).is_some_and(|(ledger, certificate)| ledger.is_revoked(certificate))
 }
 
@@ -403,7 +408,7 @@ async fn run_concurrently<T>(each: Vec<impl Future<Output = T>>) -> Vec<T> {
     futures::stream::iter(each).buffer_unordered(MAX_CONCURRENT_USERS).collect().await
 }
 
-/// A certificate that ends with its CA is not renewed; the rotation of that is watched.
+/// The time until a certificate is renewed. One that expires with its CA is not renewed; the CA's rotation wakes a sync instead.
 fn until_renewal(cluster: Option<&Cluster>, ends: Timestamp, now: Timestamp) -> Duration {
     let renewable = cluster.filter(|cluster| matches!(&cluster.ca, Some(Ok(ca)) if ends < ca.ends));
     renewable.map_or(RESYNC_INTERVAL, |cluster| {
@@ -462,7 +467,7 @@ fn choose_credentials(users: &mut [User], unsaved: &mut BTreeMap<String, String>
             _ if !object.spec.password => Credential::Certificate,
             Some(password) if !*is_revoked => Credential::Password(password),
             stored => {
-                // One that has reached the Secret after all is revoked with it.
+                // An unsaved password that has reached the Secret after all is revoked with the certificate.
                 let new = before
                     .remove(&object.etcd_name())
                     .filter(|unsaved| stored.as_ref() != Some(unsaved))
@@ -503,11 +508,13 @@ async fn change_etcd(
     Ok(state.known.sync(context, members, &wanted, kept).await)
 }
 
-/// Writes the Secret and the status of a user, and lets it go if it has no access. `unrecorded` says why the ledger is not up to date.
+/// Writes the Secret and the status of a user, and removes its finalizer if it has no access. `unrecorded` is the reason why the
+/// ledger is not up to date.
 async fn write_secret_and_status(
     context: &Context,
     mut user: User,
-    (in_etcd, circumstances): (InEtcd, Circumstances<'_>),
+    in_etcd: InEtcd,
+    circumstances: Circumstances<'_>,
     draft: Result<Draft, InSecret>,
     unrecorded: Option<&String>,
 ) -> Finished {
@@ -534,7 +541,7 @@ async fn write_secret_and_status(
     let written = async {
         if !(is_free && is_deleted) {
             let refusal = user.verdict.refusal.as_ref();
-            let status = status(&user.object, refusal, (&in_etcd, &secret), circumstances, context.now());
+            let status = status(&user.object, refusal, &in_etcd, &secret, circumstances, context.now());
             objects::write_status(context, &mut user.object, status).await?;
         }
         if is_free {
@@ -556,7 +563,8 @@ async fn write_secret_and_status(
     Finished { secret, unwritten, has_failed: written.is_err() }
 }
 
-/// U-3. While etcd cannot be asked, certificates are still renewed, but nothing changes that etcd would have to know.
+/// Whether a certificate may be issued (U-3). While etcd cannot be asked, certificates are still renewed, but nothing changes that
+/// etcd would have to know.
 fn may_issue(cluster: &Cluster, user: &User, in_etcd: &InEtcd) -> bool {
     let InEtcd::Unknown(obstacle) = in_etcd else { return matches!(in_etcd, InEtcd::Present { .. }) };
     let seen_in = user.object.status.as_ref().and_then(|status| status.cluster_id.as_deref());
@@ -578,11 +586,13 @@ async fn write_secret(context: &Context, user: &EtcdUser, draft: &Draft) -> InSe
     draft.written.clone()
 }
 
-/// The error says why the Secret stays as it is.
+/// Decides what a user's Secret should become. The error is the reason why the Secret stays as it is.
 fn draft_secret(
     cluster: Option<&Cluster>,
-    (user, in_etcd): (&User, &InEtcd),
-    (unwritten, has_ledger): (Option<Fields>, bool),
+    user: &User,
+    in_etcd: &InEtcd,
+    unwritten: Option<Fields>,
+    has_ledger: bool,
     now: Timestamp,
 ) -> Result<Draft, InSecret> {
     let found = user.secret.as_ref().map_err(Clone::clone)?.as_ref();
@@ -616,13 +626,13 @@ fn draft_secret(
         && !user.is_revoked
         && let Some(former) = found.and_then(|found| secret::of_former_ca(ca, object, found, now))
     {
-        // The ledger does not get it: the operator has not checked who signed it, and its serial number could be that of another user.
+        // This certificate is not recorded: the operator has not checked who signed it, and its serial number could be another user's.
         return with(former, Vec::new(), InSecret::OfFormerCa);
     }
 
     let is_current = |fields: &Fields| secret::is_current(object, fields, desired, ca, now);
     let present = found.map(secret::certificate_fields).filter(is_current);
-    // A certificate of an earlier release may not be in the ledger yet.
+    // A certificate that was issued before the ledger (format 3, release 0.2.0) may not be in it yet.
     let replaced = found
         .filter(|found| present.is_some() && secret::is_asked_to_end(object, found))
         .and_then(secret::stored_certificate);
@@ -638,8 +648,8 @@ fn draft_secret(
         Some(kept) => kept,
         None if !has_ledger => return Err(InSecret::Failed(ledger::describe_missing_ledger(desired))),
         None => {
-            let names = (secret::common_name(object), object.etcd_name());
-            issue_client(ca, (names.0.as_deref(), &names.1), desired.lifetimes.leaf, now)
+            let common_name = secret::common_name(object);
+            issue_client(ca, common_name.as_deref(), &object.etcd_name(), desired.lifetimes.leaf, now)
                 .map_err(|error| InSecret::Failed(chain(&error)))?
         }
     };

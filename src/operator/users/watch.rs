@@ -20,7 +20,7 @@ use crate::watch::Sight;
 /// A hash of what matters in each object, so that the operator's own statuses wake nothing.
 #[derive(Default)]
 struct Index {
-    /// With the cluster.
+    /// The hash of each EtcdUser, and the cluster that it names.
     users: BTreeMap<Key, (u64, Key)>,
     clusters: BTreeMap<Key, u64>,
 }
@@ -35,13 +35,13 @@ pub(super) fn watch_users(scopes: &[Scope], context: &Arc<Context>) -> Watches<E
         let users = scope.untyped(&context.client, &ApiResource::erase::<EtcdUser>(&()));
         let clusters = scope.untyped(&context.client, &ApiResource::erase::<EtcdCluster>(&()));
         watches
-            .and(("EtcdUser", users), Config::default(), move |user, sight| {
+            .and("EtcdUser", users, Config::default(), move |user, sight| {
                 if sight == Sight::Deleted {
                     metrics.forget("EtcdUser", &key_of(user).namespace, &user.name_any());
                 }
                 lock(&of_users).clusters_of_user(user, sight).into_iter().map(wake)
             })
-            .and(("EtcdCluster", clusters), Config::default(), move |cluster, sight| {
+            .and("EtcdCluster", clusters, Config::default(), move |cluster, sight| {
                 lock(&of_clusters).cluster(cluster, sight).map(wake)
             })
     })
@@ -51,14 +51,14 @@ fn key_of(object: &DynamicObject) -> Key {
     Key { namespace: object.namespace().unwrap_or_default(), name: object.name_any() }
 }
 
-/// The cluster that an EtcdUser names. The spec is not parsed, so one that cannot be does not hide others.
+/// The cluster that an EtcdUser names. The spec is not parsed, so an invalid spec does not hide other users.
 pub(super) fn cluster_of(user: &DynamicObject) -> Option<Key> {
     let field = |name: &str| Some(user.data.pointer("/spec/clusterRef")?.get(name)?.as_str()?.to_owned());
     Some(Key { namespace: field("namespace").or_else(|| user.namespace())?, name: field("name")? })
 }
 
 impl Index {
-    /// The clusters that it has named before, and names now.
+    /// The clusters to wake for a changed EtcdUser: the one that it named before, and the one that it names now.
     fn clusters_of_user(&mut self, user: &DynamicObject, sight: Sight) -> Vec<Key> {
         let hash =
             fingerprint(&json!([user.uid(), user.metadata.generation, user.labels(), user.annotations()]));

@@ -1,5 +1,5 @@
-//! The requests that bring one user and its role to what is wanted (U-2, U-4). They are sent in order, and after any number of them the
-//! same function finds the rest.
+//! The requests that bring one user and its role to the wanted state (U-2, U-4). The requests are sent in order, and after any
+//! number of them the same function finds the rest.
 
 use quorate_etcd::users::{
     AuthChange, AuthStore, Credential, Fences, Grant, MARKER, PermissionKind, Range, marked_names,
@@ -9,7 +9,7 @@ use quorate_etcd::users::{
 #[derive(Clone, Debug)]
 pub struct Wanted {
     pub grants: Vec<Grant>,
-    /// `None` if its Secret cannot be used. Then no user is added or replaced.
+    /// `None` if the user's Secret cannot be used. Then no user is added or replaced.
     pub credential: Option<Credential>,
 }
 
@@ -22,7 +22,7 @@ pub fn owned_users(store: &AuthStore) -> impl Iterator<Item = &str> {
     marked_names(&store.roles)
 }
 
-/// Removes one of [`owned_users`]. Its access ends with the first request.
+/// Removes one of [`owned_users`]. The user's access ends with the first request.
 pub fn changes_to_remove(store: &AuthStore, name: &str) -> Vec<AuthChange> {
     let user = store.users.contains(name).then(|| AuthChange::DeleteUser(name.to_owned()));
     let role = store.roles.contains(name).then(|| AuthChange::DeleteRole(name.to_owned()));
@@ -98,7 +98,7 @@ fn permission_changes(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fe
     let mut revocations = Vec::new();
     let revoke = |range: &Range| AuthChange::Revoke(role.to_owned(), range.clone());
     for grant in wanted {
-        // One that exists stays if the fence revokes and restores it, or if its keys may not be mirrored at all.
+        // An existing permission stays if the fence revokes and restores it, or if its keys may not be mirrored at all.
         let is_recorded = fences.recorded.iter().any(|(other, range)| other == role && *range == grant.range);
         let is_kept = found.contains(grant) && (is_recorded || !fences.mirrors(&grant.range));
         let grant = if fences.forbid(grant) && !is_kept { read_only(grant) } else { grant.clone() };

@@ -15,16 +15,16 @@ use crate::names::CLEAN_UP;
 
 /// Quorate's own keys in etcd.
 const OWN_KEYS: &str = "/__quorate/";
-/// Users of one cluster. etcd rebuilds the permissions of all of them at each change.
+/// The most EtcdUsers of one cluster. etcd rebuilds the permissions of all of them at each change.
 pub const MAX_USERS: usize = 1000;
-/// Prefixes that a message names.
+/// The most prefixes that a message names.
 const MAX_NAMED_PREFIXES: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Verdict {
-    /// If there is none, the user does not exist in etcd.
+    /// The permissions in etcd. Without any, the user does not exist there.
     pub grants: Vec<Grant>,
-    /// The first one.
+    /// The first reason why a permission is not granted.
     pub refusal: Option<Refusal>,
 }
 
@@ -111,12 +111,13 @@ pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: 
     let mut verdicts: Vec<Verdict> = users.iter().map(|user| judge_user(consents, user)).collect();
     let mut granted: Vec<_> =
         users.iter().zip(&mut verdicts).filter(|(_, verdict)| !verdict.grants.is_empty()).collect();
-    // Those that exist come first, so that none loses its place.
+    // Users that exist in etcd come first, so that none loses its place.
     let is_new = |user: &EtcdUser| {
         user.status.as_ref().is_none_or(|status| status.cluster_id.as_deref() != cluster_id)
     };
     granted.sort_by_cached_key(|(user, _)| (is_new(user), user.creation_timestamp(), user.user_name()));
-    let (mut all, mut counts) = (0, BTreeMap::<String, i32>::new());
+    let mut all = 0;
+    let mut counts = BTreeMap::<String, i32>::new();
     for (user, verdict) in granted {
         let namespace = user.namespace().unwrap_or_default();
         let most =
@@ -124,7 +125,10 @@ pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: 
         let count = counts.entry(namespace).or_default();
         let refusal = most.filter(|most| *count >= *most).map(Refusal::TooManyInNamespace);
         match refusal.or((all >= MAX_USERS).then_some(Refusal::TooMany)) {
-            None => (all, *count) = (all + 1, *count + 1),
+            None => {
+                all += 1;
+                *count += 1;
+            }
             refusal => *verdict = Verdict { grants: Vec::new(), refusal },
         }
     }

@@ -19,7 +19,7 @@ const GATEWAY: &str = "gatewayPort";
 /// bcrypt takes no more than 72 bytes.
 const PASSWORD_BYTES: std::ops::RangeInclusive<usize> = 16..=72;
 
-/// Whether it was made for this EtcdUser, or for an earlier one of its name.
+/// Whether the Secret was made for this EtcdUser, or for an earlier one of its name.
 pub fn is_of(user: &EtcdUser, secret: &Secret) -> bool {
     secret.labels().get(names::USER) == Some(&user.name_any())
         && secret
@@ -29,7 +29,7 @@ pub fn is_of(user: &EtcdUser, secret: &Secret) -> bool {
             .all(|owner| owner.kind == "EtcdUser" && owner.name == user.name_any())
 }
 
-/// The password, if etcd can take it.
+/// The password in the Secret, if its length is valid.
 pub fn password(secret: &Secret) -> Option<String> {
     text_field(secret, PASSWORD).ok().filter(|password| PASSWORD_BYTES.contains(&password.len()))
 }
@@ -61,8 +61,9 @@ pub fn has_its_login(user: &EtcdUser, secret: &Secret) -> bool {
     password(secret).is_some() == user.spec.password
 }
 
-/// The certificate of another CA in the Secret, if that may still work, with the current `ca.crt`. One of `ca` would lock the application
-/// out if the members refuse that. It may be the user's own, so it need not have the unit.
+/// The Secret's certificate with the current `ca.crt`, if another CA than `ca` has issued it and it may still work. A certificate of
+/// `ca` would lock the application out if the members refuse that CA. The user may have brought the certificate, so it need not have
+/// the organizational unit.
 pub fn of_former_ca(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timestamp) -> Option<Fields> {
     let mut fields = certificate_fields(secret);
     let certificate = fields.get("tls.crt")?;
@@ -73,7 +74,7 @@ pub fn of_former_ca(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timest
     (may_work && !ca.has_issued(&fields)).then_some(fields)
 }
 
-/// Whether the user asks for a revocation that its Secret has not seen.
+/// Whether the user asks for a revocation that is not yet noted on its Secret.
 pub fn is_asked_to_end(user: &EtcdUser, secret: &Secret) -> bool {
     revocation_request(user).is_some_and(|request| secret.annotations().get(names::REVOKE) != Some(&request))
 }
@@ -87,7 +88,8 @@ pub fn stored_certificate(secret: &Secret) -> Option<String> {
     text_field(secret, "tls.crt").ok()
 }
 
-/// With auth, etcd's HTTP gateway refuses a certificate that has one.
+/// The common name of the user's certificate. A user with a password gets none: with auth, etcd's HTTP gateway refuses a certificate
+/// that has one.
 pub fn common_name(user: &EtcdUser) -> Option<String> {
     (!user.spec.password).then(|| user.etcd_name())
 }

@@ -13,7 +13,7 @@ use crate::desired::Desired;
 use crate::tls::credentials::Acceptance;
 
 /// Why the users in etcd are neither read nor changed.
-/// Its message continues a sentence that begins with the EtcdCluster.
+/// The message continues a sentence that begins with the EtcdCluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error("does not exist. Create it, or correct spec.clusterRef.name or spec.clusterRef.namespace.")]
@@ -37,7 +37,8 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// What the EtcdCluster itself shows. Members that should stop may serve for a long time, so it is hibernated only without their Pods.
+    /// The obstacle that the EtcdCluster itself shows. Members that should stop may serve for a long time, so the cluster counts as
+    /// hibernated only when their Pods are gone.
     pub fn of(cluster: &EtcdCluster, desired: &Desired, has_pods: bool) -> Option<Self> {
         let all = [
             (cluster.served_tls() == TlsMode::Disabled, Self::NoTls),
@@ -61,8 +62,8 @@ impl Obstacle {
         })
     }
 
-    /// Whether the user cannot be used either. Then its deletion does not wait: should the cluster serve again, the marker shows that the
-    /// user must go.
+    /// Whether this obstacle also keeps the user from accessing etcd. Then the user's deletion does not wait: should the cluster serve
+    /// again, the marker shows that the user must be removed.
     pub fn ends_access(&self) -> bool {
         matches!(self, Self::Missing | Self::Unwatched | Self::NoTls | Self::Hibernated)
     }
@@ -96,12 +97,12 @@ pub enum InEtcd {
     Unknown(Obstacle),
 }
 
-/// What has become of its Secret.
+/// What has become of the user's Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InSecret {
-    /// With the end of its certificate, if the operator issues one.
+    /// The Secret is up to date. Has the expiry of the certificate, if the operator issues one.
     Written(Option<Timestamp>),
-    /// It is up to date, but keeps its certificate until all members accept the new CA.
+    /// The Secret is up to date, but keeps its certificate until all members accept the new CA.
     OfFormerCa,
     Untouched,
     Taken,
@@ -111,20 +112,21 @@ pub enum InSecret {
 /// What else is known of a user.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Circumstances<'a> {
-    /// `None` if it was not measured.
+    /// `None` if the user's keys were not measured.
     pub size: Option<Size>,
-    /// Whether its cluster has `spec.auth.jwt`.
+    /// Whether the user's cluster has `spec.auth.jwt`.
     pub has_signed_tokens: bool,
-    /// Why the keys were not measured, if its namespace has a budget.
+    /// Why the keys were not measured, if the user's namespace has a budget.
     pub unmeasured: Option<&'a str>,
-    /// What the members say to the CA of its certificate.
+    /// Whether the members accept the CA of the user's certificate.
     pub acceptance: Option<&'a Acceptance>,
 }
 
 impl Circumstances<'_> {
     /// Why the user's certificate may not work. A user that was Ready with that certificate stays so without an answer, as in an outage of the cluster.
     fn why_certificate_may_fail(self, user: &EtcdUser, was_ready: bool) -> Option<(Reason, String)> {
-        let ((namespace, cluster), secret) = (user.cluster(), user.secret_name());
+        let (namespace, cluster) = user.cluster();
+        let secret = user.secret_name();
         match self.acceptance? {
             Acceptance::Refused => Some((
                 Reason::CertificateRefused,
@@ -148,7 +150,7 @@ impl Circumstances<'_> {
         }
     }
 
-    /// What etcd cannot keep apart, and the user should know.
+    /// Warnings for a Ready user's message, about ways in which etcd does not isolate users from each other.
     fn warnings(self, user: &EtcdUser) -> String {
         let tokens = (self.has_signed_tokens && user.spec.password).then(|| format!(" {SIGNED_TOKENS}"));
         let leases = self.size.filter(|size| size.leased >= MANY_LEASED).map(|_| {
@@ -161,7 +163,8 @@ impl Circumstances<'_> {
 pub fn status(
     user: &EtcdUser,
     refusal: Option<&Refusal>,
-    (etcd, secret): (&InEtcd, &InSecret),
+    etcd: &InEtcd,
+    secret: &InSecret,
     circumstances: Circumstances,
     now: Timestamp,
 ) -> UserStatus {
@@ -176,7 +179,10 @@ pub fn status(
             status.secret = Some(user.secret_name());
             status.certificate_expires = ends.map(|ends| ends.to_string());
         }
-        InSecret::Taken => (status.secret, status.certificate_expires) = (None, None),
+        InSecret::Taken => {
+            status.secret = None;
+            status.certificate_expires = None;
+        }
         InSecret::OfFormerCa | InSecret::Untouched | InSecret::Failed(_) => {}
     }
     let is_renewed = status.certificate_expires != had_expiry;
@@ -188,7 +194,7 @@ pub fn status(
     match etcd {
         InEtcd::Present { cluster_id, .. } => status.cluster_id = Some(cluster_id.clone()),
         InEtcd::Absent | InEtcd::Taken => status.cluster_id = None,
-        // An outage of the cluster is no news about a user that has nothing to wait for.
+        // An outage of the cluster does not change the status of a user that has nothing to wait for.
         InEtcd::Unknown(obstacle)
             if !obstacle.ends_access()
                 && !matches!(obstacle, Obstacle::Invalid(_))
@@ -206,7 +212,8 @@ pub fn status(
     if type_ == READY
         && let Some(doubt) = doubt
     {
-        ((reason, message), type_) = (doubt, RECONCILING);
+        (reason, message) = doubt;
+        type_ = RECONCILING;
     }
     if reason == Reason::Healthy
         && let Some(why) = circumstances.unmeasured
@@ -222,8 +229,8 @@ pub fn status(
     let statement = |type_, status| Statement { type_, status, reason, message: message.clone() };
     let mut statements = vec![statement(type_, true)];
     statements.extend((type_ != READY).then(|| statement(READY, false)));
-    let (generation, (reason, summary)) =
-        (user.metadata.generation.unwrap_or_default(), headline(statements.first()));
+    let generation = user.metadata.generation.unwrap_or_default();
+    let (reason, summary) = headline(statements.first());
     UserStatus {
         observed_generation: Some(generation),
         user: Some(user.etcd_name()),
@@ -241,7 +248,9 @@ fn reason_and_message(
     etcd: &InEtcd,
     secret: &InSecret,
 ) -> ((Reason, &'static str), String) {
-    let (name, secret_name, (namespace, cluster)) = (user.etcd_name(), user.secret_name(), user.cluster());
+    let name = user.etcd_name();
+    let secret_name = user.secret_name();
+    let (namespace, cluster) = user.cluster();
     let the_cluster = format!("The EtcdCluster {cluster} in {namespace}");
     let stalled = |reason: Reason, message: String| ((reason, STALLED), message);
     let retries = |message: String| {

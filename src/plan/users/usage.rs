@@ -1,6 +1,6 @@
 //! How much users and namespaces store, when that is measured, and who loses writes for it.
 //!
-//! etcd has no figure for a range of keys, so they are read. That is paced by their size.
+//! etcd reports no size for a range of keys, so the keys are read. The more data there are, the longer the pause between readings.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -20,27 +20,27 @@ use crate::names;
 
 /// Shortest pause between two measurements, and the bytes that are read in a second on average.
 const USUAL_PACE: (Duration, u64) = (Duration::from_mins(1), 1 << 20);
-/// The same while a budget may have been reached, or a user cleans up.
+/// The shortest pause and the rate while a budget may have been reached, or a user cleans up.
 const URGENT_PACE: (Duration, u64) = (Duration::from_secs(5), 32 << 20);
 /// How long a user may write after [`names::CLEAN_UP`].
-const CLEAN_UP: SignedDuration = SignedDuration::from_mins(10);
-/// Leases whose keys are counted.
+const CLEAN_UP_DURATION: SignedDuration = SignedDuration::from_mins(10);
+/// The most leases whose keys are counted.
 const MAX_LEASES: usize = 100_000;
 /// Smaller changes of a size are not worth a status.
 const MIN_REPORTED_CHANGE_BYTES: u64 = 16 << 10;
 /// With so many keys on a lease, a put of a user with auth takes milliseconds in etcd's apply loop.
 pub const MANY_LEASED: u64 = 1000;
 
-/// What is measured.
+/// The ranges of keys that are measured.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ranges {
     /// What each user may write, by its name.
     users: BTreeMap<String, Vec<Range>>,
-    /// The prefixes of each namespace that has users and a budget, with that.
+    /// The prefixes and the budget of each namespace that has users and a budget.
     namespaces: BTreeMap<String, (Vec<Range>, u64)>,
 }
 
-/// What some keys take.
+/// The size of a set of keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     pub bytes: u64,
@@ -48,21 +48,22 @@ pub struct Size {
     pub leased: u64,
 }
 
-/// Sizes by the keys at which a range begins or ends: each is that of the keys up to the next one.
+/// The result of a measurement. The keys at which any range begins or ends divide the key space into parts, and each part has its
+/// size under its first key.
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
     pub ranges: Ranges,
     parts: BTreeMap<Vec<u8>, Size>,
 }
 
-/// Adds keys up.
+/// Adds up the sizes of keys.
 pub struct Meter {
     usage: Usage,
     leases: HashMap<i64, u64>,
 }
 
 impl Ranges {
-    /// The verdicts are those before [`restrict_over_budget`].
+    /// `verdicts` must not have been restricted by [`restrict_over_budget`] yet.
     pub fn of(consents: &[NamespaceAccess], users: &[EtcdUser], verdicts: &[Verdict]) -> Self {
         let mut ranges = Self::default();
         for (user, verdict) in users.iter().zip(verdicts).filter(|(_, verdict)| !verdict.grants.is_empty()) {
@@ -138,7 +139,7 @@ impl Meter {
 }
 
 impl Usage {
-    /// Keys that are in several of the ranges count once.
+    /// The size of the keys in these ranges. A key in several of them counts once.
     fn size(&self, ranges: &[Range]) -> Size {
         let mut parts = BTreeMap::new();
         for (range, end) in
@@ -189,16 +190,17 @@ impl Usage {
         over(self) != over(reported) || self.ranges.users.keys().any(differs)
     }
 
-    /// The pause after this measurement, while clients write. `growth` is that of etcd's database since.
+    /// The pause after this measurement, while clients write. `growth` is the bytes by which etcd's database has grown since.
     pub fn measurement_interval(&self, growth: u64, is_wanted: bool) -> Duration {
         let may_be_reached =
-            self.free_bytes_by_namespace().any(|(_, room)| room.is_some_and(|room| growth > room));
+            self.free_bytes_by_namespace().any(|(_, free)| free.is_some_and(|free| growth > free));
         let (least, rate) = if is_wanted || may_be_reached { URGENT_PACE } else { USUAL_PACE };
         least.max(Duration::from_secs(self.parts.values().map(|part| part.bytes).sum::<u64>() / rate))
     }
 }
 
-/// Writes return only well below the budget, because each change of permissions disturbs all users.
+/// Whether a namespace counts as over its budget. It may write again only well below the budget, because each change of permissions
+/// disturbs all users.
 fn is_over(bytes: u64, budget: u64, was_over: bool) -> bool {
     bytes > if was_over { budget / 10 * 9 } else { budget }
 }
@@ -209,10 +211,11 @@ pub(super) fn is_other_size(reported: u64, now: u64) -> bool {
 }
 
 /// Takes the permission to write from the users of each namespace that exceeds its budget. Until a namespace is measured, the statuses
-/// of its users tell. Returns when the first of them that cleans up must stop.
+/// of its users decide. Returns the earliest time at which a user that cleans up must stop.
 pub fn restrict_over_budget(
     consents: &[NamespaceAccess],
-    (users, verdicts): (&[EtcdUser], &mut [Verdict]),
+    users: &[EtcdUser],
+    verdicts: &mut [Verdict],
     usage: &Usage,
     now: Timestamp,
 ) -> Option<Timestamp> {
@@ -241,9 +244,13 @@ pub fn restrict_over_budget(
     ends.into_iter().min()
 }
 
-/// The user's clock may be a little ahead.
+/// Until when the annotation [`names::CLEAN_UP`] lets the user write. The user's clock may be a little ahead.
 fn cleans_up_until(user: &EtcdUser, now: Timestamp) -> Option<Timestamp> {
     let since: Timestamp = user.annotations().get(names::CLEAN_UP)?.trim().parse().ok()?;
     let age = now.duration_since(since);
-    if -CLEAN_UP / 2 < age && age < CLEAN_UP { since.checked_add(CLEAN_UP).ok() } else { None }
+    if -CLEAN_UP_DURATION / 2 < age && age < CLEAN_UP_DURATION {
+        since.checked_add(CLEAN_UP_DURATION).ok()
+    } else {
+        None
+    }
 }
