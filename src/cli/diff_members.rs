@@ -190,7 +190,8 @@ impl BetweenMembers {
 async fn next_step(name: &str, connection: &connect::Options) -> anyhow::Result<String> {
     let host = connection.open().await?;
     let cluster = clusters::read_cluster(&host, name).await?;
-    // A paused cluster gets no record of a dispute, but the condition. One with an invalid spec keeps the record, and loses the condition.
+    // A paused cluster gets no record of a dispute, but the condition. One with an invalid spec keeps the record,
+    // and loses the condition.
     let reports_it = |condition: &Condition| {
         condition.type_ == DATA_CONSISTENT && condition.reason == Reason::DataDiffer.to_string()
     };

@@ -281,7 +281,8 @@ fn read_cas(file: &Path) -> anyhow::Result<String> {
 
 fn is_pair(certificate: &str, key: &str) -> bool {
     let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let (Ok(chain), Ok(key)) = (chain, PrivateKeyDer::from_pem_slice(key.as_bytes())) else { return false };
+    let Ok(chain) = chain else { return false };
+    let Ok(key) = PrivateKeyDer::from_pem_slice(key.as_bytes()) else { return false };
     CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).is_ok()
 }
 

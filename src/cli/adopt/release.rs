@@ -62,8 +62,8 @@ pub(super) fn release_selector(release: &str) -> String {
 }
 
 impl Release {
-    /// Reads the deployed revision, or else the newest that has the StatefulSet. Each revision is a Secret with gzipped JSON in base64.
-    /// `None` if Helm has no record; an error if it may have one that cannot be read.
+    /// Reads the deployed revision, or else the newest that has the StatefulSet. Each revision is a Secret with gzipped JSON in
+    /// base64. `None` if Helm has no record; an error if it may have one that cannot be read.
     pub(super) async fn read(host: &Host, set: &StatefulSet) -> Result<Option<Self>, Problem> {
         let Some(release) = release_name(set) else { return Ok(None) };
         let mut revisions = host.objects::<Secret>().labelled(&release_selector(release)).await?;

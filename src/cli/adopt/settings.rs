@@ -231,7 +231,8 @@ fn flag_for_variable(variable: &str) -> String {
     variable.to_lowercase().replace('_', "-")
 }
 
-/// Go takes one dash or two, and a value after `=` or in the next word. etcd has no other arguments, so a flag without a value is true.
+/// Go takes one dash or two, and a value after `=` or in the next word. etcd has no other arguments, so a flag without a value
+/// is true.
 fn parse_arguments(words: &[String]) -> Flags {
     let is_flag =
         |word: &str| word.starts_with('-') && word.trim_start_matches('-').starts_with(char::is_alphabetic);

@@ -151,8 +151,8 @@ impl Step {
         }
     }
 
-    /// Returns whether the step was run, which a manual step is not. An edit of the EtcdCluster fails if that has changed since `cluster`
-    /// was read.
+    /// Returns whether the step was run, which a manual step is not. An edit of the EtcdCluster fails if that has changed since
+    /// `cluster` was read.
     pub(super) async fn run(&self, host: &Host, cluster: &EtcdCluster) -> Result<bool, Problem> {
         match self {
             Self::Take | Self::Finish => {

@@ -92,7 +92,8 @@ fn has_expired(at: Option<Timestamp>) -> bool {
 }
 
 impl Source {
-    /// Removes the source of credentials from `user`, so that kube does not use it. As in kubectl, fixed credentials win over a plugin.
+    /// Removes the source of credentials from `user`, so that kube does not use it. As in kubectl, fixed credentials win over
+    /// a plugin.
     fn take(user: &mut AuthInfo, selection: Selection) -> Option<Self> {
         let plugin = user.exec.take();
         if user.auth_provider.take_if(|provider| provider.name == "oidc").is_some() {

@@ -12,6 +12,7 @@ use quorate_api::reason::Reason;
 use quorate_client::survey::survey;
 use quorate_diagnosis::doctor::agreement::{Data, name_of};
 use quorate_diagnosis::doctor::{Check, Facts, Finding, Member, Report};
+use quorate_etcd::error::MemberError;
 use quorate_etcd::hash::{CompactionHashes, Depth, group_by_hash};
 use quorate_etcd::metrics::COMPACTED;
 use quorate_etcd::survey::Answer;
@@ -242,7 +243,7 @@ async fn observe_members(
         let silence = || "no port can be forwarded to its Pod".to_owned();
         all.push(Member {
             name: pod.name_any(),
-            answer: Err(silence()),
+            answer: Err(MemberError::other(silence())),
             metrics: Err(silence()),
             memory: None,
             killed: last_kill_time(pod),
@@ -254,7 +255,8 @@ async fn observe_members(
 
 /// Whether a client URL with TLS also answers HTTP, so that gRPC shares its port.
 async fn shares_port(members: &Members) -> bool {
-    let (Some(identity), Ok((_, address))) = (&members.dialer.identity, members.best()) else { return false };
+    let Some(identity) = &members.dialer.identity else { return false };
+    let Ok((_, address)) = members.best() else { return false };
     quorate_client::http::read_from(address, Some(identity), "/version").await.is_ok()
 }
 
