@@ -28,7 +28,7 @@ use serde_json::json;
 use self::messages::{Doubt, Obstacle, REPAIR_RETRY_INTERVAL, common_cause};
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::facts::canary::has_less;
+use crate::facts::canary::has_fewer_resources;
 use crate::facts::diagnosis::{Diagnosis, Symptom, counts_toward_hourly_limit, diagnose_member, is_urgent};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::Disruption;
@@ -42,7 +42,7 @@ use crate::{names, waits};
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.roster_if_changeable() else { return };
-    let Inputs { desired, observed } = roster.inputs;
+    let observed = roster.inputs.observed;
     if observed.record.is_tie() || witnesses::discarded_voter_to_remove(roster).is_some() {
         return;
     }
@@ -118,7 +118,7 @@ fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<
         return Some(Obstacle::NotAllHealthy { voters, is_edit });
     }
     if !joins_first && safety::check_disruption(roster, Disruption::Absence(member)).is_err() {
-        return Some(Obstacle::NoQuorum { beside: roster.healthy_beside(member), voters });
+        return Some(Obstacle::NoQuorum { beside: roster.healthy_voters_except(member), voters });
     }
     if let Some(failed) = failed_lately(observed, member) {
         return Some(Obstacle::FailedLately(failed));
@@ -163,7 +163,7 @@ fn rate_limit(Inputs { desired, observed }: Inputs, command: String) -> Option<O
 /// node, also if the node of the member's volume is dead.
 fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
     let mut healthy = roster.voters.iter().filter(|member| member.healthy).filter_map(|member| member.pod);
-    pod.finds_no_room() && healthy.all(|other| has_less(other, &pod.requests))
+    pod.finds_no_room() && healthy.all(|other| has_fewer_resources(other, &pod.requests))
 }
 
 /// A repair of this member that has just failed. Its cause has probably not changed yet.
