@@ -47,7 +47,7 @@ pub(crate) fn add_guest_answers(summary: &Summary, status: &mut HandoverStatus) 
             Some(answer) if answer.leader == Some(answer.member_id) => "leader",
             Some(_) => "follower",
         };
-        row.role = role.to_owned();
+        role.clone_into(&mut row.role);
         row.healthy = guest.is_some_and(|guest| guest.healthy);
         row.name = guest.map_or_else(|| row.name.clone(), |guest| guest.name.clone());
         row.version = answer.map(|answer| answer.version.clone()).or(row.version.take());
