@@ -12,7 +12,7 @@ use crate::engine::resync::Counts;
 use crate::run::{Ended, RunRequest};
 use crate::stop::Stop;
 use crate::switchover::permissions::Writers;
-use crate::verify::{VerifyResult, stand, verify, verify_changed};
+use crate::verify::{VerifyResult, target_state, verify, verify_changed};
 
 /// Deadline for the target to come so near that writers can be kept out; or, if a user has stopped the writers, to get the rest.
 pub(super) const DRAIN_LIMIT: Duration = Duration::from_mins(10);
@@ -47,7 +47,7 @@ impl Agent {
         mut equal: i64,
     ) -> Result<i64, Problem> {
         let near = async {
-            let mut rounds = 0;
+            let mut rounds = 0_u32;
             loop {
                 let Some((verdict, changes)) = compare_changes_since(request, writers, equal).await? else {
                     if writers.is_none() {
@@ -59,7 +59,7 @@ impl Agent {
                     continue;
                 };
                 equal = verdict.revision;
-                rounds = rounds + 1;
+                rounds += 1;
                 // Behind the fence copying will take no longer than now, because clients write nothing then.
                 let Ok(copied) =
                     tokio::time::timeout(NEAR_WITHIN, self.wait_until_copied(last_revision(&changes))).await
@@ -108,8 +108,8 @@ impl Agent {
         };
         let target = &request.target;
         let id = &request.settings.id;
-        let stand = stand(target, id).await?;
-        let verdict = verify_changed(&stand, target, id, &changes.events).await?;
+        let target_state = target_state(target, id).await?;
+        let verdict = verify_changed(&target_state, target, id, &changes.events).await?;
         let verdict = match require_no_difference(verdict) {
             Ok(verdict) => verdict,
             // A lease may have ended since the changes were read.
@@ -134,7 +134,7 @@ impl Agent {
         match self.mirror(request).await {
             Ended::Stopped(Stop::Done) => Ok(()),
             Ended::Stopped(stop) => Err(refusal_problem(stop.to_string())),
-            Ended::Told => Err(refusal_problem("the mirror was asked to stop".to_owned())),
+            Ended::ShutDown => Err(refusal_problem("the mirror was asked to stop".to_owned())),
         }
     }
 
@@ -177,9 +177,9 @@ async fn compare_changes_since(
 ) -> Result<Option<(VerifyResult, Changes)>, Problem> {
     let target = &request.target;
     let id = &request.settings.id;
-    let stand = stand(target, id).await?;
+    let target_state = target_state(target, id).await?;
     let Some(changes) = read_source_changes(request, writers, since).await else { return Ok(None) };
-    let verdict = verify_changed(&stand, target, id, &changes.events).await?;
+    let verdict = verify_changed(&target_state, target, id, &changes.events).await?;
     Ok(Some((require_no_difference(verdict)?, changes)))
 }
 

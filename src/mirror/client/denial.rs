@@ -22,14 +22,15 @@ pub enum Denial {
 impl Denial {
     /// The denial in an error of etcd, of TLS or of HTTP.
     pub(crate) fn of(error: EtcdError) -> Option<Self> {
-        match error {
-            EtcdError::NoSpace => Some(Self::Space),
-            EtcdError::PermissionDenied => Some(Self::Permission),
-            EtcdError::InvalidLogin | EtcdError::Unauthenticated => Some(Self::Credentials),
-            EtcdError::Certificate => Some(Self::Certificate),
-            EtcdError::NotHttp2 => Some(Self::Protocol),
-            EtcdError::FileAccess => Some(Self::File),
-            _ => None,
-        }
+        let denials = [
+            (EtcdError::NoSpace, Self::Space),
+            (EtcdError::PermissionDenied, Self::Permission),
+            (EtcdError::InvalidLogin, Self::Credentials),
+            (EtcdError::Unauthenticated, Self::Credentials),
+            (EtcdError::Certificate, Self::Certificate),
+            (EtcdError::NotHttp2, Self::Protocol),
+            (EtcdError::FileAccess, Self::File),
+        ];
+        denials.into_iter().find(|(known, _)| *known == error).map(|(_, denial)| denial)
     }
 }
