@@ -16,7 +16,7 @@
 //! - **Invariant (I4):** revisions are handed on in order, once, and whole. A window is complete when its watcher has
 //!   sent an event at or after its end, or a progress answer that covers it. How much etcd sends at once only affects
 //!   the speed.
-//! A watch begins with the last revision of the previous window, whose events are dropped. The window's own first revision
+//! - A watch begins with the last revision of the previous window, whose events are dropped. The window's own first revision
 //!   may have become the compacted one meanwhile, and older etcd releases lose the deletes of that revision. A watch that
 //!   begins before it gets an error about the compaction instead.
 //! - Progress is handed on only while a single watch is open, because it says nothing about revisions that other
