@@ -45,9 +45,9 @@ fn is_excluded(server: &Uri, no_proxy: &str) -> bool {
         "*" => "*,0.0.0.0/0,::/0",
         entry => entry.strip_prefix("*.").unwrap_or(entry),
     });
+    let no_proxy = entries.collect::<Vec<_>>().join(",");
     // The matcher gets a placeholder: it would take an invalid proxy URL for none, which `parse` reports.
-    let matcher =
-        Matcher::builder().all("http://proxy.invalid").no(Vec::from_iter(entries).join(",")).build();
+    let matcher = Matcher::builder().all("http://proxy.invalid").no(no_proxy).build();
     matcher.intercept(server).is_none()
 }
 
