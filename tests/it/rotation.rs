@@ -9,6 +9,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::{BootstrapStatus, EtcdClusterStatus};
+use quorate_etcd::error::MemberError;
 use quorate_etcd::survey::{Answer, ListedMember};
 use quorate_etcd::{ClusterId, MemberId};
 use quorate_fixtures::answer;
@@ -95,7 +96,7 @@ impl Secrets {
 
     fn leaf_state(&self, leaf: &Leaf) -> Option<LeafState> {
         let fields = self.leafs.get(&leaf.secret)?;
-        let before = self.desired.lives.renew_before;
+        let before = self.desired.lifetimes.renew_before;
         Some(credentials::leaf(leaf, &secret(fields), &self.read(), before, self.now))
     }
 
@@ -363,7 +364,7 @@ fn settle(secrets: &Secrets, observed: &mut Observed) {
     for ensure in plan(&secrets.desired, observed).ensure {
         if let Ensure::Apply { kind, manifest } | Ensure::Create { kind, manifest } = ensure {
             let name = manifest["metadata"]["name"].as_str().unwrap().to_owned();
-            observed.children.insert((kind, name), manifest);
+            observed.objects.children.insert((kind, name), manifest);
         }
     }
 }
@@ -413,8 +414,8 @@ fn an_edit_that_waits_since_an_upgrade_does_not_keep_the_old_authorities() {
         pod.settings = Some(format!("before-{}", settings::hash(&secrets.desired)));
     }
     let before = EtcdClusterStatus::default();
-    observed.roll_out = status(&before, &secrets.desired, &observed, &[], secrets.now).roll_out;
-    assert_eq!(observed.roll_out.as_ref().unwrap().waiting, MEMBERS);
+    observed.objects.roll_out = status(&before, &secrets.desired, &observed, &[], secrets.now).roll_out;
+    assert_eq!(observed.objects.roll_out.as_ref().unwrap().waiting, MEMBERS);
     let plan = plan(&secrets.desired, &observed);
     assert!(plan.ensure.iter().any(|ensure| matches!(ensure, Ensure::CreateCanary { .. })), "{plan:?}");
 }
@@ -436,7 +437,7 @@ fn no_member_is_restarted_while_the_cluster_is_unhealthy() {
             0 => pod.ready = false,
             1 => pod.deleting = true,
             2 => pod.voter_label = false,
-            3 => drop(observed.survey.insert(name, Err("no answer within 3s".to_owned()))),
+            3 => drop(observed.survey.insert(name, Err(MemberError::other("no answer within 3s")))),
             4 => drop(observed.survey.remove(&name)),
             5 => drop(observed.pods.remove(&name)),
             6 => observed.survey.get_mut(&name).unwrap().as_mut().unwrap().quorum = None,
@@ -505,7 +506,7 @@ fn a_new_cluster_waits_for_the_kept_ca_and_a_running_one_reports_another() {
 }
 
 fn client_certificate(ca: &ClientCa) -> String {
-    issue_client(ca, (None, "shop/app"), hours(24), start()).unwrap().remove("tls.crt").unwrap()
+    issue_client(ca, None, "shop/app", hours(24), start()).unwrap().remove("tls.crt").unwrap()
 }
 
 fn client_ca() -> ClientCa {
@@ -522,7 +523,7 @@ fn only_a_certificate_of_another_ca_waits_for_the_members_answer() {
     let user = json!({"metadata": {"namespace": "shop", "name": "app"}, "spec": spec});
     let (user, other) = (serde_json::from_value(user).unwrap(), client_ca());
     let ca = ClientCa { chain: client_ca().trust, ..client_ca() };
-    let mut fields = issue_client(&ca, (None, "a unit of the user's choice"), hours(24), start()).unwrap();
+    let mut fields = issue_client(&ca, None, "a unit of the user's choice", hours(24), start()).unwrap();
     fields.insert("password".to_owned(), "p".repeat(32));
     let kept = |ca: &ClientCa, now| of_former_ca(ca, &user, &secret(&fields), now);
     assert_eq!(kept(&ClientCa { trust: other.trust.clone(), ..ca.clone() }, start()), None);
