@@ -78,7 +78,7 @@ allowedEndpoints:
   handoverNamespaces: []
 
 rollOuts:
-  # Number of EtcdClusters in which members restart or move for an edit at the same time; 0: no limit.
+  # Number of EtcdClusters in which members restart or move for an edit at the same time; 0: a tenth of all, and at least three.
   atOnce: 0
   # With atOnce: how long a cluster must be healthy after its roll-out before the next one begins.
   soak: 5m

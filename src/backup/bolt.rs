@@ -10,7 +10,7 @@ pub trait Pages {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Damage {
-    /// Neither of the two pages that describe a database is valid.
+    /// Neither of the two meta pages is valid.
     #[error("it is no database of etcd")]
     NoDatabase,
     /// A page that the database needs.
@@ -45,14 +45,14 @@ pub(crate) const FREE: u16 = 16;
 /// Length of a page's header, and of each row after it.
 pub(crate) const HEADER: usize = 16;
 pub(crate) const ROW: usize = 16;
-/// Length of the description of a database, without its checksum.
+/// Length of a meta page's content, without its checksum.
 const META_BYTES: usize = 56;
 /// bbolt uses the page size of the machine on which the file was made.
 const PAGE_SIZES: [u64; 5] = [4096, 8192, 16384, 32768, 65536];
 /// A tree that is deeper refers to itself.
 const MAX_TREE_DEPTH: usize = 32;
 
-/// The description of a database. There are two, and the newer valid one counts.
+/// A meta page, which describes the database. There are two, and the newer valid one counts.
 struct Meta {
     page_size: u64,
     root: u64,
@@ -80,7 +80,7 @@ impl Meta {
     }
 }
 
-/// The checksum of a description: 64 bits of FNV-1a.
+/// The checksum of a meta page: 64 bits of FNV-1a.
 pub(crate) fn meta_checksum(bytes: &[u8]) -> u64 {
     let add = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)
@@ -116,7 +116,7 @@ impl<P: Pages> Database<P> {
         Ok(Self { pages, length, page_size, root, free, size: count.saturating_mul(page_size) })
     }
 
-    /// Bytes of all its pages. A member's file may be longer.
+    /// The size of all pages of the database, in bytes. A member's file may be longer.
     pub fn size(&self) -> u64 {
         self.size
     }
@@ -183,7 +183,7 @@ impl<P: Pages> Database<P> {
         self.page_within(number, &mut (self.length / self.page_size))
     }
 
-    /// Reads a page and its overflow pages, and takes them off `left`.
+    /// Reads a page and its overflow pages, and subtracts their number from `left`.
     fn page_within(&self, number: u64, left: &mut u64) -> Result<Vec<u8>, Damage> {
         let damaged = || Damage::Page(number);
         let begin = number.checked_mul(self.page_size).ok_or_else(damaged)?;
@@ -227,7 +227,7 @@ impl<P: Pages> Bucket<'_, P> {
         self.visit(false, each).map(drop)
     }
 
-    /// The same from the last key to the first. Returns the bytes of the bucket's own pages.
+    /// Calls `each` for every entry, from the last key to the first. Returns the bytes of the bucket's own pages.
     pub fn for_each_reversed(&self, each: &mut Each) -> Result<u64, Damage> {
         self.visit(true, each)
     }
@@ -306,7 +306,7 @@ impl<P: Pages> Bucket<'_, P> {
     }
 }
 
-/// The kind of a page, and the places of its rows.
+/// The kind of a page, and the offsets of its rows.
 fn page_rows(page: &[u8]) -> Option<(u16, impl DoubleEndedIterator<Item = usize> + use<>)> {
     let count = usize::from(u16_at(page, 10)?);
     let kind = u16_at(page, 8).filter(|kind| *kind == LEAF || (*kind == BRANCH && count > 0))?;
@@ -319,7 +319,7 @@ fn first_key(page: &[u8], row: usize) -> Option<&[u8]> {
     page.get(key..key.checked_add(usize_at(page, row + 4)?)?)
 }
 
-/// The key and the value of a row in a leaf. Their place is counted from the row.
+/// The key and the value of a row in a leaf. Their offset is counted from the row.
 fn leaf_entry(page: &[u8], row: usize) -> Option<(&[u8], &[u8])> {
     let key = row.checked_add(usize_at(page, row + 4)?)?;
     let value = key.checked_add(usize_at(page, row + 8)?)?;

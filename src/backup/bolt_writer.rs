@@ -9,9 +9,9 @@ use crate::bolt::{BRANCH, FREE, HEADER, LEAF, MAGIC, ROW, meta_checksum};
 /// The usual size of a page.
 const PAGE: usize = 4096;
 const PAGE_BYTES: u32 = 4096;
-/// A page is full at this size, so that etcd has room for later changes.
+/// A page is full at this size, so that etcd has capacity for later changes.
 const PAGE_FILL_BYTES: usize = PAGE / 10 * 9;
-/// Two pages that describe the database, and one with the list of free pages, which is empty.
+/// The data begin after the two meta pages, and one page with the list of free pages, which is empty.
 const FIRST_DATA_PAGE: u64 = 3;
 const META_PAGE_FLAG: u16 = 4;
 
@@ -124,12 +124,12 @@ impl Writer {
         Ok(number)
     }
 
-    /// Writes what describes the database, and returns the file.
+    /// Writes the root bucket and the meta pages, and returns the file.
     pub fn finish(mut self) -> io::Result<File> {
         let mut rows = Rows::default();
         self.buckets.sort_unstable();
         for (name, root) in std::mem::take(&mut self.buckets) {
-            // The page, and the last number that the bucket has given out.
+            // The bucket's root page, and its sequence number.
             rows.push(BUCKET_FLAG, &name, &[root.to_le_bytes(), [0; 8]].concat());
         }
         let root = self.add(&rows, LEAF)?;
@@ -142,7 +142,7 @@ impl Writer {
                 for number in [MAGIC, VERSION, PAGE_BYTES, 0] {
                     page.extend(number.to_le_bytes());
                 }
-                // The newer one of the two counts.
+                // The last number is the transaction, by which the newer meta page is known.
                 for number in [root, 0, free, next, number] {
                     page.extend(number.to_le_bytes());
                 }
@@ -163,15 +163,15 @@ impl BucketWriter<'_> {
             return Err(io::Error::other("the entries are not in order"));
         }
         if !self.rows.all.is_empty() && self.rows.bytes + ROW + key.len() + value.len() > PAGE_FILL_BYTES {
-            self.turn()?;
+            self.write_leaf()?;
         }
         self.rows.push(0, key, value);
         key.clone_into(&mut self.last);
         Ok(())
     }
 
-    /// Writes the page.
-    fn turn(&mut self) -> io::Result<()> {
+    /// Writes the current leaf, and begins the next one.
+    fn write_leaf(&mut self) -> io::Result<()> {
         let rows = std::mem::take(&mut self.rows);
         let number = self.writer.add(&rows, LEAF)?;
         let first = rows.all.into_iter().next().map(|(_, key, _)| key).unwrap_or_default();
@@ -182,7 +182,7 @@ impl BucketWriter<'_> {
     /// Writes the rest of the bucket, and the pages that lead to its entries.
     pub fn finish(mut self) -> io::Result<()> {
         if !self.rows.all.is_empty() || self.pages.is_empty() {
-            self.turn()?;
+            self.write_leaf()?;
         }
         let mut level = self.pages;
         while level.len() > 1 {
@@ -216,8 +216,8 @@ fn split_into_branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
             bytes = 0;
         }
         children.push(child);
-        bytes = bytes + size;
-        left = left - 1;
+        bytes += size;
+        left -= 1;
     }
     all.push(children);
     all

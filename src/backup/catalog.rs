@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::change_log::Piece;
 use crate::listing::{Outline, list_change_files};
-use crate::store::{AT_ONCE, Kept, Store, StoreError};
+use crate::store::{Kept, MAX_CONCURRENT_FILES, Store, StoreError};
 use crate::timeline::{Backup, Timeline};
 use crate::watch_note::WatchNote;
 
@@ -23,24 +23,25 @@ const ENDINGS: [&str; 5] = [quorate_report::backup::name::END, ".gz", ".zip", ".
 /// The content of a store.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    /// The one that was last seen comes last.
+    /// The timeline that was last seen comes last.
     pub timelines: Vec<Timeline>,
     /// Files that may be snapshots of other tools, the newest last.
     pub foreign: Vec<Kept>,
     /// Files that killed commands have left.
     pub abandoned: Vec<String>,
-    /// The oldest first. Without them retention keeps more, but a restore might get an older state.
+    /// The small files that cannot be read, the oldest first. Without them retention keeps more, but a restore might get an
+    /// older state.
     pub unread: Vec<Unread>,
 }
 
-/// A manifest or note that the store lists and does not give, such as an archived one.
+/// A manifest or note that the store lists but does not return, such as an archived one.
 #[derive(Debug)]
 pub struct Unread {
     /// The manifest's snapshot, or the note.
     pub file: String,
-    /// The beginning of its name.
+    /// The prefix of the file's name: the cluster's name and ID.
     pub timeline: String,
-    /// When it was made, in milliseconds since 1970.
+    /// When the file was made, in milliseconds since 1970.
     pub time: i64,
     pub error: StoreError,
 }
@@ -58,8 +59,8 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// The same, but of many files with changes it lists only those since the last two backups. Fewer files never lead to another
-    /// state, but old states seem to be missing: [`Self::add_changes`] lists theirs.
+    /// Like [`Self::read`], but of many change files it lists only those since the last two backups. Fewer files never lead to
+    /// another state, but old states seem to be missing until [`Self::add_changes`] lists their files.
     pub async fn read_recent(store: &Store, wanted: impl Fn(&str) -> bool) -> Result<Self, StoreError> {
         let mut catalog = Self::with_small_files(store, &Outline::short(store).await?, &wanted).await;
         let recent = |one: &Timeline| wanted(&one.cluster).then(|| (one.recent_revision(i64::MAX), i64::MAX));
@@ -82,7 +83,7 @@ impl Catalog {
             }
             timeline
                 .pieces
-                .extend(list_change_files(store, &timeline.begin(), first, (after, until.min(last))).await?);
+                .extend(list_change_files(store, &timeline.begin(), first, after, until.min(last)).await?);
             timeline.pieces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
             timeline.pieces.dedup_by(|one, other| one.name == other.name);
             if until >= last {
@@ -117,7 +118,9 @@ impl Catalog {
                     .err()
                     .map(|error| unread(&backup.file, backup.made, error))
             });
-            catalog.unread.extend(read.buffered(AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
+            catalog
+                .unread
+                .extend(read.buffered(MAX_CONCURRENT_FILES).collect::<Vec<_>>().await.into_iter().flatten());
             for (name, (_, note)) in &mut timeline.notes {
                 match read_json(store, &small, name).await {
                     Ok(found) => *note = found.unwrap_or_default(),
@@ -141,7 +144,7 @@ impl Catalog {
         self.timelines.sort_by_cached_key(|timeline| (timeline.last_seen(), timeline.highest()));
     }
 
-    /// How many files cannot be read, and why not the newest of them.
+    /// How many files cannot be read, and the error of the newest one.
     pub fn describe_unread(&self) -> Option<String> {
         let why = chain(&self.unread.last()?.error);
         Some(match self.unread.len() {
@@ -150,7 +153,7 @@ impl Catalog {
         })
     }
 
-    /// What the names say.
+    /// The catalog as far as the names of the files show it, without manifests and notes.
     pub fn of(files: &[Kept]) -> Self {
         let mut timelines = BTreeMap::new();
         let mut others = Vec::new();
@@ -172,7 +175,7 @@ impl Catalog {
         Self { timelines, foreign: others.into_iter().cloned().collect(), abandoned, unread: Vec::new() }
     }
 
-    /// The timeline whose files begin so.
+    /// The timeline whose file names have this prefix.
     pub fn timeline(&self, begin: &str) -> Option<&Timeline> {
         let (cluster, id) = begin.rsplit_once('-')?;
         self.timelines.iter().find(|timeline| timeline.cluster == cluster && timeline.id == id)

@@ -1,8 +1,8 @@
 //! The changes of a cluster since a snapshot, in files that follow each other.
 //!
-//! A file begins and ends with a whole revision; both are in its name, and the time of the first. It ends with a checksum.
-//! Two agents may write the same revisions, and the first file of a watch repeats the revision before it: of a revision that
-//! is known already, the changes are skipped.
+//! A change file begins and ends with a whole revision; both are in its name, with the time of the first. It ends with a
+//! checksum. Two followers may write the same revisions, and the first file of a watch repeats the revision before it, so a reader
+//! skips the changes of a revision that it knows already.
 
 use std::ops::RangeInclusive;
 
@@ -11,9 +11,9 @@ use sha2::{Digest as _, Sha256};
 
 use crate::series::Series;
 
-/// Ends the name of such a file.
+/// Ends the name of a change file.
 const END: &str = ".log";
-/// Begins the file.
+/// The first bytes of a change file.
 const MAGIC: &[u8] = b"quorate log 1\n";
 /// Length of the checksum at the end.
 const CHECKSUM_BYTES: usize = 32;
@@ -22,14 +22,14 @@ const REVISION_DIGITS: usize = 19;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEntry {
-    /// What follows was seen at the first time, in milliseconds since 1970. The second one is 0, or an earlier time, since
-    /// which it may have happened: when etcd was not watched in between.
+    /// The following changes were seen at the first time, in milliseconds since 1970. The second time is 0, unless etcd was not
+    /// watched before: then the changes may have happened at any time since.
     Time(i64, i64),
     /// A lease that is used from here on: its ID, and its time to live in seconds.
     Lease(i64, i64),
     /// A key was put in this revision: etcd's record of it (`mvccpb.KeyValue`).
     Put(i64, Vec<u8>),
-    /// A key was deleted in this revision: the same with the key's name only.
+    /// A key was deleted in this revision: a record with only the key's name.
     Delete(i64, Vec<u8>),
     /// The name under which the file was written, and so its cluster and its revisions.
     Name(String),
@@ -39,13 +39,13 @@ pub enum LogEntry {
 #[error("it was damaged or cut")]
 pub struct Damaged;
 
-/// A file by its name.
+/// A change file, as far as its name describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     pub name: String,
-    /// The revisions whose changes it has.
+    /// The revisions whose changes the file has.
     pub revisions: RangeInclusive<i64>,
-    /// When its first change was seen, in milliseconds since 1970. In the name it is a whole second.
+    /// When the file's first change was seen, in milliseconds since 1970. In the name it is a whole second.
     pub begins: i64,
 }
 
@@ -60,7 +60,7 @@ impl Piece {
         Self { name, revisions, begins }
     }
 
-    /// Reads a name. `cluster` is that of a snapshot's name.
+    /// Reads the name of a change file. `cluster` is the prefix that the name must have: the cluster's name and ID.
     pub fn parse(name: &str, cluster: &str) -> Option<Self> {
         let rest = name.strip_suffix(END)?.strip_prefix(cluster)?.strip_prefix('-')?;
         let (first, rest) = rest.split_once('-')?;
@@ -71,7 +71,7 @@ impl Piece {
         fits.then(|| Self { name: name.to_owned(), revisions, begins })
     }
 
-    /// Reads a name, and returns its beginning, too.
+    /// Reads the name of a change file of any timeline, and also returns its prefix.
     pub(crate) fn with_timeline(name: &str) -> Option<(&str, Self)> {
         let begin = name.rsplitn(4, '-').nth(3)?;
         Some((begin, Self::parse(name, begin)?))

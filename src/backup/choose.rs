@@ -1,7 +1,7 @@
 //! Answers which state a user means, for every command, EtcdRestore, `startFrom` and restore test.
 //!
 //! **Invariants:**
-//! - The answer is a snapshot's file and a revision. Asked for these two, the store gives the same state for ever, or none.
+//! - The answer is a snapshot's file and a revision. Asked for these two, the store returns the same state for ever, or none.
 //! - A time is answered only if it is known that all changes until then are kept.
 //! - Where several clusters or timelines could be meant, none is chosen.
 //! - A snapshot from a tie between members is used only by its name.
@@ -18,25 +18,25 @@ use crate::timeline::{Backup, PIECE_SPAN, SECOND, Stretch, Timeline};
 
 /// A restore raises the revision by this unless a user names one, so a cluster with lower ones may have begun empty.
 pub const REVISION_BUMP: i64 = 1_000_000_000;
-/// The least that it adds if a user names the revision, because the highest known one is not always the last.
+/// The least that a restore adds if a user names the revision, because the highest known one is not always the last.
 const MIN_BUMP: i64 = 100_000;
-/// The clock that named a backup may be so far ahead of this one.
+/// How far the clock that named a backup may be ahead of this machine's.
 const MAX_CLOCK_SKEW: i64 = 600 * SECOND;
 
 /// Which state of a timeline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Target {
-    /// That of the named snapshot, or of the newest one.
+    /// The state of the named snapshot, or of the newest one.
     #[default]
     Backup,
-    /// The last one that is kept.
+    /// The last state that is stored.
     Latest,
-    /// In milliseconds since 1970.
+    /// The state at a time, in milliseconds since 1970.
     Time(i64),
     Revision(i64),
 }
 
-/// What a user has said, and what is known of the cluster that gets the data.
+/// What a user has asked for, and what is known of the cluster that gets the data.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     /// Name of the cluster whose backups are used.
@@ -48,7 +48,7 @@ pub struct Request {
     /// Name and present ID of the cluster that gets the data. They decide what the user has left open.
     pub for_cluster: Option<String>,
     pub for_cluster_id: Option<String>,
-    /// Its namespace, which tells it from a rehearsal or another cluster of that name.
+    /// Namespace of the cluster that gets the data, which distinguishes it from a rehearsal or another cluster of that name.
     pub for_namespace: Option<String>,
 }
 
@@ -106,7 +106,7 @@ impl Request {
         own || self.cluster.is_none()
     }
 
-    /// Whether it asks for the newest state, of whichever cluster ID.
+    /// Whether the request is for the newest state, of whichever cluster ID.
     pub(crate) fn is_open(&self) -> bool {
         self.file.is_none()
             && self.cluster_id.is_none()
@@ -123,7 +123,7 @@ impl Request {
         self.for_cluster.as_ref() == Some(&timeline.cluster) && self.is_in_namespace(timeline) != Some(false)
     }
 
-    /// The revisions of a timeline whose changes it needs besides the recent ones: those above the first number, up to the second.
+    /// The revisions of a timeline whose changes the request needs besides the recent ones: above the first number, up to the second.
     pub fn older_changes(&self, timeline: &Timeline) -> Option<(i64, i64)> {
         let revisions = || timeline.backups.iter().filter_map(|backup| Some((backup.revision()?, backup)));
         let named = match &self.file {
@@ -156,7 +156,8 @@ pub async fn choose_state(
     request: &Request,
     now: i64,
 ) -> Result<Choice, Refusal> {
-    if let (Some(file), Target::Backup | Target::Latest) = (&request.file, request.target)
+    if let Some(file) = &request.file
+        && matches!(request.target, Target::Backup | Target::Latest)
         && catalog.holder(file).is_none()
     {
         return Ok(Choice { file: file.clone(), ..Choice::default() });
@@ -232,7 +233,7 @@ pub fn passed_over<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice)
         .rfind(|other| other.cluster == chosen.cluster && other.highest() > chosen.highest())
 }
 
-/// An earlier snapshot is not chosen instead, since that would silently leave writes behind.
+/// Refuses a snapshot from a tie, unless it is named. An earlier one is not chosen instead, since that would silently lose writes.
 fn check_undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Backup, Refusal> {
     if backup.is_from_tie() && request.file.is_none() {
         return Err(Refusal::Tie(backup.file.clone()));
@@ -240,7 +241,7 @@ fn check_undisputed<'a>(backup: &'a Backup, request: &Request) -> Result<&'a Bac
     Ok(backup)
 }
 
-/// A snapshot as it is.
+/// The choice of a snapshot without changes after it.
 fn whole_snapshot<'a>(
     timeline: &Timeline,
     backup: &Backup,
@@ -293,8 +294,10 @@ pub fn timelines_of_cluster<'a>(
         }
     } else if all.iter().any(is_own) {
         all.retain(is_own);
-    } else if let (None, None, Some(file), false) =
-        (&request.cluster, &request.cluster_id, catalog.foreign.last(), all.is_empty())
+    } else if let Some(file) = catalog.foreign.last()
+        && request.cluster.is_none()
+        && request.cluster_id.is_none()
+        && !all.is_empty()
         && request.target == Target::Backup
     {
         return Err(Refusal::SeveralFiles(file.name.clone()));
@@ -328,7 +331,7 @@ fn named_or_newest<'a>(
     };
     let competitors: Vec<&Timeline> = timelines.iter().copied().filter(competes).collect();
     if present.is_none() && !competitors.is_empty() {
-        return Err(several_clusters_refusal(competitors.into_iter().chain([timeline])));
+        return Err(several_ids_refusal(competitors.into_iter().chain([timeline])));
     }
     let Some(backup) = timeline.backups.last() else { return Ok(None) };
     if backup.made > now + MAX_CLOCK_SKEW && (timelines.len() > 1 || timeline.backups.len() > 1) {
@@ -337,23 +340,23 @@ fn named_or_newest<'a>(
     Ok(Some((timeline, backup)))
 }
 
-fn several_clusters_refusal<'a>(timelines: impl Iterator<Item = &'a Timeline>) -> Refusal {
+fn several_ids_refusal<'a>(timelines: impl Iterator<Item = &'a Timeline>) -> Refusal {
     let ids: BTreeSet<String> = timelines.map(|timeline| timeline.id.clone()).collect();
     Refusal::SeveralIds(ids.into_iter().collect())
 }
 
-/// Of stretches of one timeline, the newest: an older one has a history that was abandoned.
-fn one_of<'a, 'b>(found: &[&'a Stretch<'b>]) -> Result<Option<&'a Stretch<'b>>, Refusal> {
+/// The newest of the stretches, if all are of one timeline. An older one has a history that was abandoned.
+fn newest_of_one_timeline<'a, 'b>(found: &[&'a Stretch<'b>]) -> Result<Option<&'a Stretch<'b>>, Refusal> {
     let newest = found.iter().copied().max_by_key(|stretch| stretch.window.at);
     if newest.is_some_and(|newest| found.iter().any(|other| other.timeline.id != newest.timeline.id)) {
-        return Err(several_clusters_refusal(found.iter().map(|stretch| stretch.timeline)));
+        return Err(several_ids_refusal(found.iter().map(|stretch| stretch.timeline)));
     }
     Ok(newest)
 }
 
 fn with_revision<'a, 'b>(stretches: &'a [Stretch<'b>], revision: i64) -> Result<&'a Stretch<'b>, Refusal> {
     let found: Vec<&Stretch> = stretches.iter().filter(|stretch| stretch.has(revision)).collect();
-    one_of(&found)?.ok_or_else(|| {
+    newest_of_one_timeline(&found)?.ok_or_else(|| {
         let before =
             stretches.iter().filter(|one| one.window.last < revision).max_by_key(|one| one.window.last);
         let Some(timeline) = before.map(|before| before.timeline) else {
@@ -380,7 +383,7 @@ fn at_time<'a, 'b>(
         found.retain(is_present);
     }
     // Otherwise the last file before that time may still have it.
-    match one_of(&found)?.or_else(|| begun().max_by_key(|stretch| stretch.window.at)) {
+    match newest_of_one_timeline(&found)?.or_else(|| begun().max_by_key(|stretch| stretch.window.at)) {
         None if stretches.is_empty() => Err(Refusal::Empty),
         None => Err(Refusal::NotKept(Missing::TooEarly)),
         Some(stretch) if time > stretch.window.at && !stretch.timeline.is_followed() => {
@@ -390,7 +393,7 @@ fn at_time<'a, 'b>(
     }
 }
 
-/// etcd's revision at a time. It reads the few files around that time.
+/// etcd's revision at a time, from the few change files around that time.
 async fn revision_at(store: &Store, stretch: &Stretch<'_>, time: i64) -> Result<i64, Refusal> {
     let last = stretch.window.last;
     let until = stretch.window.at;

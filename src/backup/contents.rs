@@ -14,11 +14,11 @@ pub const META: &[u8] = b"meta";
 /// The revisions up to which history was compacted, and will be.
 pub const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
-/// What Quorate's own keys begin with, and how many of them are remembered.
+/// The prefix of Quorate's own keys, and how many of those keys are remembered.
 const OWN_KEYS: &[u8] = b"/__quorate/";
 const MAX_OWN_KEYS: usize = 1000;
 
-/// What a comparison with a member's keys needs to know of those of the last revision.
+/// What a comparison with a member's keys needs to know about the keys of the last revision.
 pub(crate) struct KeySummary {
     pub(crate) hash: u32,
     pub(crate) largest: LargestEntries,
@@ -34,12 +34,12 @@ pub struct KeyValue {
     pub key: Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
     pub value: Vec<u8>,
-    /// Its lease; 0 if it has none.
+    /// The key's lease; 0 if it has none.
     #[prost(int64, tag = "6")]
     pub lease: i64,
 }
 
-/// The same without its value, which may be large.
+/// A [`KeyValue`] without its value, which may be large.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Leased {
     #[prost(bytes = "vec", tag = "1")]
@@ -48,7 +48,7 @@ pub(crate) struct Leased {
     pub(crate) lease: i64,
 }
 
-/// The same with its revisions.
+/// A [`KeyValue`] with its revisions and its version.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Versioned {
     #[prost(bytes = "vec", tag = "1")]
@@ -65,13 +65,13 @@ pub(crate) struct Versioned {
     pub(crate) lease: i64,
 }
 
-/// The revision of a record: that of its transaction, and its place in it.
+/// The revision of a record: the revision of its transaction, and its position in that transaction.
 pub type Revision = (i64, i64);
 
-/// Stands for a key in memory. It has 128 bits, because a collision would drop a key from a rebuilt database.
+/// Stands for a key in memory. The hash has 128 bits, because a collision would drop a key from a rebuilt database.
 pub(crate) type KeyHash = (u64, u64);
 
-/// The record of a living key.
+/// The current record of a key that exists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Living {
     revision: i64,
@@ -92,9 +92,9 @@ impl Living {
 pub struct Contents {
     /// The last revision.
     pub revision: i64,
-    /// The revision up to which its history was compacted, or was to be.
+    /// The revision up to which the history was compacted, or was scheduled to be.
     pub compacted: i64,
-    /// The minor version of etcd 3 that has written it, if that is told: from 3.6 on.
+    /// The minor version of etcd 3 that has written the database. etcd records it from 3.6 on.
     pub minor: Option<u32>,
     /// The revision of the last record, which `etcdutl` raises. A compaction may have removed later ones.
     pub last_record: i64,
@@ -104,7 +104,7 @@ pub struct Contents {
     pub(crate) last_records: BTreeSet<u32>,
     pub(crate) living: HashMap<KeyHash, Living>,
     hasher: RandomState,
-    /// The hash for `compacted`, if it is known without another look at the database.
+    /// The hash for `compacted`, if it is known without reading the database again.
     hash: Option<u32>,
 }
 
@@ -169,7 +169,7 @@ impl Contents {
             }
         }
         contents.revision = contents.revision.max(contents.compacted);
-        // The hash leaves out those that were compacted, which are usually not there any more.
+        // The hash leaves out the records that were compacted, which are usually not there any more.
         let mut hash = crc32c::crc32c(KEYS);
         let mut early = 0;
         for_each_record(database, |name, at, deleted, value| {
@@ -223,11 +223,7 @@ impl Contents {
         self.living.get(&self.hash_of(key)).is_some_and(|living| living.at() == at)
     }
 
-    /// The hash that reading all keys of a member with these data gives for the last revision.
-    pub fn key_hash<P: Pages>(&self, database: &Database<P>) -> Result<u32, Damage> {
-        Ok(self.summarize_keys(database)?.hash)
-    }
-
+    /// Summarizes the keys of the last revision. The hash is the one that reading all keys of a member with these data gives.
     pub(crate) fn summarize_keys<P: Pages>(&self, database: &Database<P>) -> Result<KeySummary, Damage> {
         let mut hash = 0;
         let mut largest = LargestEntries::default();

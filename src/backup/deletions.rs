@@ -1,7 +1,7 @@
 //! The deleted keys below a prefix, with their last values.
 //!
-//! They come from the history in a snapshot of the running etcd, and for earlier revisions from a backup and the changes after it.
-//! Values lie in a temporary file.
+//! The keys come from the history in a snapshot of the running etcd, and for earlier revisions from a backup and the changes after
+//! it. The values are in a temporary file.
 //!
 //! **Invariant:** every deletion after [`Deletions::known_after`] is known.
 
@@ -25,7 +25,7 @@ const PAUSE_MILLISECONDS: i64 = 60_000;
 /// The most keys below the prefix, present and deleted ones together. They take about 600 MiB.
 const MAX_KEYS: usize = 3_000_000;
 
-/// Where a value lies in the temporary file.
+/// Where a value is in the temporary file.
 #[derive(Clone, Copy, Debug)]
 struct Span {
     offset: u64,
@@ -37,7 +37,7 @@ struct Span {
 struct Put {
     created: i64,
     revision: i64,
-    /// `None` for a key with a lease. Its owner is gone, so it would stay for ever.
+    /// `None` for a key with a lease, which is not restored: its owner is gone, so the key would stay for ever.
     value: Option<Span>,
 }
 
@@ -53,17 +53,17 @@ struct DeletedKey {
 pub struct DeleteRequest {
     pub revision: i64,
     keys: usize,
-    /// The revision at which the newest of them was created.
+    /// The revision at which the newest of those keys was created.
     created: i64,
 }
 
-/// One request, or a series of them.
+/// One request that has deleted keys, or a series of such requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deletion {
     pub first_revision: i64,
     pub last_revision: i64,
     pub keys: usize,
-    /// When it began, in milliseconds since 1970.
+    /// When the deletion began, in milliseconds since 1970.
     pub time: Option<i64>,
     is_key_by_key: bool,
     created: i64,
@@ -82,17 +82,17 @@ impl Deletion {
         }
     }
 
-    /// No request up to this revision belongs to it: it was too long before, or one of the keys did not exist yet.
+    /// The last revision that cannot belong to the deletion: it is too long before, or one of the keys did not exist yet.
     pub fn begins_after(self) -> i64 {
         (self.first_revision - PAUSE_REVISIONS - 1).max(self.created)
     }
 
-    /// Whether it began soon after this time, as far as the times are known.
+    /// Whether the deletion began soon after this time. An unknown time counts as soon.
     pub fn is_soon_after(self, time: Option<i64>) -> bool {
         self.time.zip(time).is_none_or(|(began, earlier)| began - earlier <= PAUSE_MILLISECONDS)
     }
 
-    /// The series with the request before it, if that belongs to it.
+    /// The series extended by an earlier request, if that request belongs to it.
     pub fn with_earlier(self, request: DeleteRequest, time: Option<i64>) -> Option<Self> {
         let is_alike = self.is_key_by_key == (request.keys == 1);
         (is_alike && request.revision > self.begins_after() && self.is_soon_after(time)).then(|| Self {
@@ -109,7 +109,7 @@ impl Deletion {
 pub struct Undo {
     /// In the order of the keys.
     pub states: Vec<KeyState>,
-    /// How many more were created after that revision, and deleted again.
+    /// How many further keys were created after that revision, and deleted again.
     pub created_later: usize,
 }
 
@@ -177,7 +177,7 @@ pub struct Deletions {
 }
 
 impl Deletions {
-    /// Those that a snapshot of the running etcd has in its history.
+    /// The deletions that a snapshot of the running etcd has in its history.
     pub fn of(snapshot: &Snapshot, prefix: &[u8]) -> Result<Self, Damage> {
         let values = tempfile::tempfile()?;
         let known_after = snapshot.contents.compacted;
@@ -196,7 +196,7 @@ impl Deletions {
         self.known_after
     }
 
-    /// Notes that nothing below the prefix was deleted between this revision and the known ones.
+    /// Records that nothing below the prefix was deleted between this revision and the known ones.
     pub(crate) fn add_none_after(&mut self, revision: i64) {
         self.known_after = self.known_after.min(revision);
     }

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, ErrorKind, Read, Write};
 
 use age::{DecryptError, Decryptor, Encryptor, x25519};
 
-/// Begins such a file.
+/// The first bytes of an encrypted file.
 pub const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 /// A longer header is damaged.
 const MAX_HEADER_BYTES: u64 = 64 << 10;
@@ -66,7 +66,7 @@ impl PrivateKey {
         text.to_uppercase().parse().map(Self).map_err(wrong)
     }
 
-    /// The public key that belongs to it.
+    /// The public key that belongs to this private key.
     pub fn recipient(&self) -> Recipient {
         Recipient(self.0.to_public())
     }
@@ -80,16 +80,7 @@ pub fn seal(recipients: &[Recipient], from: &mut impl Read, into: &mut impl Writ
     sealed.finish().map(drop)
 }
 
-/// Decrypts a file that begins with [`MAGIC`].
-pub fn open(
-    identities: &[PrivateKey],
-    from: &mut impl BufRead,
-    into: &mut impl Write,
-) -> Result<(), OpenError> {
-    io::copy(&mut decrypting_reader(identities, from)?, into).map(drop).map_err(OpenError::of)
-}
-
-/// The content of such a file.
+/// A reader of an encrypted file's content.
 pub(crate) fn decrypting_reader<R: BufRead>(
     identities: &[PrivateKey],
     mut from: R,
@@ -136,7 +127,8 @@ mod tests {
 
     fn opened(identities: &[PrivateKey], file: &[u8]) -> Result<Vec<u8>, String> {
         let mut plain = Vec::new();
-        open(identities, &mut &file[..], &mut plain).map_err(|error| error.to_string())?;
+        let mut reader = decrypting_reader(identities, file).map_err(|error| error.to_string())?;
+        reader.read_to_end(&mut plain).map_err(|error| OpenError::of(error).to_string())?;
         Ok(plain)
     }
 

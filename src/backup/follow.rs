@@ -1,6 +1,6 @@
 //! Keeps every change of an etcd in a store, a few seconds after it has happened.
 //!
-//! When the store fails, the watch ends, and the next one begins with the last revision that is kept. etcd has the history until
+//! When the store fails, the watch ends, and the next one begins with the last revision that is stored. etcd has the history until
 //! it is compacted. Changes that were made meanwhile, or during a slow write, get a revision and no time.
 
 use std::collections::BTreeSet;
@@ -19,24 +19,24 @@ use crate::series::Series;
 use crate::store::{Store, StoreError};
 use crate::watch_note::WatchNote;
 
-/// Changes are kept so long after the first one.
+/// Pending changes are stored this long after the first of them.
 const FLUSH_DELAY: Duration = Duration::from_secs(8);
-/// Time between two notes that all is kept.
+/// Time between two notes that all changes are stored.
 pub const NOTE_INTERVAL: Duration = Duration::from_mins(1);
 /// A file has no more bytes than this, apart from its last revision.
-const MAX_BYTES: usize = 4 << 20;
+const MAX_FILE_BYTES: usize = 4 << 20;
 /// If the watch is not read for longer, in milliseconds, the time of its next changes is not known.
 const MAX_READ_GAP_MILLIS: i64 = 2000;
 /// Largest answer of a watch: etcd sends up to a thousand revisions in one.
 const MAX_ANSWER_BYTES: usize = 1 << 30;
-/// How long etcd may take to begin the watch, or to tell the time to live of a lease.
+/// How long etcd may take to begin the watch, or to report the time to live of a lease.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
-/// What a lease gets that has ended before it was asked for.
-const ENDED_SECONDS: i64 = 60;
-/// Leases that are remembered. Otherwise they are written anew.
+/// The time to live that is recorded for a lease that has ended before etcd was asked about it.
+const ENDED_LEASE_TTL_SECONDS: i64 = 60;
+/// The most leases that are remembered as written. Beyond that, they are written again.
 const MAX_REMEMBERED_LEASES: usize = 100_000;
 
-/// The changes are not kept any more.
+/// Why a follower has stopped storing changes.
 #[derive(Debug, thiserror::Error)]
 pub enum FollowError {
     /// etcd has compacted what comes next. A new snapshot is needed.
@@ -51,41 +51,41 @@ pub enum FollowError {
     Store(#[from] StoreError),
 }
 
-/// Where it begins.
+/// Where a follower begins.
 #[derive(Clone, Copy, Debug)]
 pub struct Start {
-    /// The last revision that is kept.
+    /// The last revision that is stored.
     pub kept: i64,
-    /// A time before its end, in milliseconds since 1970.
+    /// A time before the next revision was made, in milliseconds since 1970.
     pub since: i64,
     /// etcd's revision now. What lies between was made while nothing watched.
     pub head: i64,
 }
 
-/// Changes that are not kept yet.
+/// Changes that are not stored yet.
 #[derive(Default)]
 struct Pending {
     entries: Vec<LogEntry>,
     bytes: usize,
-    /// The revision before the first one, and the last one.
+    /// The revision before the first pending one, and the last pending one.
     kept: i64,
     last: i64,
-    /// When the first one was seen, and the last time that is written, in milliseconds since 1970.
+    /// When the first change was seen, and the time of the last [`LogEntry::Time`], in milliseconds since 1970.
     begins: i64,
     timed: i64,
-    /// The second time of that entry.
+    /// The second time of the last [`LogEntry::Time`].
     since: i64,
-    /// When they must be kept; `None` while there are none.
+    /// When the changes must be stored; `None` while there are none.
     due: Option<Instant>,
 }
 
-/// Keeps the changes of one cluster ID.
+/// Stores the changes of one cluster ID.
 pub struct Follower<'a> {
     pub client: &'a Client,
     pub series: &'a Series,
-    /// Gives the store for the next file, whose credentials and keys may have changed.
+    /// Returns the store for the next file, whose credentials and keys may have changed.
     pub store: &'a dyn Fn() -> Result<Arc<Store>, StoreError>,
-    /// Gets the last revision that is kept, and a time until which all changes are.
+    /// Is called with the last revision that is stored, and a time until which all changes are stored.
     pub on_progress: &'a dyn Fn(i64, i64),
 }
 
@@ -97,21 +97,21 @@ struct Watch<'a> {
     /// The leases that are written already.
     leases: BTreeSet<i64>,
     note: WatchNote,
-    /// When it was last written, and when an idle etcd is asked for the next one.
+    /// When the note was last written, and when an idle etcd is read for the next note.
     noted: Option<Instant>,
     note_due: Instant,
 }
 
 impl Follower<'_> {
-    /// Keeps all changes from `start` on, until that fails or `stop` ends. `note` is the last one of this follower.
+    /// Stores all changes from `start` on, until that fails or `stop` ends. `note` is the last note of this follower.
     pub async fn run<T>(
         &self,
         start: Start,
         mut note: WatchNote,
         stop: impl Future<Output = T>,
     ) -> Result<T, FollowError> {
-        // It begins with the last revision that is kept. Of that one nothing can be missed, while releases before 3.4.34 and
-        // 3.5.16 lose deletes of the first revision if history is compacted up to it.
+        // The watch begins with the last revision that is stored, of which nothing can be missed. etcd before 3.4.34 and 3.5.16 loses
+        // the deletes of a watch's first revision if history is compacted up to that revision.
         let options =
             WatchOptions::new().with_from_key().with_start_revision(start.kept.max(1)).with_fragment();
         let mut watches = self.client.watch_client().max_decoding_message_size(MAX_ANSWER_BYTES);
@@ -144,7 +144,7 @@ impl Follower<'_> {
                 whole = !answer.0.fragment;
                 watch.add(answer).await?;
             } else {
-                watch.keep_what_is_due().await?;
+                watch.flush_or_write_note().await?;
             }
             if now_in_millis() - began > MAX_READ_GAP_MILLIS
                 && let Err(end) = watch.fell_behind(began).await
@@ -154,7 +154,7 @@ impl Follower<'_> {
         };
         // If etcd is lost for good, its last changes are here and nowhere else.
         if whole {
-            watch.keep().await?;
+            watch.flush().await?;
         }
         end
     }
@@ -165,17 +165,18 @@ impl Watch<'_> {
         // Rounded up, so that the state at a time has no change that was made after it.
         let now = now_in_millis() + 1;
         for event in answer.0.events {
-            let (Some(kv), deleted) = (event.kv, event.r#type == 1) else { continue };
+            let Some(kv) = event.kv else { continue };
+            let deleted = event.r#type == 1;
             let revision = kv.mod_revision;
             // Every revision changes a key.
             if revision > self.pending.last + 1 {
-                self.keep().await?;
+                self.flush().await?;
                 return Err(FollowError::Skipped(self.pending.last + 1));
             }
             if revision > self.pending.last {
                 // After an outage, etcd sends up to a thousand revisions in one answer. Those before this one are whole.
-                if self.pending.bytes > MAX_BYTES {
-                    self.keep().await?;
+                if self.pending.bytes > MAX_FILE_BYTES {
+                    self.flush().await?;
                 }
                 self.pending.begin(
                     revision,
@@ -200,11 +201,11 @@ impl Watch<'_> {
         Ok(())
     }
 
-    async fn keep_what_is_due(&mut self) -> Result<(), FollowError> {
+    async fn flush_or_write_note(&mut self) -> Result<(), FollowError> {
         if self.pending.due.is_some() {
-            return Ok(self.keep().await?);
+            return Ok(self.flush().await?);
         }
-        // A watch is silent, too, while its member is cut off. A linearizable read tells that nothing has happened.
+        // A watch is silent, too, while its member is cut off. A linearizable read proves that nothing has happened.
         let asked = now_in_millis();
         if self.head().await? == self.pending.kept {
             self.write_note(asked).await?;
@@ -240,8 +241,8 @@ impl Watch<'_> {
         Ok(())
     }
 
-    /// Keeps the pending changes in a file.
-    async fn keep(&mut self) -> Result<(), StoreError> {
+    /// Writes the pending changes into a change file.
+    async fn flush(&mut self) -> Result<(), StoreError> {
         if self.pending.due.is_none() {
             return Ok(());
         }
@@ -314,5 +315,5 @@ async fn read_granted_ttl(mut leases: LeaseClient, id: i64) -> Result<i64, Error
     let late = |_| Error::WatchError("etcd does not report the time to live of a lease".to_owned());
     let granted =
         timeout(REQUEST_DEADLINE, leases.time_to_live(id, None)).await.map_err(late)??.granted_ttl();
-    Ok(if granted > 0 { granted } else { ENDED_SECONDS })
+    Ok(if granted > 0 { granted } else { ENDED_LEASE_TTL_SECONDS })
 }

@@ -1,4 +1,4 @@
-//! Opens a snapshot file, and proves that it is whole.
+//! Opens a snapshot file, and verifies that it is whole.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +15,7 @@ use crate::bolt::{Damage, Database, Pages};
 use crate::contents::Contents;
 use crate::metadata::Metadata;
 
-/// etcd ends a snapshot with the SHA-256 of all before it. The database is a number of blocks of this size.
+/// etcd ends a snapshot with the SHA-256 of all bytes before it. The size of the database is a multiple of `BLOCK_BYTES`.
 const CHECKSUM_BYTES: usize = 32;
 const BLOCK_BYTES: u64 = 512;
 /// Time between two reads at the end of a file that still grows.
@@ -64,7 +64,7 @@ impl RunningSum {
         Ok(Self { is_growing, thread })
     }
 
-    /// The file must be complete.
+    /// Waits for the checksum. The file must be complete.
     fn finish(self) -> io::Result<Sum> {
         drop(self.is_growing);
         self.thread.join().unwrap_or_else(|_| Err(io::Error::other("its checksum was not computed")))
@@ -107,7 +107,7 @@ impl Sum {
 pub struct Snapshot {
     pub database: Database<File>,
     pub contents: Contents,
-    /// All else that it holds.
+    /// Leases, users, roles and alarms.
     pub metadata: Metadata,
     /// Size of the database.
     pub bytes: u64,
@@ -136,12 +136,12 @@ impl Pages for File {
     }
 }
 
-/// Checks the checksum and every bucket, side by side.
+/// Opens a snapshot. The checksum and the buckets are checked concurrently.
 pub fn inspect(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
     inspect_with(path, RunningSum::begin(path).map_err(Damage::Read)?)
 }
 
-/// The same for a file whose checksum is being computed already.
+/// Like [`inspect`], for a file whose checksum is being computed already.
 pub(crate) fn inspect_with(path: &Path, sum: RunningSum) -> Result<Snapshot, InvalidSnapshot> {
     let (snapshot, sum) = inspect_buckets(path, sum)?;
     sum.check()?;
@@ -167,7 +167,7 @@ pub(crate) fn inspect_buckets(
     }
 }
 
-/// The size of the database in a file of this length, if the file has room for a checksum behind it.
+/// The size of the database in a file of this length, if the length is that of a database with a checksum.
 fn database_bytes(length: u64) -> Option<u64> {
     length.checked_sub(CHECKSUM_BYTES as u64).filter(|bytes| bytes % BLOCK_BYTES == 0)
 }
@@ -180,7 +180,7 @@ pub(crate) fn add_checksum(file: &NamedTempFile) -> Result<Snapshot, InvalidSnap
     snapshot
 }
 
-/// Reads a file of which this is the checksum.
+/// Opens a snapshot whose checksum was computed while it was written.
 pub fn examine(path: &Path, sum: Sum) -> Result<Snapshot, InvalidSnapshot> {
     read_as_it_is(path, sum.checked()?)
 }

@@ -19,8 +19,6 @@ pub mod metadata;
 pub mod rebuild;
 pub mod recovery;
 pub mod recovery_chain;
-#[doc(hidden)]
-pub mod released;
 mod replay;
 pub mod restore;
 pub mod retention;

@@ -1,4 +1,4 @@
-//! Lists a store without the old files with changes, of which a year has millions. Their names are in the order of their first
+//! Lists a store without the old change files, of which a year has millions. Their names are in the order of their first
 //! revisions, so a listing can skip them, or begin at a revision.
 
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::change_log::Piece;
 use crate::store::{Kept, Store, StoreError};
 
-/// A listing begins so many revisions early, to find the file in which a revision is, and so many times earlier if that fails.
+/// A listing begins this many revisions early, to find the file that has a revision. If that fails, the margin is multiplied.
 const MARGIN_REVISIONS: i64 = 256;
 const MARGIN_GROWTH: i64 = 32;
 
@@ -14,7 +14,7 @@ const MARGIN_GROWTH: i64 = 32;
 #[derive(Default)]
 pub(crate) struct Outline {
     pub(crate) files: Vec<Kept>,
-    /// For the timelines of which changes were skipped, by the beginning of their names: the first revision of the last listed file.
+    /// For each timeline of which changes were skipped, by the prefix of its names: the first revision of the last listed file.
     pub(crate) skipped: BTreeMap<String, i64>,
 }
 
@@ -56,11 +56,12 @@ pub(crate) async fn list_change_files(
     store: &Store,
     begin: &str,
     listed: i64,
-    (after, until): (i64, i64),
+    after: i64,
+    until: i64,
 ) -> Result<Vec<Piece>, StoreError> {
     let mut margin = MARGIN_REVISIONS;
     let end = Piece::before(begin, until.saturating_add(1)).min(Piece::after_all(begin));
-    // It ends, because `from` falls to `listed`.
+    // The loop ends, because `from` falls to `listed`.
     'wider: loop {
         let from = after.saturating_sub(margin).max(listed);
         let mut found = Vec::new();

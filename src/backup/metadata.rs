@@ -85,8 +85,8 @@ struct Permission {
 pub enum Auth {
     /// Users and roles stay.
     Off,
-    /// The same as when the operator turns it on: `root` is the superuser, and this user may read and write every key unless it
-    /// has a role already. The users of EtcdUsers lose role and password, which the operator gives back to those that still exist.
+    /// Auth as the operator turns it on: `root` is the superuser, and this user may read and write every key unless it has a role
+    /// already. The users of EtcdUsers lose role and password, which the operator gives back to those that still exist.
     On { user: String },
 }
 
@@ -95,7 +95,7 @@ pub enum Auth {
 pub struct Metadata {
     pub leases: usize,
     pub alarms: usize,
-    /// Whether one of them is CORRUPT.
+    /// Whether one of the alarms is CORRUPT.
     pub corrupt_alarm: bool,
     pub auth_enabled: bool,
     auth_revision: u64,
@@ -146,12 +146,12 @@ impl Metadata {
         self.users.get(user.as_bytes()).is_some_and(|user| !user.roles.is_empty())
     }
 
-    /// Whether auth is like this already.
+    /// Whether auth is already as wanted.
     pub fn has(&self, auth: &Auth) -> bool {
         self.entries_for(auth).is_empty()
     }
 
-    /// What must be written for auth to be like this.
+    /// The entries that must be written for auth to be as wanted.
     pub(crate) fn entries_for(&self, auth: &Auth) -> Entries {
         let mut entries = Entries::new();
         let mut put =

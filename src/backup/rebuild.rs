@@ -1,8 +1,8 @@
 //! Writes the snapshot of a revision from an older snapshot and the changes since then.
 //!
-//! It has only the living records, byte for byte as etcd had stored them, and is marked as compacted up to its revision. So its size
-//! follows the data, not the writes. The changes are read twice, first to find those records, and never lie on a disk together.
-//! Users and roles are those of the older snapshot.
+//! The new snapshot has only the living records, byte for byte as etcd had stored them, and is marked as compacted up to its
+//! revision. So its size follows the data, not the writes. The changes are read twice, first to find those records, and are never on
+//! a disk together. Users and roles are those of the older snapshot.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
@@ -36,7 +36,7 @@ pub struct Edits {
 }
 
 impl Edits {
-    /// Whether they change this snapshot.
+    /// Whether the edits change this snapshot.
     pub fn change(&self, snapshot: &Snapshot) -> bool {
         let Snapshot { contents, metadata, .. } = snapshot;
         (self.drop_leases && metadata.leases + contents.leased_keys() > 0)
@@ -50,8 +50,6 @@ pub struct Rebuild<'a> {
     base: &'a Snapshot,
     start: Replay,
     pub revision: i64,
-    /// Whether there are changes after the moment.
-    pub(crate) passed: bool,
     /// The living records, in order.
     living: Vec<Living>,
     /// The times to live of leases that changed keys use.
@@ -59,7 +57,7 @@ pub struct Rebuild<'a> {
 }
 
 impl<'a> Rebuild<'a> {
-    /// Reads the changes up to the moment, and finds the living records.
+    /// Reads the changes up to the point in time, and finds the living records.
     pub async fn plan(
         base: &'a Snapshot,
         moment: Moment,
@@ -90,14 +88,7 @@ impl<'a> Rebuild<'a> {
         living.extend(changed.values().flatten().map(|(living, _)| *living));
         living.sort_unstable_by_key(|living| living.at());
         let used = changed.values().flatten().filter_map(|(_, lease)| Some((*lease, *granted.get(lease)?)));
-        Ok(Self {
-            base,
-            start,
-            revision: replay.revision,
-            passed: replay.passed,
-            living,
-            leases: used.collect(),
-        })
+        Ok(Self { base, start, revision: replay.revision, living, leases: used.collect() })
     }
 
     /// Reads the same changes again, and writes the snapshot into an empty file. Returns the hash (HashKV) of a member that has made
@@ -114,7 +105,7 @@ impl<'a> Rebuild<'a> {
         Ok(hash)
     }
 
-    /// The same without the checksum at the end.
+    /// Like [`Self::write`], without the checksum at the end.
     pub(crate) async fn write_database(
         &self,
         pieces: impl Stream<Item = PieceFile>,
@@ -205,7 +196,7 @@ impl KeyWriter<'_> {
         if living.is_some() || at.0 > self.compacted {
             self.hash = add_to_hash(self.hash, &name, record);
         }
-        // Like etcd's own compaction, it keeps the deletes of the last revision, by which `etcdutl` finds that revision.
+        // Like etcd's own compaction, a rebuild keeps the deletes of the last revision, by which `etcdutl` finds that revision.
         let is_last_delete = deleted && at.0 == self.rebuild.revision;
         if is_last_delete || living.is_some_and(|living| !(living.leased && self.drop_leases)) {
             self.bucket.put(&name, record)?;
@@ -214,7 +205,7 @@ impl KeyWriter<'_> {
     }
 }
 
-/// Whether each lease of a living key exists. No hash covers them.
+/// Whether each lease of a living key exists. No hash covers leases.
 pub fn has_all_leases(snapshot: &Snapshot) -> Result<bool, Damage> {
     let leases = snapshot.database.bucket(LEASES)?;
     for lease in used_leases(&snapshot.database)? {

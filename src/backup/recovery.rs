@@ -61,7 +61,7 @@ pub fn decisive_unread(
         Err(_) => return None,
     };
     let (chosen, base) = catalog.holder(&choice.file)?;
-    // Only the manifests of an earlier timeline tell whether this one has begun empty by accident.
+    // Only the manifests of an earlier timeline show whether this one has begun empty by accident.
     let may_be_empty = request.is_open() && chosen.highest() < REVISION_BUMP;
     let counts = |unread: &Unread| {
         let Some(timeline) = catalog.timeline(&unread.timeline).filter(|one| one.cluster == chosen.cluster)

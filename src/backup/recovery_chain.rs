@@ -1,8 +1,8 @@
-//! The files with changes that lead on from a revision, and what can be missing.
+//! The change files that lead on from a revision, and what can be missing.
 
 use crate::change_log::Piece;
 
-/// Why a moment cannot be restored.
+/// Why a point in time cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Missing {
     #[error("it is before the oldest backup")]
@@ -31,7 +31,7 @@ pub(crate) fn contiguous_files<'a>(
     let mut found = Vec::<&Piece>::new();
     let mut best = None::<&Piece>;
     for piece in sorted {
-        // Of those that lead on from here, the one that goes furthest.
+        // Of the files that lead on from here, take the one that goes furthest.
         if *piece.revisions.start() > known.saturating_add(1)
             && let Some(best) = best.take()
         {

@@ -25,10 +25,10 @@ pub enum RebuildError {
     /// A file with changes lacks the next revision.
     #[error("{0} lacks the changes after revision {1}")]
     Skipped(String, i64),
-    /// The store does not give a file.
+    /// The store does not return a file.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It is not known when the changes after this revision were made.
+    /// The changes after this revision have no known time.
     #[error(
         "etcd was not watched at that time, so it is not known when the changes after revision {0} were made. Name a revision"
     )]
@@ -66,10 +66,10 @@ pub(crate) struct Replay {
     moment: Moment,
     /// The last revision that was replayed.
     pub(crate) revision: i64,
-    /// Checksums of its records, if all are known. The first file of a watch repeats the revision before it, which shows whether it
-    /// continues the same history.
+    /// Checksums of that revision's records, if all are known. The first file of a watch repeats the revision before it, which shows
+    /// whether the file continues the same history.
     last: BTreeSet<u32>,
-    /// Whether a change after the moment was seen.
+    /// Whether a change after the end of the replay was seen.
     pub(crate) passed: bool,
 }
 
@@ -78,7 +78,7 @@ impl Replay {
         Self { moment, revision: after, last, passed: false }
     }
 
-    /// Calls `each` for the new changes of the next file, up to the moment.
+    /// Calls `each` for the new changes of the next file, up to the end of the replay.
     pub(crate) fn add(
         &mut self,
         name: &str,
@@ -137,7 +137,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Whether a revision is after the moment. It was seen `at` a time; if `since` is not 0, it was made at any time since then.
+    /// Whether a revision is after the end of the replay. It was seen `at` a time; if `since` is not 0, it was made at any time since.
     fn is_after(&self, revision: i64, (at, since): (i64, i64)) -> Result<bool, RebuildError> {
         match self.moment {
             Moment::Revision(last) => Ok(revision > last),

@@ -22,9 +22,9 @@ const MAX_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub struct Wanted {
     pub key: Vec<u8>,
-    /// The record in the snapshot with its value.
+    /// The record in the snapshot that has the key's value.
     pub record: Vec<u8>,
-    /// Revision of its last change in etcd; 0 if it does not exist.
+    /// Revision of the key's last change in etcd; 0 if the key does not exist.
     pub seen: i64,
 }
 
@@ -44,9 +44,9 @@ pub enum KeyState {
     Same,
     Deleted(Wanted),
     Changed(Wanted),
-    /// Only etcd has it.
+    /// Only etcd has the key.
     New(Vec<u8>),
-    /// It had a lease, and is gone. Its owner is gone, too, so it would stay for ever.
+    /// The key had a lease, and is gone. Its owner is gone, too, so a restored key would stay for ever.
     Expired,
 }
 
@@ -67,7 +67,7 @@ impl Comparison {
         })
     }
 
-    /// Asks etcd for at most so many keys in one request.
+    /// Limits the keys that one request asks etcd for.
     #[must_use]
     pub fn with_page_keys(self, keys: u64) -> Self {
         Self { etcd: self.etcd.map(|pages| pages.at_most(keys)), ..self }
@@ -99,7 +99,7 @@ impl Comparison {
                 (None, Some(Entry { key, record, .. })) => {
                     states.push(KeyState::Deleted(Wanted { key, record, seen: 0 }));
                 }
-                // Its owner may have written it since.
+                // The owner of a key with a lease may have written it since.
                 (Some(_), Some(then)) if then.leased => {}
                 (Some(now), Some(then)) if self.snapshot.has_value(&then, now.value()) => {
                     states.push(KeyState::Same);

@@ -1,8 +1,8 @@
 //! Which files a schedule deletes. Pure.
 //!
 //! **Invariants:**
-//! - Nothing goes that another schedule has written or needs, that is lasting, or that is of a cluster which still runs elsewhere.
-//! - Only proven snapshots count, so a snapshot that is not proven replaces no proven one.
+//! - No file is deleted that another schedule has written or needs, that is lasting, or that is of a cluster which runs elsewhere.
+//! - Only verified snapshots count, so an unverified snapshot replaces no verified one.
 //! - A cluster that has begun empty never replaces the last backup of the one before it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,24 +17,24 @@ use crate::choose::REVISION_BUMP;
 use crate::series::Series;
 use crate::timeline::{Backup, SECOND, Timeline};
 
-/// So many snapshots that are not proven are kept.
+/// The most unverified snapshots that are kept.
 const MAX_UNVERIFIED_SNAPSHOTS: usize = 2;
-/// A follower that runs has written its note within so many milliseconds.
+/// A follower that runs has written its note within this many milliseconds.
 const NOTE_LAG: i64 = 600_000;
-/// Assumed between the backups of a timeline that has only one: a week.
+/// The interval that is assumed for a timeline with only one backup: a week.
 const UNKNOWN_INTERVAL: i64 = 7 * 86_400 * SECOND;
 
 /// The year of a day, and its day, week or month in that year.
 type Period = fn(Date) -> (i16, i16);
 
-/// Which proven snapshots stay. One rule that keeps a snapshot is enough.
+/// Which verified snapshots stay. One rule that keeps a snapshot is enough.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// The newest ones.
+    /// How many of the newest snapshots stay.
     pub count: usize,
-    /// All since this time, in milliseconds since 1970, and the one before them.
+    /// All snapshots since this time stay, in milliseconds since 1970, and the one before them.
     pub since: Option<i64>,
-    /// The last one of each of so many days, weeks and months (UTC) that have one.
+    /// For how many days, weeks and months (UTC) with a snapshot the last one stays.
     pub days: usize,
     pub weeks: usize,
     pub months: usize,
@@ -43,23 +43,23 @@ pub struct Retention {
 /// The files to delete.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Outdated {
-    /// Each has a manifest.
+    /// The manifest of each snapshot is deleted with it.
     pub snapshots: Vec<String>,
     /// Files with changes, and notes.
     pub others: Vec<String>,
-    /// For each cluster ID, the revision up to which its changes may go. Their files must be listed to be among the `others`.
+    /// For each cluster ID, the revision up to which its changes may be deleted. Only listed files are among the `others`.
     pub changes_until: BTreeMap<String, i64>,
 }
 
 impl Retention {
-    /// What goes of the timeline of `series` and of those before it. `new` stays in any case.
+    /// The outdated files of the timeline of `series` and of the timelines before it. `new` stays in any case.
     pub fn outdated(&self, catalog: &Catalog, series: &Series, new: Option<&str>) -> Outdated {
         let Some(present) = catalog.timeline(series.begin()) else { return Outdated::default() };
         let has_ended =
             |timeline: &&Timeline| timeline.cluster == present.cluster && has_ended(timeline, present);
         let former = catalog.timelines.iter().filter(|one| one.id != present.id).filter(has_ended);
         let timelines: Vec<&Timeline> = former.chain([present]).collect();
-        // Files without a schedule are of v0.1.0, or of `backup save`.
+        // Files without a schedule in their names were written by 0.1.0, or by `backup save`.
         let is_own = |backup: &&Backup| {
             !backup.lasting && (backup.schedule.is_none() || backup.schedule.as_deref() == series.schedule())
         };
@@ -118,8 +118,8 @@ impl Retention {
     }
 }
 
-/// A cluster of the same name may run elsewhere. It counts as ended when it has missed two backups and written nothing since the
-/// `present` one began, and is not known to be of another namespace.
+/// Whether the cluster of a timeline has ended; one of the same name may run elsewhere. It counts as ended when it has missed two
+/// backups, has written nothing since the `present` one began, and is not known to be of another namespace.
 fn has_ended(timeline: &Timeline, present: &Timeline) -> bool {
     let last_seen = timeline.last_seen() / SECOND * SECOND;
     let interval = timeline.longest_interval().unwrap_or(UNKNOWN_INTERVAL);

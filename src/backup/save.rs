@@ -13,8 +13,8 @@ use crate::inspect::Sum;
 
 /// A member that sends nothing for this time has ended, or cannot be reached.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
-/// The disk writes so many bytes while the next ones come, and the stream waits for it. A member on the same disk syncs its log
-/// behind all that the disk was given before.
+/// The disk writes this many bytes while the next ones come, and the stream waits for the disk. A member on the same disk syncs its
+/// log behind all that the disk was given before.
 const WRITE_CHUNK_BYTES: u64 = 4 << 20;
 /// Time between two syncs of a file that grows.
 const SYNC_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,7 +30,7 @@ pub enum SaveError {
     Write(#[from] io::Error),
 }
 
-/// Writes the snapshot into an empty file, and returns its checksum. Tells how many bytes have come, and how many are missing.
+/// Writes the snapshot into an empty file, and returns its checksum. `progress` gets the bytes received and the bytes missing.
 pub async fn save(
     client: &mut Client,
     file: &mut File,

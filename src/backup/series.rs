@@ -7,9 +7,9 @@ use quorate_report::backup::name::{BY, COMPRESSED, END, LASTING, TIME, UNPROVEN}
 /// The snapshots of one cluster. By their names they are in the order of time.
 #[derive(Clone, Debug)]
 pub struct Series {
-    /// With this the names begin.
+    /// The prefix of the names: the cluster's name and ID.
     begin: String,
-    /// The schedule that writes them, as it stands in a name.
+    /// The schedule that writes the snapshots, as it stands in a name.
     schedule: Option<String>,
     compressed: bool,
 }
@@ -20,7 +20,7 @@ impl Series {
         Self { begin: format!("{name}-{cluster}"), schedule: None, compressed: false }
     }
 
-    /// The files of a schedule, which no other one deletes.
+    /// Marks the files as those of a schedule, which no other schedule deletes.
     #[must_use]
     pub fn of_schedule(self, schedule: Option<&str>) -> Self {
         // Dots separate the parts of a name. The name of a Kubernetes object has no underscore.
@@ -41,12 +41,12 @@ impl Series {
         self.schedule.as_ref().map(|schedule| format!("{BY}{schedule}")).unwrap_or_default()
     }
 
-    /// With this the names of its files begin.
+    /// The prefix of the names of the series' files.
     pub fn begin(&self) -> &str {
         &self.begin
     }
 
-    /// The name for a snapshot of now.
+    /// The name for a snapshot that is made now.
     pub fn next(&self, now: Timestamp, proven: bool, lasting: bool) -> String {
         let unproven = if proven { "" } else { UNPROVEN };
         let lasting = if lasting { LASTING } else { "" };

@@ -1,5 +1,5 @@
-//! The living keys of a snapshot in their order. etcd stores them by revision, so they are sorted in runs, which lie in temporary
-//! files, and merged.
+//! The living keys of a snapshot in their order. etcd stores them by revision, so they are sorted in runs, which are written to
+//! temporary files and merged.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,17 +13,17 @@ use crate::bolt::Damage;
 use crate::contents::{KeyValue, decode_record, for_each_record};
 use crate::inspect::Snapshot;
 
-/// A run takes about so much memory.
+/// The approximate memory of one run.
 const RUN_BYTES: usize = 16 << 20;
-/// What an entry takes besides its key.
+/// The memory that an entry takes besides its key.
 const ENTRY_BYTES: usize = 128;
 
-/// A living key. Of its value there is only a hash.
+/// A living key, with only a hash of its value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(crate) struct Entry {
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) key: Vec<u8>,
-    /// Name of its record.
+    /// Name of the key's record.
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) record: Vec<u8>,
     #[prost(fixed64, tag = "3")]

@@ -32,7 +32,7 @@ impl<'a> StoredChanges<'a> {
         Self { store, stretches: timeline.stretches(), timed: None }
     }
 
-    /// The revisions without a gap that include this one. Of several it is the newest, since the others were rolled back.
+    /// The stretch that includes this revision. Of several it is the newest, since the others were rolled back.
     pub fn stretch_with(&self, revision: i64) -> Option<&Stretch<'a>> {
         self.stretches.iter().filter(|stretch| stretch.has(revision)).max_by_key(|stretch| stretch.window.at)
     }

@@ -9,25 +9,25 @@ use crate::change_log::Piece;
 use crate::recovery_chain::contiguous_files;
 use crate::watch_note::WatchNote;
 
-/// The times in names are cut to this.
+/// A second in milliseconds. The times in names are cut to whole seconds.
 pub(crate) const SECOND: i64 = 1000;
-/// The changes in one file are at most so far apart.
+/// The longest time between the first and the last change in one file.
 pub(crate) const PIECE_SPAN: i64 = 10 * SECOND;
-/// Where the manifest does not tell, a snapshot may have changes from so long after the time in its name.
+/// If the manifest lacks `reached`, a snapshot may have changes from this long after the time in its name.
 const MAX_SNAPSHOT_DELAY: i64 = 10 * SECOND;
 
 /// A snapshot that Quorate has named.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backup {
     pub file: String,
-    /// The time in its name. Until then etcd had no later revision than the snapshot.
+    /// The time in the file's name. Until then etcd had no later revision than the snapshot.
     pub made: i64,
     pub proven: bool,
     pub lasting: bool,
     pub schedule: Option<String>,
     /// Size of the file.
     pub bytes: u64,
-    /// Missing if the backup was killed at its end, or if it cannot be read.
+    /// Missing if the backup was killed at its end, or if the manifest cannot be read.
     pub manifest: Option<Manifest>,
 }
 
@@ -36,18 +36,18 @@ impl Backup {
         self.manifest.as_ref().map(|manifest| manifest.revision)
     }
 
-    /// Whether it may have data that were discarded afterwards.
+    /// Whether the snapshot may have data that were discarded afterwards.
     pub fn is_from_tie(&self) -> bool {
         self.manifest.as_ref().is_some_and(|manifest| manifest.tie)
     }
 
-    /// A time at which etcd had reached its revision.
+    /// A time at which etcd had reached the snapshot's revision.
     pub(crate) fn reached(&self) -> i64 {
         self.manifest.as_ref().and_then(|manifest| manifest.reached).unwrap_or(self.made + MAX_SNAPSHOT_DELAY)
     }
 
-    /// Whether a file has later revisions from an earlier time. Then etcd's data were set back in between, unless the snapshot is of
-    /// a member without quorum, which may just have lagged behind.
+    /// Whether a change file has later revisions from an earlier time. Then etcd's data were rolled back in between, unless the
+    /// snapshot is of a member without quorum, which may just have lagged behind.
     fn abandons(&self, piece: &Piece) -> bool {
         let is_later = |revision: &i64| Some(*revision) > self.revision();
         let begins_later = is_later(piece.revisions.start()) && piece.begins + SECOND <= self.made;
@@ -67,7 +67,7 @@ pub struct Timeline {
     pub pieces: Vec<Piece>,
     /// The revisions between which files with changes may be missing here, because they were not listed.
     pub unlisted: Option<(i64, i64)>,
-    /// The notes of its followers by their file names, each with its schedule.
+    /// The notes of the timeline's followers by their file names, each with its schedule.
     pub notes: BTreeMap<String, (Option<String>, WatchNote)>,
 }
 
@@ -79,34 +79,34 @@ pub type Base<'a> = (i64, &'a Backup);
 pub struct Stretch<'a> {
     pub timeline: &'a Timeline,
     pub window: Window,
-    /// The snapshots in it.
+    /// The snapshots in the stretch.
     pub(crate) bases: Vec<Base<'a>>,
     /// The files that lead from the first revision to the last one.
     pub(crate) pieces: Vec<&'a Piece>,
-    /// Whether it does not lead to a later proven snapshot, and nothing in it is newer than that one's stretch. If it has higher
-    /// revisions, they were rolled back, or are those of a member whose data were discarded.
+    /// Whether the stretch does not lead to a later verified snapshot, and nothing in it is newer than that snapshot's stretch. If it
+    /// has higher revisions, they were rolled back, or are those of a member whose data were discarded.
     pub(crate) is_superseded: bool,
 }
 
 impl Timeline {
-    /// With this the names of its files begin.
+    /// The prefix of the names of the timeline's files.
     pub fn begin(&self) -> String {
         format!("{}-{}", self.cluster, self.id)
     }
 
-    /// The namespace of its cluster, if that was recorded.
+    /// The namespace of the timeline's cluster, if that was recorded.
     pub fn namespace(&self) -> Option<&str> {
         self.backups.iter().rev().find_map(|backup| backup.manifest.as_ref()?.namespace.as_deref())
     }
 
-    /// Its cluster ID and namespace, for messages.
+    /// The cluster ID and namespace, for messages.
     pub fn describe(&self) -> String {
         self.namespace()
             .map_or_else(|| self.id.clone(), |namespace| format!("{} in the namespace {namespace}", self.id))
     }
 
-    /// The lowest revision of the last two proven backups before a time, and of the others since. The earlier one is needed to test
-    /// the changes, and if the clock of the later one was ahead.
+    /// The lowest revision of the last two verified backups before a time, and of the others since. The earlier one is needed to
+    /// test the changes, and if the clock of the later one was ahead.
     pub(crate) fn recent_revision(&self, time: i64) -> i64 {
         let earlier = self.backups.iter().rev().filter(|one| one.manifest.is_some() && one.reached() <= time);
         let mut proven = 0;
@@ -154,7 +154,10 @@ impl Timeline {
         let after = self.unrecorded_after();
         for recent in listed.filter(|window| window.last > after) {
             match all.iter_mut().rfind(|known| (known.first..=known.last).contains(&recent.first)) {
-                Some(known) => (known.last, known.at) = (recent.last, recent.at),
+                Some(known) => {
+                    known.last = recent.last;
+                    known.at = recent.at;
+                }
                 None => all.push(recent),
             }
         }
@@ -162,37 +165,37 @@ impl Timeline {
         all
     }
 
-    /// When its first backup was made, which may be deleted by now.
+    /// When the timeline's first backup was made, which may be deleted by now.
     pub fn began(&self) -> Option<i64> {
         let recorded = self.backups.iter().filter_map(|backup| backup.manifest.as_ref()?.timeline_began);
         recorded.chain(self.backups.first().map(|backup| backup.made)).min()
     }
 
-    /// The last time at which its cluster is known to have served.
+    /// The last time at which the timeline's cluster is known to have served.
     pub fn last_seen(&self) -> i64 {
         let backups = self.backups.iter().map(|backup| backup.made);
         let notes = self.notes.values().map(|(_, note)| note.until);
         backups.chain(notes).chain(self.pieces.iter().map(|piece| piece.begins)).max().unwrap_or_default()
     }
 
-    /// The longest time between two of its backups, if it has two.
+    /// The longest time between two consecutive backups, if there are two.
     pub(crate) fn longest_interval(&self) -> Option<i64> {
         self.backups.iter().zip(self.backups.iter().skip(1)).map(|(one, next)| next.made - one.made).max()
     }
 
-    /// The highest revision that its cluster is known to have had.
+    /// The highest revision that the timeline's cluster is known to have had.
     pub fn highest(&self) -> i64 {
         let notes = self.notes.values().map(|(_, note)| note.revision);
         let pieces = self.pieces.iter().map(|piece| *piece.revisions.end());
         self.backups.iter().filter_map(Backup::revision).chain(notes).chain(pieces).max().unwrap_or_default()
     }
 
-    /// Where it was restored from, if that was recorded.
+    /// The state from which the timeline's cluster was restored, if that was recorded.
     pub fn parent(&self) -> Option<&Parent> {
         self.backups.iter().find_map(|backup| backup.manifest.as_ref()?.parent.as_ref())
     }
 
-    /// Whether changes between its backups are kept.
+    /// Whether changes between the backups are stored.
     pub fn is_followed(&self) -> bool {
         !self.pieces.is_empty() || !self.notes.is_empty()
     }
@@ -244,7 +247,7 @@ impl<'a> Stretch<'a> {
         (self.window.first..=self.window.last).contains(&revision)
     }
 
-    /// Whether it has only snapshots of members without quorum, which lagged behind another stretch.
+    /// Whether the stretch has only snapshots of members without quorum, which lagged behind another stretch.
     pub(crate) fn lags_behind(&self, other: &Self) -> bool {
         self.window.last < other.window.last && self.bases.iter().all(|(_, backup)| !backup.proven)
     }
@@ -254,7 +257,7 @@ impl<'a> Stretch<'a> {
         self.has(revision) && !self.pieces.iter().skip(next).take(2).any(|piece| backup.abandons(piece))
     }
 
-    /// The time until which all changes are in it. The last file may have some more seconds.
+    /// The time until which the stretch has all changes. The last file may have some more seconds.
     fn known_until(&self) -> i64 {
         // A member without quorum may have lagged behind.
         let proven = self.bases.iter().filter(|(_, backup)| backup.proven).map(|(_, backup)| backup.made);
@@ -268,13 +271,13 @@ impl<'a> Stretch<'a> {
         times.chain(pieces).chain(first).max().unwrap_or_default()
     }
 
-    /// The periods in it whose changes have no time.
+    /// The periods in the stretch whose changes have no time.
     pub fn unwatched(&self) -> Vec<(i64, i64)> {
         let all = self.timeline.notes.values().flat_map(|(_, note)| &note.unwatched);
         all.filter(|(from, to)| *to > self.window.since && *from < self.window.at).copied().collect()
     }
 
-    /// The best snapshot from which a revision is reached: a proven one, and of those the latest.
+    /// The best snapshot from which a revision is reached: a verified one, and of those the latest.
     pub(crate) fn base_for(&self, revision: i64) -> Option<Base<'a>> {
         let earlier = self.bases.iter().filter(|(at, _)| *at <= revision);
         earlier.max_by_key(|(at, backup)| (backup.proven, *at, backup.made)).copied()
@@ -294,7 +297,7 @@ impl<'a> Stretch<'a> {
         needed
     }
 
-    /// Its snapshots in pairs, where changes lead from the one to the other.
+    /// The snapshots of the stretch in pairs, where changes lead from the one to the other.
     pub fn pairs(&self) -> Vec<(Base<'a>, Base<'a>)> {
         let mut bases = self.bases.clone();
         bases.sort_by_key(|(revision, _)| *revision);

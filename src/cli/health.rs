@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use kube::ResourceExt as _;
 use quorate_api::quantity::format_bytes;
 use quorate_diagnosis::doctor::agreement::{Data, describe_split, voters};
+use quorate_etcd::error::{EtcdError, MemberError};
 use quorate_etcd::hash::Depth;
 use quorate_etcd::quorum::{margin, quorum};
 use quorate_etcd::survey::{Answer, Survey};
@@ -84,9 +85,9 @@ async fn check_endpoints(arguments: &Arguments) -> anyhow::Result<Exit> {
     Ok(exit)
 }
 
-fn member_as_json(url: &str, answer: &Result<Answer, String>) -> Value {
+fn member_as_json(url: &str, answer: &Result<Answer, MemberError>) -> Value {
     match answer {
-        Err(error) => json!({"endpoint": url, "healthy": false, "error": error}),
+        Err(error) => json!({"endpoint": url, "healthy": false, "error": error.message}),
         Ok(answer) => json!({
             "endpoint": url,
             "healthy": answer.quorum.is_some() || answer.learner,
@@ -101,10 +102,10 @@ fn member_as_json(url: &str, answer: &Result<Answer, String>) -> Value {
     }
 }
 
-fn member_line(url: &str, answer: &Result<Answer, String>) -> String {
+fn member_line(url: &str, answer: &Result<Answer, MemberError>) -> String {
     let Answer { member_id, version, revision, learner, leader, raft_term, db_size_bytes, .. } = match answer
     {
-        Err(silence) if silence.contains("HandshakeFailure") => {
+        Err(silence) if silence.kind == Some(EtcdError::NoCommonAlgorithm) => {
             return format!("{url}  DOWN  {silence}{NO_COMMON_ALGORITHM}\n");
         }
         Err(silence) => return format!("{url}  DOWN  {silence}\n"),
@@ -166,14 +167,16 @@ mod tests {
     #[test]
     fn a_curve_that_we_cannot_check_is_named() {
         let silence = "received fatal alert: HandshakeFailure: transport error".to_owned();
-        let line = member_line("https://a:1", &Err(silence));
+        let line = member_line("https://a:1", &Err(MemberError::classify(silence)));
         assert!(line.contains("DOWN") && line.contains("curve P-521"), "{line}");
-        assert!(!member_line("https://a:1", &Err("connection refused".to_owned())).contains("P-521"));
+        assert!(
+            !member_line("https://a:1", &Err(MemberError::other("connection refused"))).contains("P-521")
+        );
     }
 
     #[test]
     fn silent_members_give_no_all_clear() {
-        let silent = Survey::from([("http://a:1".to_owned(), Err("connection refused".to_owned()))]);
+        let silent = Survey::from([("http://a:1".to_owned(), Err(MemberError::other("connection refused")))]);
         let (state, message, exit) = summarize(&silent, &Data::NotAsked);
         assert_eq!(
             (state, message.as_str(), exit),

@@ -11,6 +11,7 @@ use kube::Api;
 use quorate_operator::lease::{LeaseConfig, LeaseTimes};
 use quorate_operator::run::{OperatorConfig, run};
 use quorate_plan::inheritance::{InheritanceRules, KeyPattern};
+use quorate_plan::installation::GroupId;
 use quorate_plan::installation::{ETCD_REPOSITORY, Installation, RollOutLimit};
 
 use crate::exit::Exit;
@@ -71,7 +72,7 @@ pub(crate) struct Arguments {
     /// others.
     #[arg(long, env = "QUORATE_PULL_SECRETS", value_name = "NAMES", value_delimiter = ',')]
     pull_secrets: Vec<String>,
-    /// Number of EtcdClusters in which members restart for an edit at the same time; default: no limit.
+    /// Number of EtcdClusters in which members restart for an edit at the same time; default: a tenth of all, and at least three.
     #[arg(long, env = "QUORATE_ROLL_OUTS_AT_ONCE", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     roll_outs_at_once: Option<u16>,
     /// How long such a cluster must be healthy before the next one begins.
@@ -147,11 +148,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         None => own_image(&lease_namespace, &identity).await?,
     };
     let User(user) = arguments.run_as_user;
-    let groups = [("runAsGroup", arguments.run_as_group), ("fsGroup", arguments.fs_group)];
+
     let installation = Installation {
         image,
         user,
-        groups: groups.into_iter().filter_map(|(field, group)| Some((field, group?.0))).collect(),
+        run_as_group: arguments.run_as_group.map_or(GroupId::SameAsUser, |Group(id)| id.into()),
+        fs_group: arguments.fs_group.map_or(GroupId::SameAsUser, |Group(id)| id.into()),
         etcd_repository: arguments.etcd_repository,
         etcd_tag_prefix: arguments.etcd_tag_prefix,
         pull_secrets: without_empty_names(arguments.pull_secrets),

@@ -24,7 +24,7 @@ use crate::error::{chain, error_message};
 use crate::guest;
 use crate::handshake::find_failure;
 
-use crate::pace::{LONG_DEADLINE, wait_for_turn};
+use crate::pace::LONG_DEADLINE;
 use crate::survey::{
     HASH_DEADLINE, ask_for_peers, comparable_hash, is_cut_off, is_ready, listen_for_members, metrics, survey,
     to_listed_members,

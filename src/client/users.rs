@@ -118,7 +118,7 @@ impl Admin {
         mut visit: impl FnMut(&[u8], usize, i64),
     ) -> Result<(), NoAnswer> {
         let dialer = Dialer::new(Some(&self.identity));
-        let answer = survey_one(&self.address, &dialer).await?;
+        let answer = survey_one(&self.address, &dialer).await.map_err(|error| error.message)?;
         let member = [(answer.member_id, (Participant::new(self.address.clone(), &answer, limits), dialer))];
         let _turn = wait_for_turn(1, answer.is_large()).await;
         let failed = |error: NotCompared| error.message(|_| Some(self.address.name.clone()));

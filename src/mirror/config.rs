@@ -39,7 +39,7 @@ impl MirrorId {
     }
 
     /// The leases that keep copies of leased keys.
-    pub fn parking(&self) -> HoldingLeases {
+    pub fn holding_leases(&self) -> HoldingLeases {
         HoldingLeases::of_mirror(&self.0)
     }
 

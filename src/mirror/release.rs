@@ -11,7 +11,7 @@ use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, Txn, TxnOp};
 use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{read_own, with_deadline};
 use crate::config::{MirrorId, claims_key};
-use crate::engine::machine::Own;
+use crate::engine::machine::OwnKeys;
 use crate::engine::transaction::OwnKey;
 use crate::keyspace::{OWN_KEYS, Side};
 use crate::store::checkpoint::{Checkpoint, Claim, Owner, Position, Role, Scan, claims_text, parse_claims};
@@ -91,7 +91,7 @@ pub async fn expire_copies(target: &Access, id: &MirrorId) -> Result<usize, Rele
         return Ok(0);
     }
     for _ in 0..MAX_ATTEMPTS {
-        let Own { owner, checkpoint: stored, .. } =
+        let OwnKeys { owner, checkpoint: stored, .. } =
             with_deadline(read_own(&client, id)).await.map_err(failed)?;
         let checkpoint = stored.as_ref().map(|stored| Checkpoint::parse(&stored.value)).transpose();
         let checkpoint = checkpoint.map_err(|problem| {
@@ -167,7 +167,7 @@ impl fmt::Display for AbandonedCopies {
 
 /// The keys on the mirror's holding leases; `None` if there are none.
 async fn find_abandoned_copies(client: &Client, id: &MirrorId) -> Result<Option<AbandonedCopies>, Error> {
-    let leases = read_lease_details(client, id.parking().all().collect()).await?;
+    let leases = read_lease_details(client, id.holding_leases().all().collect()).await?;
     let keys: BTreeSet<&Vec<u8>> = leases.iter().flat_map(LeaseInfo::listed_keys).collect();
     let found = AbandonedCopies {
         id: id.as_str().to_owned(),
@@ -188,7 +188,8 @@ pub async fn abandoned_copies(client: &Client) -> Result<Vec<AbandonedCopies>, E
     let ids: Vec<MirrorId> = names.kvs().iter().filter_map(|kv| id_of(kv.key())).collect();
     let mut abandoned = Vec::new();
     for id in ids {
-        let lease = with_deadline(client.lease_client().time_to_live(id.parking().ids().start, None)).await?;
+        let lease =
+            with_deadline(client.lease_client().time_to_live(id.holding_leases().ids().start, None)).await?;
         let is_renewed = lease.ttl() > 0 && lease.granted_ttl() - lease.ttl() < ABANDONED_SECONDS;
         if !is_renewed {
             abandoned.extend(find_abandoned_copies(client, &id).await?);
@@ -210,7 +211,7 @@ pub async fn renew_holding_lease(id: &MirrorId, target: impl Fn() -> Access) -> 
         };
         // The engine reports a target that does not answer.
         let Ok(client) = client else { continue };
-        let renewed = with_deadline(client.lease_client().keep_alive(id.parking().ids().start)).await;
+        let renewed = with_deadline(client.lease_client().keep_alive(id.holding_leases().ids().start)).await;
         match renewed {
             // The lease exists only once a leased key was copied.
             Ok(_) | Err(Error::LeaseKeepAliveError(_)) => connection = Some((target, client)),

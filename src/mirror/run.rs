@@ -157,7 +157,7 @@ impl SharedReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// The caller has asked for a shutdown.
-    Told,
+    ShutDown,
     /// The mirror has stopped by itself.
     Stopped(Stop),
 }
@@ -170,7 +170,7 @@ pub async fn run(
 ) -> Result<Ended, InvalidKeyspace> {
     tokio::select! {
         ended = run_mirror(request, shared_report) => ended,
-        () = shutdown => Ok(Ended::Told),
+        () = shutdown => Ok(Ended::ShutDown),
     }
 }
 
@@ -195,7 +195,7 @@ async fn run_until_final(request: RunRequest, shared_report: SharedReport) -> Re
         let [source, target] = match without_strays().await {
             Ok(sides) => sides,
             Err(why) => {
-                let stop = Stop::Strays(why);
+                let stop = Stop::EndpointsDisagree(why);
                 shared_report.read().stopped = Some(stop.clone());
                 if settings.mode != Mode::Follow {
                     return Ok(Ended::Stopped(stop));
@@ -406,13 +406,13 @@ impl<'a> Session<'a> {
     fn execute(&mut self, command: Command) -> Option<Stop> {
         match command {
             Command::Stop(stop) => return Some(*stop),
-            Command::Probe { elsewhere } => {
+            Command::SampleSource { elsewhere } => {
                 self.source.probe(elsewhere, backoff_with_jitter(self.source_failures));
             }
             Command::ReadSource(number, span, keys) => self.source.read(number, span, keys),
             Command::Watch { number, from, watchers } => self.source.watch(number, from, watchers),
-            Command::Progress => self.source.ask_for_progress(),
-            Command::WriteSite(value) => self.source.write_site(value),
+            Command::RequestProgress => self.source.ask_for_progress(),
+            Command::WriteSiteKey(value) => self.source.write_site(value),
             Command::Lease(request) => self.lessor.ask(request),
             Command::Commit(transaction) => {
                 self.writes = true;
@@ -424,7 +424,7 @@ impl<'a> Session<'a> {
                 self.writes = true;
                 self.target.ask(Command::GrantHoldingLease, backoff_with_jitter(self.refusals));
             }
-            command @ (Command::ReadOwn | Command::CountTarget) => {
+            command @ (Command::ReadOwnKeys | Command::CountTarget) => {
                 self.writes = false;
                 self.target.ask(command, backoff_with_jitter(self.target_failures));
             }
@@ -443,21 +443,21 @@ impl<'a> Session<'a> {
     /// Counts failures, so that the next attempts wait longer.
     fn record_outcome(&mut self, event: &Event, problem: Option<RequestError>) {
         match event {
-            Event::SourceSilent | Event::WatchEnded(_) | Event::WatchDenied(_) => {
+            Event::SourceDisconnected | Event::WatchEnded(_) | Event::WatchDenied(_) => {
                 self.source_failures += 1;
                 self.set_source_problem(problem);
             }
-            Event::TargetSilent if self.writes => {
+            Event::TargetNoAnswer if self.writes => {
                 self.refusals += 1;
                 self.target.go_elsewhere();
                 self.set_refusal(problem);
             }
-            Event::TargetSilent | Event::TargetPageLost(_) => {
+            Event::TargetNoAnswer | Event::TargetPageLost(_) => {
                 self.target_failures += 1;
                 self.target.go_elsewhere();
                 self.set_target_problem(problem);
             }
-            Event::Watched(..) | Event::SourcePage(..) => {
+            Event::WatchAnswer(..) | Event::SourcePage(..) => {
                 self.source_failures = 0;
                 self.set_source_problem(None);
             }
@@ -467,12 +467,12 @@ impl<'a> Session<'a> {
                 self.set_target_problem(None);
                 self.set_refusal(None);
             }
-            Event::Own(_) | Event::TargetPage(..) | Event::TargetCount(_) => {
+            Event::OwnKeys(_) | Event::TargetPage(..) | Event::TargetCount(_) => {
                 self.target_failures = 0;
                 self.set_target_problem(None);
             }
             Event::Sample(sample) => {
-                self.lag.look(self.begun.elapsed(), sample.head);
+                self.lag.add_sample(self.begun.elapsed(), sample.head);
                 self.warn_of_version(&sample.version);
             }
             Event::GapChecked(_, gap) => {
@@ -480,7 +480,7 @@ impl<'a> Session<'a> {
                 self.set_target_problem(None);
                 log_gap_check(gap);
             }
-            Event::LookLost(_) => {
+            Event::GapCheckLost(_) => {
                 let problem = problem.as_ref().map(ToString::to_string).unwrap_or_default();
                 tracing::warn!(
                     "cannot check yet whether other clients write to the target, retrying: {problem}"

@@ -61,7 +61,7 @@ pub enum Stop {
          swap the roles of two etcds, promote the target instead. If one of these mirrors was deleted, remove \
          its claim: quorate mirror release --id with its name, and --target with the etcd that it copied into", from = .0.from, to = .0.to
     )]
-    Circle(Origin),
+    ReplicationLoop(Origin),
     /// One of the mirror's own keys has an invalid value.
     #[error(
         "the key {key} of the target has an invalid value: {problem}. Restore its former value, or delete the \
@@ -161,14 +161,14 @@ pub enum Stop {
     Denied(String, Option<Denial>),
     /// The endpoints of the source, or of the target, belong to different clusters, and none is the recorded one.
     #[error("{0}")]
-    Strays(String),
+    EndpointsDisagree(String),
     /// The user may watch the mapped ranges only one by one, and this etcd release of the source does not report whether
     /// several watches have caught up.
     #[error(
         "the user may not read the keys between the mapped prefixes, and the source, {0}, does not report whether several watches have caught up. Grant it READ on the whole range, run one mirror for each prefix, \
          or upgrade the source to {WITHOUT_QUIRKS}"
     )]
-    Apart(String),
+    RoleTooNarrow(String),
     /// An agent runs no engine: its file cannot be used, or a decision or the other site is missing.
     #[error("{}", .0.message)]
     Agent(Problem),
@@ -216,7 +216,7 @@ impl Stop {
             Self::Site(_) => "SiteMismatch",
             Self::SameCluster(_) => "SameCluster",
             Self::Claimed { .. } => "RangeClaimed",
-            Self::Circle(_) => "MirrorLoop",
+            Self::ReplicationLoop(_) => "MirrorLoop",
             Self::Unreadable { .. } => "CheckpointUnreadable",
             Self::CheckpointLost => "CheckpointLost",
             Self::CheckpointChanged => "CheckpointChanged",
@@ -229,8 +229,8 @@ impl Stop {
             Self::TooFewOperations => "TooFewOperations",
             Self::TooManyLeases(_) => "TooManyLeases",
             Self::Denied(..) => "Denied",
-            Self::Strays(_) => "EndpointsDisagree",
-            Self::Apart(_) => "RoleTooNarrow",
+            Self::EndpointsDisagree(_) => "EndpointsDisagree",
+            Self::RoleTooNarrow(_) => "RoleTooNarrow",
             Self::Agent(_) => "AgentWaits",
         }
     }

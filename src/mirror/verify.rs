@@ -105,32 +105,37 @@ pub async fn verify(source: &Access, target: &Access, id: &MirrorId) -> Result<V
 }
 
 /// Compares only the keys of these changes of the source, up to the revision of the checkpoint. All others were found equal
-/// before. The changes must have been read after `stand`: otherwise a later change could look like a difference.
+/// before. The changes must have been read after `target_state`: otherwise a later change could look like a difference.
 pub async fn verify_changed(
-    stand: &TargetState,
+    target_state: &TargetState,
     target: &Access,
     id: &MirrorId,
     changes: &[WatchEvent],
 ) -> Result<VerifyResult, VerifyError> {
-    let upto = changes.iter().filter(|event| event.revision <= stand.revision);
+    let upto = changes.iter().filter(|event| event.revision <= target_state.revision);
     let newest: BTreeMap<&[u8], &WatchEvent> =
         upto.map(|event| (event.change.key.as_slice(), event)).collect();
     let newest = newest.into_values().collect::<Vec<_>>();
-    let holding = id.parking();
-    let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| stand.entries(batch));
+    let holding = id.holding_leases();
+    let read = futures::stream::iter(split_into_batches(&newest)).map(|batch| target_state.entries(batch));
     let read: Vec<_> = read
         .buffered(MAX_CONCURRENT_BATCHES)
         .try_collect()
         .await
         .map_err(|error| VerifyError(describe_error(target, &error)))?;
-    let revision = stand.revision;
-    let target_revision = stand.target_revision;
+    let revision = target_state.revision;
+    let target_revision = target_state.target_revision;
     let mut result = VerifyResult { revision, target_revision, counts: Counts::default(), named: Vec::new() };
     for (event, there) in newest.into_iter().zip(read.into_iter().flatten()) {
         let KeyChange { key, value, lease } = event.change.clone();
         let here = value.map(|value| PageEntry { key, value, lease, modified: event.revision });
-        let compared =
-            compare(&stand.keyspace, stand.config.leases, holding, here.as_slice(), there.as_slice());
+        let compared = compare(
+            &target_state.keyspace,
+            target_state.config.leases,
+            holding,
+            here.as_slice(),
+            there.as_slice(),
+        );
         result.add(compared.map_err(unmapped_key_error)?);
     }
     Ok(result)
@@ -177,8 +182,8 @@ impl TargetState {
 }
 
 async fn connect_reader(source: &Access, target: &Access, id: &MirrorId) -> Result<PairReader, VerifyError> {
-    let (source, stand) = tokio::try_join!(connect_to_side(source), stand(target, id))?;
-    let TargetState { client, revision, target_revision, keyspace, config } = stand;
+    let (source, target_state) = tokio::try_join!(connect_to_side(source), target_state(target, id))?;
+    let TargetState { client, revision, target_revision, keyspace, config } = target_state;
     let source = AtRevision { client: source, revision };
     let target = AtRevision { client, revision: target_revision };
     Ok(PairReader::new(source, target, config, keyspace, id))
@@ -189,7 +194,7 @@ async fn connect_to_side(access: &Access) -> Result<Client, VerifyError> {
 }
 
 /// Reads the target's checkpoint, and finds a revision at which the target has that checkpoint's data.
-pub async fn stand(target: &Access, id: &MirrorId) -> Result<TargetState, VerifyError> {
+pub async fn target_state(target: &Access, id: &MirrorId) -> Result<TargetState, VerifyError> {
     let client = connect_to_side(target).await?;
     let own = with_deadline(read_own(&client, id))
         .await
@@ -244,7 +249,7 @@ impl PairReader {
         keyspace: Keyspace,
         id: &MirrorId,
     ) -> Self {
-        let holding = id.parking();
+        let holding = id.holding_leases();
         let keys = AtomicUsize::new(FIRST_PAGE_KEYS);
         Self { source, target, keyspace, config, holding, keys }
     }

@@ -27,7 +27,7 @@ use crate::reconcile::{Action, Kind, reconcile};
 use crate::requests::Requests;
 use crate::scope::{Scope, Seen};
 use crate::tracked::{Cause, Objects, Tracked};
-use crate::write::publish_mistake;
+use crate::write::publish_bug;
 
 /// Concurrent reconciles of all kinds. Each spends most of its time waiting for members.
 const MAX_CONCURRENT_RECONCILES: usize = 64;
@@ -264,7 +264,7 @@ impl<C: Controller> Task<C> {
             tracing::warn!(error = %chain(error), "reconcile ended with an error");
         }
         if let Err(ReconcileError::Panic(what)) = &result {
-            publish_mistake(&context, &*object, what).await;
+            publish_bug(&context, &*object, what).await;
         }
         let metric_label = result.as_ref().map_or_else(ReconcileError::metric_label, |_| "success");
         let took = begun.elapsed();

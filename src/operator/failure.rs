@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::permit::NotLeader;
-use crate::remedy::{cure, lacks_permission};
+use crate::remedy::{lacks_permission, remedy};
 use crate::requests::REQUEST_DEADLINE;
 
 /// First and longest pause after a failure.
@@ -191,15 +191,17 @@ impl ApplyError {
     /// Whether the apiserver has refused only this write, so that other writes may succeed.
     pub fn is_refusal(&self) -> bool {
         match self {
-            Self::Refused { source: kube::Error::Api(_), .. } | Self::Issue(_) => !self.namespace_ends(),
+            Self::Refused { source: kube::Error::Api(_), .. } | Self::Issue(_) => {
+                !self.is_namespace_terminating()
+            }
             Self::NotLeader(_) | Self::Cached | Self::Refused { .. } | Self::Deadline { .. } => false,
         }
     }
 
     /// Advice for the user.
-    pub fn cure(&self) -> String {
+    pub fn remedy(&self) -> String {
         match self {
-            Self::Refused { source: kube::Error::Api(status), .. } => cure(status),
+            Self::Refused { source: kube::Error::Api(status), .. } => remedy(status),
             Self::NotLeader(_)
             | Self::Cached
             | Self::Refused { .. }
@@ -210,7 +212,7 @@ impl ApplyError {
 
     /// Whether the namespace is being deleted. Then nothing can be created in it, and the object will be deleted as
     /// well.
-    pub fn namespace_ends(&self) -> bool {
+    pub fn is_namespace_terminating(&self) -> bool {
         let Self::Refused { source: kube::Error::Api(status), .. } = self else { return false };
         let causes = status.details.iter().flat_map(|details| &details.causes);
         causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating")

@@ -150,14 +150,14 @@ impl Memory {
         })
     }
 
-    pub(crate) fn users_are_synced(&self, uid: &str, cluster: ClusterId) {
+    pub(crate) fn note_users_synced(&self, uid: &str, cluster: ClusterId) {
         self.change(uid, |state| {
             state.users_synced = Some(cluster);
             state.users_failure = None;
         });
     }
 
-    pub(crate) fn users_have_failed(&self, uid: &str, why: String) {
+    pub(crate) fn note_users_failure(&self, uid: &str, why: String) {
         self.change_existing(uid, |state| state.users_failure = Some(why));
     }
 
@@ -170,7 +170,7 @@ impl Memory {
         self.has_users.load(Ordering::Relaxed) && self.read(uid, |state| state.users_synced) != cluster
     }
 
-    pub(crate) fn claim_is_taken(&self, uid: &str, name: String) {
+    pub(crate) fn note_taken_claim(&self, uid: &str, name: String) {
         self.change(uid, |state| state.taken_claims.insert(name));
     }
 
@@ -239,12 +239,12 @@ impl Memory {
     }
 
     /// Records that a write was refused. Returns whether the finding is new.
-    pub(crate) fn was_refused(&self, desired: &Desired, what: &str, finding: Finding) -> bool {
+    pub(crate) fn note_refusal(&self, desired: &Desired, what: &str, finding: Finding) -> bool {
         let now = (self.clock)();
         self.change(&desired.uid, |state| state.refusals.refused(what, desired.generation, now, finding))
     }
 
-    pub(crate) fn was_accepted(&self, desired: &Desired, what: &str) {
+    pub(crate) fn note_accepted(&self, desired: &Desired, what: &str) {
         self.change_existing(&desired.uid, |state| state.refusals.accepted(what));
     }
 

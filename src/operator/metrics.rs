@@ -131,7 +131,7 @@ pub fn one(amount: Option<Amount>) -> TimeSeries {
 }
 
 /// A series with the value 1 for true, or 0 for false.
-pub fn truth(value: bool) -> TimeSeries {
+pub fn boolean_series(value: bool) -> TimeSeries {
     one(Some(Amount::Whole(i64::from(value))))
 }
 
@@ -196,7 +196,7 @@ impl Metrics {
     }
 
     /// Replaces the series of an object.
-    pub fn tell<S: Sample>(&self, namespace: &str, name: &str, sample: &S) {
+    pub fn set_sample<S: Sample>(&self, namespace: &str, name: &str, sample: &S) {
         let series = S::GAUGES.iter().map(|(.., series)| series(sample)).collect();
         let mut objects = lock(&self.objects.0);
         let of_kind = objects.entry(S::KIND).or_insert_with(OfKind::new::<S>);

@@ -46,7 +46,7 @@ pub enum Action {
 }
 
 /// The result of [`Kind::reconcile_once`].
-pub enum Pass {
+pub enum Outcome {
     /// Something was written, so everything is observed again at once.
     Again,
     /// Nothing is left to do until the action says so, or something changes.
@@ -70,13 +70,13 @@ pub trait Kind:
     /// The label with the name of the custom resource, which all objects that belong to it have.
     const LABEL: &str;
     /// Maximum number of reconciles without a pause. More mean that two clients keep reverting each other's changes.
-    const PASSES: usize;
+    const MAX_RECONCILES_IN_A_ROW: usize;
     /// Whether the status has a record that is needed again, so that it is not overwritten if it cannot be read.
     const HAS_RECORD: bool;
     /// Whether routine checks use the cache. That needs a watch of everything that they read and that changes by itself.
     const IS_CACHED: bool = false;
     /// The conditions whose changes are published as events.
-    const TOLD: &[&str];
+    const CONDITIONS_WITH_EVENTS: &[&str];
 
     /// The smallest spec that can be parsed.
     fn smallest_spec() -> Value;
@@ -107,14 +107,14 @@ pub trait Kind:
     fn events(before: &Self::Status, after: &Self::Status) -> Notes;
 
     /// Updates the metrics of an object whose spec is invalid.
-    fn measure_invalid(&self, context: &Context, status: &Self::Status);
+    fn update_metrics_of_invalid(&self, context: &Context, status: &Self::Status);
 
     /// Observes, plans, applies and reports once. `scope` is the watched namespace; `None` for all.
-    fn pass(
+    fn reconcile_once(
         &self,
         context: &Context,
         scope: Option<&str>,
-    ) -> impl Future<Output = Result<Pass, ReconcileError>> + Send;
+    ) -> impl Future<Output = Result<Outcome, ReconcileError>> + Send;
 
     /// Watches the objects, and what belongs to them.
     fn watch(scope: &Scope, context: &Arc<Context>) -> Watches<Self>;
@@ -148,7 +148,7 @@ pub async fn reconcile<K: Kind>(
     let name = object.name_any();
     let resource = ApiResource::erase::<K>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &namespace, &resource);
-    for _ in 0..K::PASSES {
+    for _ in 0..K::MAX_RECONCILES_IN_A_ROW {
         if context.view.reads == Reads::Anew {
             context.cache().inspect(|cache| cache.clear());
         }
@@ -178,8 +178,8 @@ pub async fn reconcile<K: Kind>(
             return read_anew_if_cached(Box::pin(report_unreadable::<K>(&context, &found)).await);
         };
         match Box::pin(reconcile_and_inherit(&current, &context, scope.as_deref())).await {
-            Ok(Pass::Again) => {}
-            Ok(Pass::Done(action)) => return Ok(action),
+            Ok(Outcome::Again) => {}
+            Ok(Outcome::Done(action)) => return Ok(action),
             Err(ReconcileError::Apply(error)) if error.is_conflict() => {
                 tracing::debug!(error = %chain(&error), "another client has changed an object, starting again");
                 context.cache().inspect(|cache| cache.forget(&K::kind(&())));
@@ -200,11 +200,11 @@ async fn reconcile_and_inherit<K: Kind>(
     object: &K,
     context: &Context,
     scope: Option<&str>,
-) -> Result<Pass, ReconcileError> {
+) -> Result<Outcome, ReconcileError> {
     let context = context.for_resource(object.meta());
-    let result = Box::pin(object.pass(&context, scope)).await;
+    let result = Box::pin(object.reconcile_once(&context, scope)).await;
     let has_ended = match &result {
-        Ok(outcome) => matches!(outcome, Pass::Done(_)),
+        Ok(outcome) => matches!(outcome, Outcome::Done(_)),
         Err(error) => matches!(error, ReconcileError::Apply(error) if error.is_refusal()),
     };
     if has_ended && !object.defers_inheritance() {
@@ -261,7 +261,7 @@ pub(crate) async fn report_invalid<K: Kind>(
     why: &(dyn Display + Sync),
 ) -> Result<Action, ReconcileError> {
     let after = object.invalid(why, context.now());
-    object.measure_invalid(context, &after);
+    object.update_metrics_of_invalid(context, &after);
     write_status(context, object, after).await?;
     Ok(Action::AwaitChange)
 }
@@ -290,7 +290,8 @@ pub(crate) async fn write_status<K: Kind>(
     }
     // The events come first, because they result from the difference between the old status and the new one. If the
     // operator ends in between, it publishes them again.
-    let mut notes = condition_events(K::conditions(&before), K::conditions(&after), K::TOLD);
+    let mut notes =
+        condition_events(K::conditions(&before), K::conditions(&after), K::CONDITIONS_WITH_EVENTS);
     notes.extend(K::events(&before, &after));
     publish_events(context, object, notes).await;
     let namespace = object.namespace().unwrap_or_default();

@@ -30,7 +30,7 @@ pub(crate) fn lacks_permission(refusal: &Status) -> bool {
 }
 
 /// Returns the advice as one sentence.
-pub fn cure(refusal: &Status) -> String {
+pub fn remedy(refusal: &Status) -> String {
     let message = refusal.message.as_str();
     let after = |prefix: &str| {
         let rest = message.split_once(prefix)?.1;
@@ -157,18 +157,18 @@ mod tests {
             ),
         ];
         for (message, wanted) in cases {
-            let cure = cure(&status(403, message, ""));
-            assert!(cure.contains(wanted), "{message}: {cure}");
+            let remedy = remedy(&status(403, message, ""));
+            assert!(remedy.contains(wanted), "{message}: {remedy}");
         }
         let invalid = status(422, "Pod \"main-0\" is invalid", "spec.tolerations[0].operator");
-        assert_eq!(cure(&invalid), "Correct spec.placement.tolerations.");
+        assert_eq!(remedy(&invalid), "Correct spec.placement.tolerations.");
     }
 
     #[test]
     fn a_refused_field_leads_to_the_field_of_the_spec_that_it_came_from() {
         let of = |kind: &str, field: &str| {
             let details = serde_json::json!({"kind": kind, "causes": [{"field": field}]});
-            cure(&serde_json::from_value(serde_json::json!({"code": 422, "details": details})).unwrap())
+            remedy(&serde_json::from_value(serde_json::json!({"code": 422, "details": details})).unwrap())
         };
         assert_eq!(of("PersistentVolumeClaim", "metadata.labels"), "Correct spec.storage.metadata.labels.");
         assert_eq!(of("Pod", "metadata.labels"), "Correct spec.podTemplate.metadata.labels.");

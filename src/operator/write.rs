@@ -340,7 +340,7 @@ where
 }
 
 /// Reports a bug of the operator as an event, because users of the object may not see the operator's log.
-pub async fn publish_mistake<K>(context: &Context, object: &K, what: &str)
+pub async fn publish_bug<K>(context: &Context, object: &K, what: &str)
 where
     K: Resource<DynamicType = ()>,
 {

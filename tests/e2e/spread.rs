@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, ResourceExt};
 use quorate::api::replacement::Phase;
-use quorate_plan::observed::ZONE;
+use quorate_plan::observed::node::ZONE;
 use serde_json::{Value, json};
 
 use crate::replace::{ask, becomes};

@@ -74,7 +74,7 @@ async fn keys_at(etcd: &Etcd, revision: i64) -> Vec<Record> {
     found.0.kvs.iter().map(|one| Record::decode(one.encode_to_vec().as_slice()).unwrap()).collect()
 }
 
-/// The same of the file `new`.
+/// The keys in the fetched file `new`, with all that it stores of them.
 fn fetched_keys(folder: &Path) -> Vec<Record> {
     let (snapshot, mut keys) = (inspect(&folder.join("new")).unwrap(), BTreeMap::new());
     let mut add = |name: &[u8], record: &[u8]| {

@@ -11,7 +11,7 @@ use quorate_plan::actions::{Plan, Step};
 use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
 use quorate_plan::manifests::pod::{PodIdentity, pod, template_hash};
-use quorate_plan::manifests::volume::{Special, volume};
+use quorate_plan::manifests::volume::{VolumeOverrides, volume};
 use quorate_plan::observed::Observed;
 use quorate_plan::observed::guard_report::GuardReport;
 use quorate_plan::observed::member_pod::MemberPod;
@@ -184,7 +184,7 @@ fn amounts_without_quotation_marks_are_accepted_and_reach_the_pod_and_the_volume
         json!({"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "2147483648"}})
     );
     assert!(etcd["command"].to_string().contains("--quota-backend-bytes=1073741824"), "{etcd}");
-    let claim = volume(&desired, "main-0", 0, &Special::default());
+    let claim = volume(&desired, "main-0", 0, &VolumeOverrides::default());
     assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "4000000000");
 }
 

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use quorate::api::EtcdCluster;
 use quorate::api::cluster::EtcdClusterStatus;
+use quorate_etcd::error::MemberError;
 use quorate_fakes::gitops::{argo, kstatus};
 use quorate_fixtures::{healthy, nothing, pod};
 use quorate_plan::desired::Desired;
@@ -115,7 +116,7 @@ fn a_member_without_a_node_is_a_failure_with_the_operators_message() {
 #[test]
 fn a_member_that_is_down_is_in_progress_and_a_pause_is_no_failure() {
     let mut observed = healthy();
-    observed.survey.insert("main-2".to_owned(), Err("connection refused".to_owned()));
+    observed.survey.insert("main-2".to_owned(), Err(MemberError::other("connection refused")));
     assert_eq!(health(&with_status(&json!({}), &observed, 0)), ("InProgress", "Progressing".to_owned()));
     let (verdict, shown) = health(&with_status(&json!({"paused": true}), &healthy(), 0));
     assert_eq!((verdict, shown.as_str()), ("Current", "Suspended"));

@@ -34,11 +34,8 @@ fn graph(files: &BTreeMap<String, String>) -> Graph {
         let path = file.trim_start_matches("src/").trim_end_matches(".rs");
         path.trim_end_matches("/mod").trim_end_matches("/lib").replace('/', "::")
     };
-    let is_product = |file: &str| {
-        !["tests", "samples.rs", "src/lib.rs", "main.rs"]
-            .iter()
-            .any(|word| file.contains(word))
-    };
+    let is_product =
+        |file: &str| !["tests", "samples.rs", "src/lib.rs", "main.rs"].iter().any(|word| file.contains(word));
     let modules: BTreeMap<String, String> = files
         .iter()
         .filter(|(file, _)| is_product(file))

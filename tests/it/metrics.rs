@@ -65,14 +65,14 @@ pub(crate) fn all() -> Metrics {
         .reconciles
         .get_or_create(&ReconcileLabels { kind: "EtcdCluster".to_owned(), result: "success" })
         .inc();
-    metrics.tell("team", "main", &sample());
-    metrics.tell(
+    metrics.set_sample("team", "main", &sample());
+    metrics.set_sample(
         "team",
         "shop",
         &quorate_operator::users::UserSample { ready: true, enforced: true, size_bytes: 7 },
     );
-    metrics.tell("team", "dc", &mirror());
-    metrics.tell(
+    metrics.set_sample("team", "dc", &mirror());
+    metrics.set_sample(
         "team",
         "main",
         &ScheduleSample {
@@ -110,7 +110,7 @@ fn a_mirror_has_these_series_and_unknown_values_are_absent() {
     "#]]
     .assert_eq(&of_mirrors(&metrics));
     let paused = MirrorSample { state: "Paused", lag_objective_seconds: Some(60), ..MirrorSample::default() };
-    metrics.tell("team", "dc", &paused);
+    metrics.set_sample("team", "dc", &paused);
     expect![[r#"
         quorate_mirror_up{namespace="team",name="dc"} 0
         quorate_mirror_state{namespace="team",name="dc",state="Paused"} 1
@@ -171,7 +171,7 @@ fn a_new_sample_replaces_all_earlier_series() {
         conditions: vec![("Ready".to_owned(), "False".to_owned(), "QuorumLost".to_owned())],
         ..ClusterSample::default()
     };
-    metrics.tell("team", "main", &lost);
+    metrics.set_sample("team", "main", &lost);
     expect![[r#"
         quorate_cluster_ready{namespace="team",name="main"} 0
         quorate_cluster_members{namespace="team",name="main",state="known"} 0
@@ -190,8 +190,8 @@ fn a_new_sample_replaces_all_earlier_series() {
 fn a_deleted_cluster_leaves_no_series_and_the_others_stay() {
     let metrics = all();
     let before = of_clusters(&metrics);
-    metrics.tell("team", "other", &sample());
-    metrics.tell("another-team", "main", &sample());
+    metrics.set_sample("team", "other", &sample());
+    metrics.set_sample("another-team", "main", &sample());
     metrics.forget("EtcdCluster", "team", "other");
     metrics.forget("EtcdCluster", "another-team", "main");
     assert_eq!(of_clusters(&metrics), before);

@@ -14,7 +14,7 @@ use quorate_mirror::agent::status::{
 };
 use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
-use quorate_plan::manifests::common::says_all;
+use quorate_plan::manifests::common::contains_all_values;
 use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::{AgentPod, Cluster, ClusterSeen, MirrorOutline, Observed};
 use quorate_plan::mirror::plan::{MirrorWrite, Plan, plan};
@@ -358,7 +358,10 @@ fn a_field_removed_from_the_spec_is_a_difference() {
     let without = decide(&desired(&json!({})), &observed);
     let agent = manifest(&without, ObjectKind::Deployment, "dc-agent");
     assert_eq!(agent["spec"]["template"]["spec"]["nodeSelector"], json!({"kubernetes.io/os": "linux"}));
-    assert!(!says_all(agent, &observed.children[&(ObjectKind::Deployment, "dc-agent".to_owned())]));
+    assert!(!contains_all_values(
+        agent,
+        &observed.children[&(ObjectKind::Deployment, "dc-agent".to_owned())]
+    ));
 }
 
 /// The apiserver stores the Deployment in its own form: without empty fields, and with amounts rewritten.

@@ -75,12 +75,12 @@ impl Bug {
     /// The events that the machine gets.
     pub(super) fn events(self, event: Event) -> Vec<Event> {
         match (self, event) {
-            (Self::HeaderIsProgress, Event::Watched(number, response)) if !response.events.is_empty() => {
+            (Self::HeaderIsProgress, Event::WatchAnswer(number, response)) if !response.events.is_empty() => {
                 let progress = Response { watcher: STREAM, events: Vec::new(), ..response.clone() };
-                vec![Event::Watched(number, response), Event::Watched(number, progress)]
+                vec![Event::WatchAnswer(number, response), Event::WatchAnswer(number, progress)]
             }
-            (Self::WithinARevision, Event::Watched(number, response)) => {
-                vec![Event::Watched(number, Response { fragment: false, ..response })]
+            (Self::WithinARevision, Event::WatchAnswer(number, response)) => {
+                vec![Event::WatchAnswer(number, Response { fragment: false, ..response })]
             }
             (Self::OldPage, Event::SourcePage(number, mut page)) => {
                 page.revision = (page.revision - 2).max(1);
@@ -90,17 +90,17 @@ impl Bug {
                 let identity = SourceIdentity { term: 9, applied: 1 << 40, ..sample.identity };
                 vec![Event::Sample(SourceSample { identity, head: i64::MAX / 2, ..sample })]
             }
-            (Self::CompactionUnseen, Event::Watched(number, mut response)) => {
+            (Self::CompactionUnseen, Event::WatchAnswer(number, mut response)) => {
                 // The machine assumes that everything before is known.
                 match response.canceled.take() {
                     Some(canceled) => {
                         let head = canceled.compacted - 1;
                         let progress = Response { created: false, watcher: STREAM, head, ..response.clone() };
                         let created = Response { created: true, ..response };
-                        let heard = [created, progress].map(|response| Event::Watched(number, response));
+                        let heard = [created, progress].map(|response| Event::WatchAnswer(number, response));
                         heard.into_iter().chain([Event::WatchEnded(number)]).collect()
                     }
-                    None => vec![Event::Watched(number, response)],
+                    None => vec![Event::WatchAnswer(number, response)],
                 }
             }
             (Self::ForeignUnseen, Event::GapChecked(number, _)) => {

@@ -225,7 +225,7 @@ impl Etcd {
                 Node::Put { key, value, lease } => {
                     let lease = match lease {
                         Lease::None => 0,
-                        Lease::Parking => holding().of(key),
+                        Lease::Holding => holding().of(key),
                         Lease::Same(id) => *id,
                     };
                     changes.push(Change { key: key.clone(), value: Some(value.clone()), lease });
@@ -244,7 +244,7 @@ impl Etcd {
 
     fn has_leases(&self, nodes: &[Node]) -> bool {
         nodes.iter().all(|node| match node {
-            Node::Put { lease: Lease::Parking, .. } => self.holding,
+            Node::Put { lease: Lease::Holding, .. } => self.holding,
             Node::Put { lease: Lease::Same(id), .. } => self.leases.contains_key(id),
             Node::Nested(nested) => self.has_leases(&nested.then),
             Node::Put { lease: Lease::None, .. } | Node::Delete(_) | Node::Get(_) => true,
@@ -267,7 +267,7 @@ impl Etcd {
 
 /// The leases that hold the mirror's copies of leased keys.
 pub(super) fn holding() -> HoldingLeases {
-    MirrorId::new("default").unwrap().parking()
+    MirrorId::new("default").unwrap().holding_leases()
 }
 
 fn fill(answer: &mut TxnAnswer, transaction: &Transaction, etcd: &Etcd) {

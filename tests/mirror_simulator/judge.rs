@@ -179,7 +179,7 @@ fn source(etcd: &Etcd, revision: i64, keyspace: &Keyspace, config: &Config, pair
         let kept = !is_written_by_others(pair, &target) && (lease == 0 || config.leases != LeasePolicy::Skip);
         let lease = match config.leases.of(lease) {
             Lease::None => 0,
-            Lease::Parking => holding().of(&target),
+            Lease::Holding => holding().of(&target),
             Lease::Same(id) => id,
         };
         kept.then_some((key, (value, lease)))

@@ -7,7 +7,7 @@ use quorate_mirror::config::{Config, InitialSyncPolicy, Limits, MirrorId, claims
 use quorate_mirror::engine::assembler::{Canceled, Response, STREAM, WatchEvent};
 use quorate_mirror::engine::batch::KeyChange;
 use quorate_mirror::engine::machine::{
-    Command, Event, GapCheck, LeaseAnswer, LeaseRequest, Machine, Mode, Own, RunSettings, SeenSite,
+    Command, Event, GapCheck, LeaseAnswer, LeaseRequest, Machine, Mode, OwnKeys, RunSettings, SeenSite,
     SourceSample, Watchers,
 };
 use quorate_mirror::engine::ranges::Ranges;
@@ -282,20 +282,20 @@ impl Pair {
                     }
                     self.agents[agent].over = Some(*stop);
                 }
-                Command::Progress => self.progress(agent),
+                Command::RequestProgress => self.progress(agent),
                 Command::Watch { number, from, watchers } => self.watch(agent, number, from, watchers),
                 command @ (Command::Lease(_)
-                | Command::ReadOwn
+                | Command::ReadOwnKeys
                 | Command::Commit(_)
                 | Command::ReadTarget(..)
                 | Command::CheckGap { .. }
                 | Command::CountTarget
                 | Command::GrantHoldingLease
-                | Command::WriteSite(_)
-                | Command::Probe { .. }
+                | Command::WriteSiteKey(_)
+                | Command::SampleSource { .. }
                 | Command::ReadSource(..)) => {
                     let agent = &mut self.agents[agent];
-                    if matches!(command, Command::Probe { elsewhere: true }) {
+                    if matches!(command, Command::SampleSource { elsewhere: true }) {
                         agent.requests.retain(|request| !of_source(&request.command));
                         agent.watch = None;
                     }
@@ -388,7 +388,7 @@ impl Pair {
         let Some(watch) = &mut agent_ref.watch else { return };
         let Some(response) = watch.sent.pop_front() else { return };
         let number = watch.number;
-        self.deliver(agent, Event::Watched(number, response));
+        self.deliver(agent, Event::WatchAnswer(number, response));
     }
 
     /// The connection to the source breaks.
@@ -405,7 +405,7 @@ impl Pair {
         self.agents[agent].requests.retain(|request| !of_source(&request.command));
         self.cut(agent);
         if asked {
-            self.deliver(agent, Event::SourceSilent);
+            self.deliver(agent, Event::SourceDisconnected);
         }
     }
 
@@ -451,14 +451,14 @@ impl Pair {
 
     fn carry_out(&mut self, agent: usize, command: &Command) -> Event {
         match command {
-            Command::ReadOwn => Event::Own(self.own()),
+            Command::ReadOwnKeys => Event::OwnKeys(self.own()),
             Command::Commit(transaction) => {
                 let again = self.agents[agent].resent.as_ref() == Some(transaction);
                 self.touch_claims(transaction);
                 let transactions = self.bug.transactions(transaction.clone(), again);
                 let taken = |guard: &Guard| matches!(guard, Guard::Vacant(..)) && !self.target.holds(guard);
                 self.taken += u64::from(transaction.when.iter().any(taken));
-                let mut answer = Event::TargetSilent;
+                let mut answer = Event::TargetNoAnswer;
                 for transaction in transactions {
                     answer = self.transact(&transaction);
                 }
@@ -491,7 +491,7 @@ impl Pair {
                 self.target.holding = true;
                 Event::HoldingLeaseGranted
             }
-            Command::Probe { .. } => Event::Sample(SourceSample {
+            Command::SampleSource { .. } => Event::Sample(SourceSample {
                 identity: self.source.identity,
                 head: self.source.revision,
                 site: SeenSite::Absent,
@@ -501,7 +501,10 @@ impl Pair {
             Command::ReadSource(number, span, limit) => {
                 Event::SourcePage(*number, self.source.range(span, *limit))
             }
-            Command::Watch { .. } | Command::Progress | Command::WriteSite(_) | Command::Stop(_) => {
+            Command::Watch { .. }
+            | Command::RequestProgress
+            | Command::WriteSiteKey(_)
+            | Command::Stop(_) => {
                 unreachable!("not a request")
             }
         }
@@ -586,9 +589,9 @@ impl Pair {
         self.deliver(agent, Event::Tick);
     }
 
-    fn own(&self) -> Own {
+    fn own(&self) -> OwnKeys {
         let id = MirrorId::new("default").unwrap();
-        Own {
+        OwnKeys {
             cluster: self.target.identity.cluster.0,
             revision: self.target.revision,
             owner: self.target.stored(&id.key("owner")),
@@ -636,7 +639,7 @@ impl Pair {
 }
 
 fn of_source(command: &Command) -> bool {
-    matches!(command, Command::Probe { .. } | Command::ReadSource(..))
+    matches!(command, Command::SampleSource { .. } | Command::ReadSource(..))
 }
 
 fn event(revision: i64, change: Change) -> WatchEvent {
@@ -657,11 +660,11 @@ fn silent(command: &Command) -> Event {
     if let Command::ReadTarget(number, ..) = command {
         Event::TargetPageLost(*number)
     } else if let Command::CheckGap { number, .. } = command {
-        Event::LookLost(*number)
+        Event::GapCheckLost(*number)
     } else if of_source(command) {
-        Event::SourceSilent
+        Event::SourceDisconnected
     } else {
-        Event::TargetSilent
+        Event::TargetNoAnswer
     }
 }
 

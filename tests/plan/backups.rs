@@ -3,9 +3,11 @@
 use jiff::Timestamp;
 use quorate_api::backup::BackupStatus;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_plan::backup::manifests::Workloads;
 use quorate_plan::backup::observed::{End, Observed, Run};
+use quorate_plan::backup::store::StoreId;
 use quorate_plan::backup::task::{HasTask as _, Task};
-use quorate_plan::backup::{manifests, restore_test, status};
+use quorate_plan::backup::{restore_test, status};
 use quorate_plan::installation::Installation;
 use serde_json::{Value, json};
 
@@ -68,7 +70,7 @@ fn a_schedule_waits_for_its_hibernated_cluster_and_is_not_late_afterwards() {
 #[test]
 fn a_follower_that_runs_and_keeps_nothing_stalls_the_schedule() {
     let with = |ready: i32| Observed {
-        changes: Some(json!({"status": {"availableReplicas": ready}})),
+        follower: Some(json!({"status": {"availableReplicas": ready}})),
         ..backed_up(0, "Healthy")
     };
     let found = reasons(
@@ -97,10 +99,10 @@ fn every_pod_that_touches_a_store_has_its_identity_and_the_members_user() {
         &restore_test::backup(task.store.clone(), None),
     )
     .unwrap();
-    let (job, follower) = (
-        manifests::job(&task, &cluster, &installation, "first"),
-        manifests::deployment(&task, schedule, &cluster, &installation),
-    );
+    let workloads =
+        Workloads { task: &task, cluster: &cluster, installation: &installation, store: &StoreId::default() };
+    let job = workloads.job("first");
+    let follower = workloads.deployment(schedule);
     for pod in [&job["spec"]["template"], &follower["spec"]["template"], &check] {
         let spec = &pod["spec"];
         let found = json!([
@@ -119,7 +121,13 @@ fn a_schedule_with_an_interval_has_no_starting_deadline() {
     let (cluster, installation) = (backed_up(0, "Healthy").cluster.unwrap(), Installation::of("quorate:1"));
     for (line, has_deadline) in [("@hourly", true), ("@every 1h", false)] {
         let task = hourly(json!({"schedule": line}));
-        let job = manifests::cron_job(&task, task.schedule.as_ref().unwrap(), &cluster, &installation);
+        let workloads = Workloads {
+            task: &task,
+            cluster: &cluster,
+            installation: &installation,
+            store: &StoreId::default(),
+        };
+        let job = workloads.cron_job(task.schedule.as_ref().unwrap());
         assert_eq!(job["spec"]["startingDeadlineSeconds"].is_number(), has_deadline);
     }
 }
@@ -134,10 +142,16 @@ fn during_a_dispute_no_backup_is_deleted_or_made_of_a_discarded_member() {
         let cluster =
             object("EtcdCluster", &json!({}), &json!({"members": members(false), "dispute": dispute}));
         let schedule = task.schedule.as_ref().unwrap();
-        let job = manifests::cron_job(&task, schedule, &cluster, &installation).to_string();
+        let workloads = Workloads {
+            task: &task,
+            cluster: &cluster,
+            installation: &installation,
+            store: &StoreId::default(),
+        };
+        let job = workloads.cron_job(schedule).to_string();
         assert_eq!(job.matches("--keep").count(), keeps, "{job}");
         assert_eq!(job.contains("--tie"), (keeps, endpoints) == (0, 2), "{job}");
-        for manifest in [job, manifests::deployment(&task, schedule, &cluster, &installation).to_string()] {
+        for manifest in [job, workloads.deployment(schedule).to_string()] {
             assert_eq!(manifest.matches("--endpoints").count(), endpoints, "{manifest}");
             assert_eq!(manifest.contains("--endpoints=https://main-0."), endpoints == 1, "{manifest}");
         }

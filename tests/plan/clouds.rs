@@ -3,14 +3,16 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_plan::backup::manifests::Workloads;
 use quorate_plan::backup::observed::{is_starting, stuck};
+use quorate_plan::backup::restore_test;
+use quorate_plan::backup::store::StoreId;
 use quorate_plan::backup::task::HasTask as _;
-use quorate_plan::backup::{manifests, restore_test};
 use quorate_plan::facts::canary::failure;
 use quorate_plan::installation::Installation;
 use quorate_plan::names;
-use quorate_plan::observed::NodeState;
 use quorate_plan::observed::member_pod::MemberPod;
+use quorate_plan::observed::node::NodeState;
 use serde_json::{Value, json};
 
 use crate::object;
@@ -102,7 +104,13 @@ fn backups_and_checks_request_their_disk_keep_their_node_and_have_the_level_of_t
         let from = restore_test::backup(task.store.clone(), None);
         let [little, larger] =
             restore_test::test_pod_manifests(&task, "check", &cluster, &installation, &from).unwrap();
-        [manifests::job(&task, &cluster, &installation, "first")["spec"]["template"].clone(), little, larger]
+        let workloads = Workloads {
+            task: &task,
+            cluster: &cluster,
+            installation: &installation,
+            store: &StoreId::default(),
+        };
+        [workloads.job("first")["spec"]["template"].clone(), little, larger]
     };
     let disk =
         |pod: &Value| pod["spec"]["containers"][0]["resources"]["requests"]["ephemeral-storage"].clone();

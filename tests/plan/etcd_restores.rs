@@ -92,41 +92,46 @@ fn an_etcd_backup_means_its_own_file_and_never_the_newest() {
     );
 }
 
-#[test]
-fn a_time_is_pinned_by_its_revision() {
-    let asked = restore(&json!({"store": store(), "time": "2026-12-24T14:03:00Z"}), &json!({}));
-    let Next::Check([mut pod, _]) = step(&asked, &usual(), 0) else { panic!("no Pod") };
-    pod["metadata"]["creationTimestamp"] = json!(at(0));
-    pod["status"] = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}]});
-    let log = "Revision 7, the last one that is kept, from /backups/a.db: whole. Revision 7, 3 keys, 20Ki.\n";
-    let observed =
-        Observed { check: RestoreTestPod::of(pod, at(1)), log: Some(Ok(log.to_owned())), ..usual() };
-    let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
-    assert_eq!((backup.file, backup.revision), (None, Some(7)));
-    let moved = restore(&json!({"store": {"claimName": "other"}}), &json!({}));
-    assert!(matches!(step(&moved, &observed, 1), Next::EndCheck(_)), "the Pod has tried another backup");
-}
-
-#[test]
-fn a_backup_is_pinned_by_the_termination_message_without_the_log() {
-    let asked = restore(&json!({"store": store()}), &json!({}));
-    let Next::Check([mut pod, _]) = step(&asked, &usual(), 0) else { panic!("no Pod") };
+/// The Pod that checks the backup, once etcd serves there. The init container has ended with this termination message.
+fn served(restore: &EtcdRestore, message: &str) -> Observed {
+    let Next::Check([mut pod, _]) = step(restore, &usual(), 0) else {
+        unreachable!("the check begins with a Pod")
+    };
     assert!(
         pod["spec"]["initContainers"].to_string().contains(quorate_report::backup::fetched::REPORT_VARIABLE)
     );
-    let report = json!({"file": "a.db", "contents": "Revision 7, 3 keys, 20Ki."}).to_string();
     pod["metadata"]["creationTimestamp"] = json!(at(0));
     pod["status"] = json!({
         "phase": "Running",
         "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": at(1)}],
         "initContainerStatuses": [{
             "name": quorate_plan::manifests::restore::CONTAINER, "image": "", "imageID": "", "ready": true, "restartCount": 0,
-            "state": {"terminated": {"exitCode": 0, "message": report}},
+            "state": {"terminated": {"exitCode": 0, "message": message}},
         }],
     });
-    let observed = Observed { check: RestoreTestPod::of(pod, at(1)), ..usual() };
+    Observed { check: RestoreTestPod::of(pod, at(1)), ..usual() }
+}
+
+#[test]
+fn a_time_is_pinned_by_its_revision() {
+    let asked = restore(&json!({"store": store(), "time": "2026-12-24T14:03:00Z"}), &json!({}));
+    let report = json!({"file": "a.db", "revision": 7, "contents": "Revision 7, 3 keys, 20Ki."});
+    let observed = served(&asked, &report.to_string());
     let Next::Pin(backup) = step(&asked, &observed, 1) else { panic!("not pinned") };
+    assert_eq!((backup.file.as_deref(), backup.revision), (Some("a.db"), Some(7)));
+    let moved = restore(&json!({"store": {"claimName": "other"}}), &json!({}));
+    assert!(matches!(step(&moved, &observed, 1), Next::EndCheck(_)), "the Pod has tried another backup");
+}
+
+#[test]
+fn a_backup_is_pinned_by_the_termination_message_and_rejected_without_one() {
+    let asked = restore(&json!({"store": store()}), &json!({}));
+    let report = json!({"file": "a.db", "contents": "Revision 7, 3 keys, 20Ki."});
+    let Next::Pin(backup) = step(&asked, &served(&asked, &report.to_string()), 1) else {
+        panic!("not pinned")
+    };
     assert_eq!((backup.file.as_deref(), backup.revision), (Some("a.db"), None));
+    assert_reports(&step(&asked, &served(&asked, ""), 1), Phase::Rejected, "does not report which backup");
 }
 
 #[test]

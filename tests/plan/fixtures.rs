@@ -19,9 +19,15 @@ use quorate_plan::desired::Desired;
 use quorate_plan::installation::Installation;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::observed::Observed;
+use quorate_plan::observed::guests::Guests;
+use quorate_plan::observed::inquiries::{Inquiries, PlanChecks, SilentNodes};
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::observed::member_volume::{Volume, VolumeState};
+use quorate_plan::observed::objects::Objects;
 use quorate_plan::observed::record::Record;
+use quorate_plan::observed::{DataComparison, MemberStates};
+use quorate_plan::tls::credentials::Credentials;
+use quorate_plan::tls::loaded_files::ObservedFiles;
 use serde_json::{Value, json};
 
 pub const UID: &str = "uid-of-ours";
@@ -50,45 +56,39 @@ fn parsed(annotations: &Value, spec: &Value, status: &Value) -> Desired {
 
 pub fn nothing() -> Observed {
     Observed {
-        schedules: BTreeMap::new(),
-        slot_holders: Vec::new(),
+        now: jiff::Timestamp::UNIX_EPOCH,
         record: Record::default(),
         volumes: BTreeMap::new(),
         pods: BTreeMap::new(),
-        roll_out: None,
-        canary_pod: None,
-        credentials: quorate_plan::tls::credentials::Credentials::default(),
-        children: BTreeMap::new(),
-        taken: BTreeMap::new(),
-        reverted_manifests: BTreeMap::new(),
-        missing_storage_class: None,
-        missing_classes: BTreeSet::new(),
-        replacements_without_node: BTreeSet::new(),
-        expandable_classes: BTreeSet::new(),
         addresses: BTreeMap::new(),
         survey: BTreeMap::new(),
-        out_of_sight: BTreeSet::new(),
-        translated: None,
-        matches_no_node: false,
-        not_asked: BTreeSet::new(),
-        peers: BTreeMap::new(),
-        hashes: None,
-        compared_by: quorate_etcd::hash::Subject::History,
-        comparison_error: None,
-        reads_keys: false,
-        guests: quorate_plan::observed::guests::Guests::default(),
-        aliases: BTreeMap::new(),
-        is_not_compared: false,
-        defragmentation: None,
-        unheard: BTreeSet::new(),
-        copied: BTreeSet::new(),
-        silences: BTreeMap::new(),
-        examination: quorate_plan::observed::internal::InternalObservations::default(),
-        replacements: Vec::new(),
-        nodes: Ok(BTreeMap::new()),
-        room: BTreeMap::new(),
+        credentials: Credentials::default(),
+        objects: Objects {
+            roll_out: None,
+            canary_pod: None,
+            children: BTreeMap::new(),
+            taken: BTreeMap::new(),
+            reverted_manifests: BTreeMap::new(),
+            files: ObservedFiles::default(),
+            missing_storage_class: None,
+            expandable_classes: BTreeSet::new(),
+            replacements: Vec::new(),
+            missing_classes: BTreeSet::new(),
+            replacements_without_node: BTreeSet::new(),
+            nodes: Ok(BTreeMap::new()),
+        },
         zones: BTreeMap::new(),
-        now: jiff::Timestamp::UNIX_EPOCH,
+        members: MemberStates::default(),
+        guests: Guests::default(),
+        aliases: BTreeMap::new(),
+        comparison: DataComparison::default(),
+        inquiries: Inquiries {
+            schedules: Some(BTreeMap::new()),
+            matches_no_node: Some(false),
+            silent_nodes: Some(SilentNodes::default()),
+            ..Inquiries::default()
+        },
+        checks: PlanChecks::default(),
     }
 }
 
@@ -117,6 +117,9 @@ pub fn volume(name: &str, identity: Option<(ClusterId, MemberId)>) -> Volume {
         own_size: false,
         node_selector: BTreeMap::new(),
         delete_after: None,
+        keys_from_spec: BTreeSet::new(),
+        next_serial: None,
+        refused_bytes: None,
     }
 }
 
@@ -194,7 +197,7 @@ pub fn cluster(voters: &[u64], learners: &[u64]) -> Observed {
         "metadata": {"uid": "budget"},
         "spec": {"minAvailable": 9, "selector": {"matchLabels": {"quorate.dev/in-budget": "true"}}},
     });
-    observed.children.insert((ObjectKind::PodDisruptionBudget, "main".to_owned()), budget);
+    observed.objects.children.insert((ObjectKind::PodDisruptionBudget, "main".to_owned()), budget);
     observed.record.cluster_id = Some(CLUSTER);
     observed.record.bootstrap = Some(bootstrap());
     observed

@@ -1,6 +1,7 @@
 //! Each refusal of a handover, and guests for the random observations of `plan.rs`.
 
 use quorate_etcd::MemberId;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::{Alarm, Answer, GuestMetrics, Inspection, ListedMember, Tokens};
 use quorate_fixtures::{CLUSTER, answer, cluster, desired, learner};
@@ -89,7 +90,7 @@ fn each_refusal_says_what_to_do() {
         ("leads to another member", |guests| answered(guests).cluster_id.0 = 0xbad),
         ("has no learners", |guests| answered(guests).version = "3.2.13".to_owned()),
         ("Set spec.version to 3.5", |guests| answered(guests).version = "3.4.23".to_owned()),
-        ("old-a does not serve", |guests| first(guests).answer = Err("refused".to_owned())),
+        ("old-a does not serve", |guests| first(guests).answer = Err(MemberError::other("refused"))),
         ("an alarm", |guests| {
             answered(guests).quorum.as_mut().unwrap().alarms.push((OLD[0], Alarm::NoSpace));
         }),
@@ -117,7 +118,7 @@ fn each_refusal_says_what_to_do() {
             entry(guests).quorum.as_mut().unwrap().members[0].peer_urls =
                 vec!["http://a.b.old:2380".to_owned()];
         }),
-        ("root's password", |guests| guests.entry = Some(Err("authentication failed".to_owned()))),
+        ("root's password", |guests| guests.entry = Some(Err(MemberError::other("authentication failed")))),
         ("peer certificates", |guests| guests.distrust = Some("unknown issuer".to_owned())),
     ];
     let said = |desired: &Desired, guests: &Guests| {
@@ -169,9 +170,9 @@ fn a_silent_guest_stays_while_it_has_a_pod() {
     let (desired, mut observed) = (spec("Take"), mixed(&[0, 1, 2], &[]));
     observed.guests.heard = Some([].into());
     let mut restarts = observed.clone();
-    first(&mut restarts.guests).answer = Err("refused".to_owned());
+    first(&mut restarts.guests).answer = Err(MemberError::other("refused"));
     assert_eq!(calls(&desired, &restarts), [], "it was not named");
-    observed.guests.asked.get_mut(&OLD[2]).unwrap().answer = Err("refused".to_owned());
+    observed.guests.asked.get_mut(&OLD[2]).unwrap().answer = Err(MemberError::other("refused"));
     assert_eq!(calls(&desired, &observed), [Call::Remove(OLD[2])]);
     observed.guests.asked.get_mut(&OLD[2]).unwrap().pod = Some(GuestPod { ip: None });
     assert_eq!(calls(&desired, &observed), []);
@@ -184,7 +185,10 @@ fn no_guest_is_named_before_dns_has_the_aliases() {
         serde_json::from_value(json!({"aliases": [{"service": "old", "hostnames": ["old-c", "old-d"]}]}))
             .unwrap();
     observed.record.aliases = ["old".to_owned()].into();
-    observed.children.insert((ObjectKind::EndpointSlice, names::slice(&desired.name, "old")), json!({}));
+    observed
+        .objects
+        .children
+        .insert((ObjectKind::EndpointSlice, names::slice(&desired.name, "old")), json!({}));
     let mut said = |resolved: &[&str]| {
         let resolved = resolved.iter().map(ToString::to_string).collect();
         observed.aliases.insert(
@@ -227,6 +231,7 @@ fn of_running_guests_only_the_last_shares_its_name_and_only_beside_three_members
             .chain([desired.name.as_str()])
         {
             observed
+                .objects
                 .children
                 .insert((ObjectKind::Service, name.to_owned()), json!({"spec": {"clusterIP": "192.0.2.1"}}));
         }
@@ -254,7 +259,7 @@ pub(crate) fn any_handover(random: &mut StdRng, desired: &mut Desired, observed:
         let (id, guests) = (*ids.choose(random).unwrap(), &mut observed.guests);
         let guest = guests.asked.get_mut(&id).unwrap();
         match random.random_range(0..12) {
-            0..4 => guest.answer = Err("refused".to_owned()),
+            0..4 => guest.answer = Err(MemberError::other("refused")),
             4 => guest.answer.iter_mut().for_each(|answer| answer.quorum = None),
             5 => guest.answer.iter_mut().for_each(|answer| answer.cluster_id.0 = 0xbad),
             6 => guest.pod = Some(GuestPod { ip: None }),

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use quorate_api::cluster::EtcdClusterStatus;
 use quorate_api::replacement::Phase;
 use quorate_etcd::MemberId;
+use quorate_etcd::error::MemberError;
 use quorate_fixtures::{created, desired, healthy, nothing, volume};
 use quorate_plan::actions::finding::Finding;
 use quorate_plan::actions::reason::ClusterReason;
@@ -357,7 +358,7 @@ fn a_damaged_secret_that_keeps_the_operator_out_is_not_blamed_on_the_network() {
     let (desired, mut found) = (with_secrets(&json!({})), healthy());
     let (secret, what) = ("own-operator".to_owned(), "ca.crt has no certificate".to_owned());
     found.credentials.problems = vec![SecretProblem { secret, what, ends: None }];
-    found.survey.values_mut().for_each(|answer| *answer = Err("no CA".to_owned()));
+    found.survey.values_mut().for_each(|answer| *answer = Err(MemberError::other("no CA")));
     let (_, reason, message) = condition(&desired, &found, &plan(&desired, &found), "Ready");
     assert_eq!(reason, "Unreachable", "{message}");
     assert!(message.contains("own-operator") && !message.contains("NetworkPolicies"), "{message}");
@@ -367,7 +368,7 @@ fn a_damaged_secret_that_keeps_the_operator_out_is_not_blamed_on_the_network() {
 fn quorum_is_not_called_lost_while_the_pods_are_ready() {
     for (ready, expected) in [(true, "Unreachable"), (false, "QuorumLost")] {
         let (desired, mut found, _) = of(healthy());
-        found.survey.values_mut().for_each(|answer| *answer = Err("timed out".to_owned()));
+        found.survey.values_mut().for_each(|answer| *answer = Err(MemberError::other("timed out")));
         found.pods.values_mut().for_each(|pod| pod.ready = ready);
         let (status, reason, _) = condition(&desired, &found, &plan(&desired, &found), "QuorumSafe");
         assert_eq!((status.as_str(), reason.as_str()), ("False", expected));
@@ -379,7 +380,7 @@ fn a_new_authority_that_running_members_do_not_trust_is_reported_with_the_fix() 
     let desired = with_secrets(&json!({}));
     let mut found = healthy();
     found.credentials.refused_by = found.pods.keys().cloned().collect();
-    found.survey.values_mut().for_each(|answer| *answer = Err("no answer within 3s".to_owned()));
+    found.survey.values_mut().for_each(|answer| *answer = Err(MemberError::other("no answer within 3s")));
     let plan = plan(&desired, &found);
     for type_ in ["Ready", "CertificatesValid"] {
         let (status, reason, message) = condition(&desired, &found, &plan, type_);
@@ -404,7 +405,7 @@ fn a_member_whose_disk_is_full_is_not_wiped() {
         ..quorate_fixtures::pod("main-1")
     };
     found.pods.insert("main-1".to_owned(), down);
-    found.survey.insert("main-1".to_owned(), Err("no answer within 3s".to_owned()));
+    found.survey.insert("main-1".to_owned(), Err(MemberError::other("no answer within 3s")));
     let plan = of(found).2;
     assert!(created(&plan, ObjectKind::EtcdMemberReplacement).is_empty(), "{plan:?}");
     let reported = &finding(&plan, ClusterReason::VolumeFull).message;
@@ -518,7 +519,7 @@ fn phases_while_one_is_late(member: &str, strategy: &str) -> [Option<Phase>; 3] 
     });
     let mut found = healthy();
     found.objects.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
-    found.survey.insert("main-1".to_owned(), Err("no answer within 3s".to_owned()));
+    found.survey.insert("main-1".to_owned(), Err(MemberError::other("no answer within 3s")));
     let desired = desired(&json!({}), &json!({}));
     let phase = |found: &Observed| plan(&desired, found).replacements[0].status.phase;
     let first = phase(&found);
@@ -592,7 +593,7 @@ fn a_member_that_runs_but_cannot_join_gets_the_corrected_spec() {
             ..quorate_fixtures::pod("main-2")
         };
         found.pods.insert("main-2".to_owned(), silent);
-        found.survey.insert("main-2".to_owned(), Err("no answer within 3s".to_owned()));
+        found.survey.insert("main-2".to_owned(), Err(MemberError::other("no answer within 3s")));
         matches!(of(found).2.step, Some(Step::DeletePod(precondition)) if precondition.name == "main-2")
     };
     let older = json!({"logLevel": "Warn"});

@@ -6,6 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::cluster::EtcdClusterStatus;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::tls_failure::TlsFailure;
 use quorate_fixtures::healthy;
 use quorate_plan::actions::{Ensure, Step};
@@ -133,7 +134,7 @@ impl Cluster {
         observed.credentials.problems = problems(&supplied, &secrets, desired.lifetimes.renew_before, now);
         let stored = brought_version(self.secrets.iter().take(2), now);
         observed.credentials.stored = members.iter().map(|name| (name.clone(), stored.clone())).collect();
-        let files = &mut observed.examination.files;
+        let files = &mut observed.objects.files;
         files.chains = read_chains(&supplied, &secrets, None);
         files.in_secrets = Files::with_cas(&self.secrets[0], &self.secrets[1]).and_then(|files| {
             files.with_token_key(&secret(&[("jwt-token.pem", self.token_key)]), &desired.uid)
@@ -142,7 +143,8 @@ impl Cluster {
         for ensure in plan(desired, observed).ensure {
             let Ensure::Annotate { pod, annotation, value, .. } = ensure else { continue };
             if annotation == names::LOADED_FILES {
-                observed.examination.files.loaded.insert(pod, serde_json::from_str(&value).unwrap());
+                observed.pods.get_mut(&pod).unwrap().loaded_files =
+                    Some(serde_json::from_str(&value).unwrap());
                 written += 1;
             } else if annotation == names::CERTIFICATES {
                 observed.pods.get_mut(&pod).unwrap().certificates = Some(value);
@@ -157,13 +159,16 @@ impl Cluster {
     }
 
     fn recreate_pod(&mut self, name: &str) {
-        self.observed.examination.files.loaded.remove(name);
+        self.observed.pods.get_mut(name).unwrap().loaded_files = None;
         self.restart_container(name, self.observed.now);
     }
 
     fn refuse_handshakes(&mut self, failure: &TlsFailure) {
-        self.observed.survey.values_mut().for_each(|answer| *answer = Err("transport error".to_owned()));
-        self.observed.examination.tls_failures = ALL.map(|name| (name.to_owned(), failure.clone())).into();
+        self.observed
+            .survey
+            .values_mut()
+            .for_each(|answer| *answer = Err(MemberError::other("transport error")));
+        self.observed.members.tls_failures = ALL.map(|name| (name.to_owned(), failure.clone())).into();
     }
 
     fn status(&self) -> EtcdClusterStatus {
@@ -351,7 +356,7 @@ fn a_renewed_ca_waits_for_the_window_only_while_there_is_time_and_then_gets_the_
     let window = json!({"start": "12:00", "duration": "1h", "rollOuts": true});
     cluster.desired.spec.maintenance.window = serde_json::from_value(window).unwrap();
     cluster.secrets = ca.secrets(&ca.root(10, 180));
-    cluster.observed.schedules = [("hourly".to_owned(), None)].into();
+    cluster.observed.inquiries.schedules = Some([("hourly".to_owned(), None)].into());
     for (number, is_urgent) in [(70, false), (83, true)] {
         cluster.reconcile(day(number));
         assert_eq!(cluster.restarts().len(), if is_urgent { 3 } else { 0 });
@@ -476,6 +481,7 @@ fn the_revocation_list_is_rewritten_unless_its_content_is_that_of_the_ledger() {
         cluster.observed.pods.values_mut().for_each(|pod| pod.revoked.clone_from(&version));
         cluster
             .observed
+            .objects
             .children
             .insert((ObjectKind::ConfigMap, names::revocations_config_map("main")), stored);
         let ensures = plan(&cluster.desired, &cluster.observed).ensure;

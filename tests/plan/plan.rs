@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use quorate_api::illness::Illness;
 use quorate_api::replacement::{Phase, ReplacementStrategy, ReplacementVolume};
+use quorate_etcd::error::MemberError;
 use quorate_etcd::hash::KeyHash;
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::{Answer, ListedMember};
@@ -247,7 +248,7 @@ fn any_cluster(random: &mut StdRng) -> (Desired, Observed) {
         match random.random_range(0..3) {
             0 if learners.contains(&number) => drop(observed.survey.insert(name, Ok(learner(number)))),
             0 => drop(observed.survey.insert(name, Ok(answer(number, &members)))),
-            1 => drop(observed.survey.insert(name, Err("no answer within 3s".to_owned()))),
+            1 => drop(observed.survey.insert(name, Err(MemberError::other("no answer within 3s")))),
             _ => {}
         }
     }
@@ -302,7 +303,7 @@ fn almost_well(random: &mut StdRng, mut observed: Observed) -> Observed {
     for _ in 0..random.random_range(0..3) {
         let name = format!("main-{}", random.random_range(0..7));
         match random.random_range(0..12) {
-            0 => drop(observed.survey.insert(name, Err("no answer within 3s".to_owned()))),
+            0 => drop(observed.survey.insert(name, Err(MemberError::other("no answer within 3s")))),
             1 => drop(observed.pods.remove(&name)),
             2 => drop(observed.volumes.remove(&name)),
             3 => drop(observed.volumes.insert(name.clone(), volume(&name, None))),

@@ -6,6 +6,7 @@ use k8s_openapi::serde::de::DeserializeOwned;
 use quorate_api::backup::{BackupMade, BackupStatus};
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
 use quorate_plan::backup::restore_test::{self, RestoreTestStep};
+use quorate_plan::backup::store::StoreId;
 use quorate_plan::backup::task::{HasTask as _, Task};
 use quorate_plan::backup::{manifests, observed};
 use quorate_plan::desired::{Desired, settings};
@@ -57,7 +58,13 @@ fn all_pods() -> Vec<(&'static str, Value)> {
         pod(&desired, &PodIdentity { starts_from: from.as_ref(), ..PodIdentity::any("main-0") })
     };
     let template = |workload: &Value| workload["spec"]["template"].clone();
-    let cron_job = manifests::cron_job(&task, times, &cluster, &installation);
+    let workloads = manifests::Workloads {
+        task: &task,
+        cluster: &cluster,
+        installation: &installation,
+        store: &StoreId::default(),
+    };
+    let cron_job = workloads.cron_job(times);
 
     let (seen, now) =
         (observed::Observed { cluster: Some(cluster.clone()), ..Default::default() }, Timestamp::UNIX_EPOCH);
@@ -82,9 +89,9 @@ fn all_pods() -> Vec<(&'static str, Value)> {
         ("member from a backup", member(json!({"store": {"claimName": "backups"}}))),
         ("member from a survivor", member(json!({"survivor": "main-1", "givesUp": "a1"}))),
         ("canary", canary_manifest(&desired, "main-0", None)),
-        ("Job", template(&manifests::job(&task, &cluster, &installation, "first"))),
+        ("Job", template(&workloads.job("first"))),
         ("CronJob", template(&cron_job["spec"]["jobTemplate"])),
-        ("follower", template(&manifests::deployment(&task, times, &cluster, &installation))),
+        ("follower", template(&workloads.deployment(times))),
         ("command", manifests::pod_for_command(&task, &cron_job, &[]).unwrap()),
         ("restore test", test),
         ("check", check),
@@ -123,7 +130,13 @@ fn every_pod_has_the_pull_secrets_and_the_placement_and_is_restricted() {
 #[test]
 fn a_store_that_places_its_pods_does_not_get_the_members_node_selector() {
     let placed = |template: Value| {
-        let job = manifests::job(&schedule(&template), &cluster(), &installation(), "first");
+        let workloads = manifests::Workloads {
+            task: &schedule(&template),
+            cluster: &cluster(),
+            installation: &installation(),
+            store: &StoreId::default(),
+        };
+        let job = workloads.job("first");
         let spec = &job["spec"]["template"]["spec"];
         json!([spec["nodeSelector"]["pool"], spec["nodeSelector"]["disk"], spec["tolerations"][0]["key"]])
     };

@@ -27,9 +27,10 @@ fn planned(observed: &Observed) -> Plan {
 /// Writes the planned statuses, and returns the phases.
 fn reconcile(observed: &mut Observed) -> Vec<Phase> {
     for update in planned(observed).replacements {
-        observed.replacements.iter_mut().find(|one| one.name == update.name).unwrap().status = update.status;
+        observed.objects.replacements.iter_mut().find(|one| one.name == update.name).unwrap().status =
+            update.status;
     }
-    observed.replacements.iter().map(Replacement::phase).collect()
+    observed.objects.replacements.iter().map(Replacement::phase).collect()
 }
 
 fn reported(before: &EtcdClusterStatus, observed: &Observed) -> EtcdClusterStatus {
@@ -54,9 +55,9 @@ fn repair(observed: &Observed, minute: u8) -> Replacement {
 }
 
 fn started(mut observed: Observed, minute: u8) -> Replacement {
-    observed.replacements = vec![repair(&observed, minute)];
+    observed.objects.replacements = vec![repair(&observed, minute)];
     assert_eq!(reconcile(&mut observed), [Phase::Running]);
-    observed.replacements.remove(0)
+    observed.objects.replacements.remove(0)
 }
 
 fn volume_deleting(member: &str) -> Observed {
@@ -65,11 +66,16 @@ fn volume_deleting(member: &str) -> Observed {
     observed
 }
 
+fn with_replacements(mut observed: Observed, replacements: Vec<Replacement>) -> Observed {
+    observed.objects.replacements = replacements;
+    observed
+}
+
 #[test]
 fn each_failure_counts_once_and_outlasts_its_replacement() {
     let (mut observed, mut status) = (healthy(), EtcdClusterStatus::default());
     for (member, minute, count) in [("main-2", 1, 1), ("main-2", 2, 1), ("main-1", 3, 2)] {
-        observed.replacements.push(started(without_volume(member), minute));
+        observed.objects.replacements.push(started(without_volume(member), minute));
         status = reported(&reported(&status, &observed), &observed);
         let repairs = status.repairs.as_ref().unwrap();
         assert_eq!(json!(repairs.counts), json!({"VolumeLost": count}), "in minute {minute}");
@@ -80,9 +86,9 @@ fn each_failure_counts_once_and_outlasts_its_replacement() {
 
 #[test]
 fn neither_a_move_nor_a_rejected_repair_counts() {
-    let mut observed = Observed { replacements: vec![repair(&without_volume("main-1"), 1)], ..healthy() };
+    let mut observed = with_replacements(healthy(), vec![repair(&without_volume("main-1"), 1)]);
     assert_eq!(reconcile(&mut observed), [Phase::Rejected]);
-    observed.replacements.push(started(volume_deleting("main-2"), 2));
+    observed.objects.replacements.push(started(volume_deleting("main-2"), 2));
     assert_eq!(reported(&EtcdClusterStatus::default(), &observed).repairs, None);
 }
 
@@ -96,9 +102,9 @@ fn a_repair_waits_briefly_while_a_crash_looping_pod_does_not_report_its_failure(
     failed.pods.get_mut("main-1").unwrap().last_exit =
         Some(GuardReport { cause: Some("DataLost".to_owned()), ..GuardReport::default() });
 
-    restarting.replacements = vec![Replacement { created: failed.now, ..repair(&failed, 0) }];
+    restarting.objects.replacements = vec![Replacement { created: failed.now, ..repair(&failed, 0) }];
     assert_eq!(reconcile(&mut restarting), [Phase::Pending]);
-    failed.replacements.clone_from(&restarting.replacements);
+    failed.objects.replacements.clone_from(&restarting.objects.replacements);
     assert_eq!(reconcile(&mut failed), [Phase::Running]);
     restarting.now += jiff::SignedDuration::from_secs(30);
     assert_eq!(reconcile(&mut restarting), [Phase::Rejected]);
@@ -112,18 +118,18 @@ fn a_cluster_is_not_healthy_during_a_repair_although_all_members_answer() {
     observed.volumes.get_mut("main-1").unwrap().intent = Some(Intent::Compare(MemberId(1)));
     assert_eq!(reason(&observed), "Recovering");
     for replacement in [repair(&without_volume("main-1"), 1), started(without_volume("main-1"), 1)] {
-        assert_eq!(reason(&Observed { replacements: vec![replacement], ..healthy() }), "Replacing");
+        assert_eq!(reason(&with_replacements(healthy(), vec![replacement])), "Replacing");
     }
 }
 
 #[test]
 fn a_replacement_does_not_give_way_to_the_repair_of_its_own_member() {
     let mut observed = without_volume("main-2");
-    observed.replacements = vec![requested(json!({"member": "main-2"}))];
+    observed.objects.replacements = vec![requested(json!({"member": "main-2"}))];
     assert_eq!(reconcile(&mut observed), [Phase::Running]);
-    observed.replacements.push(repair(&observed, 1));
+    observed.objects.replacements.push(repair(&observed, 1));
     assert_eq!(reconcile(&mut observed), [Phase::Running, Phase::Pending]);
-    let mut after = Observed { replacements: observed.replacements, ..cluster(&[0, 1, 3], &[]) };
+    let mut after = with_replacements(cluster(&[0, 1, 3], &[]), observed.objects.replacements);
     assert_eq!(reconcile(&mut after), [Phase::Complete, Phase::Complete]);
     assert_eq!(reported(&EtcdClusterStatus::default(), &after).repairs.unwrap().last.member, "main-2");
 }
@@ -131,10 +137,10 @@ fn a_replacement_does_not_give_way_to_the_repair_of_its_own_member() {
 #[test]
 fn an_interrupted_replacement_fails_and_does_not_delay_the_repair_of_its_member() {
     let mut observed = without_volume("main-1");
-    observed.replacements = vec![started(volume_deleting("main-2"), 0), repair(&observed, 0)];
+    observed.objects.replacements = vec![started(volume_deleting("main-2"), 0), repair(&observed, 0)];
     assert_eq!(reconcile(&mut observed), [Phase::Pending, Phase::Pending]);
-    observed.replacements.truncate(1);
-    let mut later = Observed { replacements: observed.replacements, ..without_volume("main-2") };
+    observed.objects.replacements.truncate(1);
+    let mut later = with_replacements(without_volume("main-2"), observed.objects.replacements);
     assert_eq!(reconcile(&mut later), [Phase::Failed]);
     assert_eq!(repair(&later, 1).name, "main-2-r2");
 }
@@ -146,8 +152,8 @@ fn a_replacement_by_id_waits_for_its_cluster_and_is_complete_without_its_member(
     replacement.status = without_cluster(&replacement, observed.now).unwrap();
     assert_eq!(replacement.phase(), Phase::Pending);
     assert_eq!(without_cluster(&replacement, observed.now), None, "each write causes another reconcile");
-    observed.replacements = vec![replacement];
+    observed.objects.replacements = vec![replacement];
     assert_eq!(reconcile(&mut observed), [Phase::Complete]);
-    observed.replacements = vec![requested(json!({"member": "main-9"}))];
+    observed.objects.replacements = vec![requested(json!({"member": "main-9"}))];
     assert_eq!(reconcile(&mut observed), [Phase::Rejected]);
 }

@@ -2,6 +2,7 @@
 
 use quorate_api::cluster::{EtcdClusterStatus, RollOutStatus};
 use quorate_etcd::MemberId;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::Alarm;
 use quorate_etcd::version::Minor;
@@ -298,7 +299,7 @@ fn an_upgrade_that_does_not_get_through_can_be_taken_back() {
     runs(&mut observed, "3.7.5", Minor::V3_6, None);
     observed.record.versions = [("main-2".to_owned(), "3.6.18".parse().unwrap())].into();
     assert_eq!(back.release.status(&observed).resolved, "3.7.5", "it answers with 3.7 by now");
-    observed.survey.insert("main-2".to_owned(), Err("no answer".to_owned()));
+    observed.survey.insert("main-2".to_owned(), Err(MemberError::other("no answer")));
     assert_eq!(back.release.status(&observed).resolved, "3.7.5", "only the operator cannot reach it");
     observed.pods.get_mut("main-2").unwrap().running = false;
     assert_eq!(back.release.status(&observed).resolved, "3.6.18");
@@ -662,7 +663,7 @@ fn a_first_start_that_takes_long_names_the_port_of_the_peers() {
     for (name, pod) in &mut observed.pods {
         (pod.ready, pod.running_since) = (false, Some(observed.now - jiff::SignedDuration::from_mins(2)));
         observed.volumes.insert(name.clone(), quorate_fixtures::volume(name, None));
-        observed.survey.insert(name.clone(), Err("no answer".to_owned()));
+        observed.survey.insert(name.clone(), Err(MemberError::other("no answer")));
     }
     assert_message(&edited(&json!({})), &observed, "port 2380");
 }

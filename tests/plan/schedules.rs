@@ -31,7 +31,6 @@ struct Nightly {
     claim: Option<Value>,
     secret: Option<Value>,
     observed: Observed,
-    jobs: Vec<ScheduleJob>,
     status: BackupStatus,
 }
 
@@ -47,15 +46,15 @@ impl Nightly {
                 json!({"data": {"AGE_RECIPIENTS": "a", "AWS_ENDPOINT_URL": "b", "AWS_SESSION_TOKEN": "c"}}),
             ),
             observed: Observed::default(),
-            jobs: Vec::new(),
             status: BackupStatus {
                 last: Some(BackupMade { file, time: at(0).to_string(), ..BackupMade::default() }),
                 ..BackupStatus::default()
             },
         };
         this.reconcile(1, "Healthy");
-        (this.observed.job, this.observed.changes) =
-            (this.wanted(ObjectKind::CronJob), this.wanted(ObjectKind::Deployment));
+        let cron_job = this.wanted(ObjectKind::CronJob);
+        this.observed.follower = this.wanted(ObjectKind::Deployment);
+        this.observed.job = cron_job;
         this.observed.job.as_mut().unwrap()["metadata"]["creationTimestamp"] = json!(at(0));
         this
     }
@@ -78,8 +77,8 @@ impl Nightly {
         let mut cluster: EtcdCluster = object("EtcdCluster", &self.cluster, &of_cluster);
         cluster.metadata.generation = Some(minute);
         self.observed.cluster = Some(cluster);
-        let finding =
-            missing_references(&self.status, &self.task(), &self.observed, &self.store().missing, at(minute));
+        self.observed.store = self.store();
+        let finding = missing_references(&self.status, &self.task(), &self.observed, at(minute));
         self.status = status(&self.status, &self.task(), &self.observed, finding.as_ref(), at(minute));
         self.status.summary.clone().unwrap()
     }
@@ -88,10 +87,8 @@ impl Nightly {
         ask(&Inputs {
             installation: &Installation::of("quorate:1"),
             task: &self.task(),
-            observed: &self.observed,
+            observed: &Observed { store: self.store(), ..self.observed.clone() },
             cluster: self.observed.cluster.as_ref().unwrap(),
-            store: &self.store(),
-            jobs: &self.jobs,
             status: &self.status,
             now: at(minute),
         })
@@ -112,7 +109,7 @@ impl Nightly {
     fn add_job(&mut self, manifest: Option<&Value>, minute: i64, state: JobState) {
         let manifest = manifest.unwrap_or(&self.observed.job.as_ref().unwrap()["spec"]["jobTemplate"]);
         let annotation = |name: &str| manifest["metadata"]["annotations"][name].as_str().map(str::to_owned);
-        self.jobs.push(ScheduleJob {
+        self.observed.jobs.push(ScheduleJob {
             name: format!("{state:?}"),
             uid: String::new(),
             created: Some(at(minute)),

@@ -7,7 +7,8 @@ use quorate_plan::desired::{Desired, settings};
 use quorate_plan::facts::slot::{SlotChange, change};
 use quorate_plan::installation::RollOutLimit;
 use quorate_plan::manifests::pod::template_hash;
-use quorate_plan::observed::{Inputs, NodeState, Observed};
+use quorate_plan::observed::node::NodeState;
+use quorate_plan::observed::{Inputs, Observed};
 use quorate_plan::rules::plan;
 use serde_json::{Value, json};
 
@@ -29,7 +30,9 @@ fn tried(desired: &Desired) -> Observed {
         passed: Some(template_hash(desired)),
         ..RollOutStatus::default()
     };
-    Observed { roll_out: Some(roll_out), ..running() }
+    let mut observed = running();
+    observed.objects.roll_out = Some(roll_out);
+    observed
 }
 
 fn next(desired: &Desired, observed: &Observed) -> &'static str {
@@ -95,7 +98,8 @@ fn members_that_wait_for_another_node_hold_no_slot() {
     observed.now += SOAK;
     observed.pods.values_mut().for_each(|pod| pod.node = Some("n1".to_owned()));
     assert_eq!(next(&has, &observed), "nothing");
-    observed.nodes = Ok([("n1".to_owned(), NodeState { cordoned: true, ..NodeState::default() })].into());
+    observed.objects.nodes =
+        Ok([("n1".to_owned(), NodeState { cordoned: true, ..NodeState::default() })].into());
     assert_eq!(next(&has, &observed), "release");
     observed.pods.values_mut().for_each(|pod| pod.restart_requested = true);
     assert_eq!([next(&has, &observed), next(&limited(&edit, false), &observed)], ["release", "nothing"]);

@@ -4,9 +4,10 @@ use quorate_api::cluster::EtcdClusterStatus;
 use quorate_etcd::MemberId;
 use quorate_fixtures::{cluster, created, desired, healthy, volume};
 use quorate_plan::kind::ObjectKind;
+use quorate_plan::observed::Observed;
 use quorate_plan::observed::member_volume::Volume;
+use quorate_plan::observed::node::{NodeState, ZONE};
 use quorate_plan::observed::replacement::Replacement;
-use quorate_plan::observed::{NodeState, Observed, ZONE};
 use quorate_plan::rules::plan;
 use quorate_plan::status::status;
 use serde_json::{Value, json};
@@ -20,7 +21,11 @@ fn placed(mut observed: Observed, places: [(&str, &str); 3]) -> Observed {
         pod.node = Some(node.to_owned());
         observed.zones.insert(node.to_owned(), zone.to_owned());
         let labels = [(ZONE.to_owned(), zone.to_owned())].into();
-        observed.room.insert(node.to_owned(), NodeState { labels, ..NodeState::default() });
+        observed
+            .inquiries
+            .candidate_nodes
+            .get_or_insert_default()
+            .insert(node.to_owned(), NodeState { labels, ..NodeState::default() });
     }
     observed
 }
@@ -41,7 +46,7 @@ fn successor(placement: &Value, places: [(&str, &str); 3]) -> Value {
         "spec": {"clusterRef": {"name": "main"}, "memberID": "1", "strategy": "AddFirst"},
         "status": {"phase": "Running", "member": "main-1", "memberID": "1", "strategy": "AddFirst", "volume": "New"},
     });
-    observed.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
+    observed.objects.replacements = vec![Replacement::of(&serde_json::from_value(replacement).unwrap())];
     let plan = plan(&desired(&json!({}), &json!({"placement": placement})), &observed);
     created(&plan, ObjectKind::Pod)[0]["spec"].clone()
 }

@@ -170,9 +170,9 @@ fn uses_names_again(desired: &Desired, observed: &Observed) -> Plan {
 fn lets_clients_in_to_learners(desired: &Desired, observed: &Observed) -> Plan {
     let mut good = plan(desired, observed);
     for (name, pod) in observed.pods.iter().filter(|(name, _)| observed.record.joining.contains(*name)) {
-        good.ensure.push(Ensure::Apply {
+        good.ensure.push(Ensure::Patch {
             kind: ObjectKind::Pod,
-            manifest: role_labels(desired, name, pod, true, true),
+            patch: role_labels(desired, name, pod, true, true),
         });
     }
     good
@@ -184,9 +184,9 @@ fn lets_clients_in_early(desired: &Desired, observed: &Observed) -> Plan {
         return good;
     }
     for (name, pod) in &observed.pods {
-        good.ensure.push(Ensure::Apply {
+        good.ensure.push(Ensure::Patch {
             kind: ObjectKind::Pod,
-            manifest: role_labels(desired, name, pod, true, true),
+            patch: role_labels(desired, name, pod, true, true),
         });
     }
     good
@@ -274,7 +274,7 @@ fn decides_on_the_look_before(desired: &Desired, observed: &Observed) -> Plan {
 fn adds_first_for_a_member_that_is_down(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
     for replacement in
-        seen.replacements.iter_mut().filter(|replacement| replacement.status.strategy.is_some())
+        seen.objects.replacements.iter_mut().filter(|replacement| replacement.status.strategy.is_some())
     {
         replacement.status.strategy = Some(ReplacementStrategy::AddFirst);
     }
@@ -335,7 +335,7 @@ fn repairs_only_while_all_are_well(desired: &Desired, observed: &Observed) -> Pl
 /// Decides by Kubernetes alone whether a member is gone, without asking the other members.
 fn asks_no_peers(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
-    for peers in seen.peers.values_mut() {
+    for peers in seen.inquiries.silent_nodes.iter_mut().flat_map(|silent| silent.peers.values_mut()) {
         *peers = Ok(std::collections::BTreeSet::new());
     }
     plan(desired, &seen)
@@ -345,7 +345,7 @@ fn asks_no_peers(desired: &Desired, observed: &Observed) -> Plan {
 /// it with the cluster).
 fn takes_over_what_has_its_names(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
-    seen.taken.clear();
+    seen.objects.taken.clear();
     let mut good = plan(desired, &seen);
     for item in &mut good.ensure {
         if let Ensure::Create {
@@ -376,7 +376,9 @@ fn spares_one_too_many(desired: &Desired, observed: &Observed) -> Plan {
     };
     let mut seen = observed.clone();
     // It must take its own budget for correct, or it would write it again and again.
-    if let Some(budget) = seen.children.get_mut(&(ObjectKind::PodDisruptionBudget, desired.name.clone())) {
+    if let Some(budget) =
+        seen.objects.children.get_mut(&(ObjectKind::PodDisruptionBudget, desired.name.clone()))
+    {
         shifted(budget, 1);
     }
     let mut good = plan(desired, &seen);
@@ -393,7 +395,7 @@ fn spares_one_too_many(desired: &Desired, observed: &Observed) -> Plan {
 /// As soon as one name is taken by a foreign object, it stops doing everything else, too.
 fn stops_at_what_stands_in_the_way(desired: &Desired, observed: &Observed) -> Plan {
     let good = plan(desired, observed);
-    if observed.taken.is_empty() { good } else { Plan { ensure: Vec::new(), step: None, ..good } }
+    if observed.objects.taken.is_empty() { good } else { Plan { ensure: Vec::new(), step: None, ..good } }
 }
 
 /// Only the members of the first start get certificates.
@@ -471,7 +473,7 @@ fn fights_for(field: &str, desired: &Desired, observed: &Observed) -> Plan {
     let mut good = plan(desired, observed);
     for item in &mut good.ensure {
         if let Ensure::Apply { kind, manifest } = item
-            && let Some(found) = observed.children.get(&(*kind, name_of(manifest)))
+            && let Some(found) = observed.objects.children.get(&(*kind, name_of(manifest)))
             && found.pointer(field) != manifest.pointer(field)
         {
             manifest["metadata"]["annotations"]["corrected"] = found["metadata"]["resourceVersion"].clone();
@@ -493,7 +495,7 @@ fn fights_for_its_ports(desired: &Desired, observed: &Observed) -> Plan {
 fn applies_only_new_labels(desired: &Desired, observed: &Observed) -> Plan {
     let mut good = plan(desired, observed);
     for item in &mut good.ensure {
-        if let Ensure::Apply { kind: ObjectKind::Pod, manifest } = item
+        if let Ensure::Patch { kind: ObjectKind::Pod, patch: manifest } = item
             && let Some(pod) = observed.pods.get(&name_of(manifest))
             && let Some(labels) = manifest["metadata"]["labels"].as_object_mut()
         {

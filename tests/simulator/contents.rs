@@ -21,7 +21,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_api::consistency::Dispute;
 use quorate_etcd::MemberId;
-use quorate_etcd::hash::{Hashes, WithCredentials, Compared, Depth, KeyHash, Participants, Subject};
+use quorate_etcd::hash::{Compared, Depth, Hashes, KeyHash, Participants, Subject, WithCredentials};
 use quorate_etcd::membership::Call;
 use quorate_etcd::survey::NoAnswer;
 use quorate_plan::names;
@@ -348,7 +348,8 @@ pub(crate) fn compare_keys(
     for (id, member) in members {
         let process = process(world, &member.participant.address)?;
         let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
-        let data = world.etcd.data(&process).filter(|data| data.member == *id).ok_or("another member answers")?;
+        let data =
+            world.etcd.data(&process).filter(|data| data.member == *id).ok_or("another member answers")?;
         revisions.insert(i64::try_from(status.revision).unwrap());
         if !groups.contains(&&data.store.keys) {
             groups.push(&data.store.keys);

@@ -42,7 +42,7 @@ pub(crate) fn removes_on_an_old_comparison(desired: &Desired, observed: &Observe
 pub(crate) fn ignores_the_dispute(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
     if seen.record.dispute.take().is_some() {
-        seen.hashes.iter_mut().flatten().for_each(|(_, hash)| *hash = KeyHash::of_keys(0));
+        seen.comparison.hashes.iter_mut().flatten().for_each(|(_, hash)| *hash = KeyHash::of_keys(0));
     }
     let mut plan = plan(desired, &seen);
     if let Some(record) = plan.record.as_mut().filter(|record| record.dispute.is_none()) {

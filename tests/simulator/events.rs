@@ -10,7 +10,7 @@ use quorate_client::members::Dialled;
 use quorate_operator::context::Context;
 use quorate_operator::metrics::Metrics;
 use quorate_operator::permit::WritePermit;
-use quorate_operator::write::publish_mistake;
+use quorate_operator::write::publish_bug;
 use quorate_plan::installation::Installation;
 use serde_json::json;
 
@@ -38,7 +38,7 @@ async fn an_event_is_folded_only_into_one_with_the_same_text() {
     });
     let cluster: EtcdCluster = serde_json::from_value(cluster).unwrap();
     for text in ["one cause", "another cause", "another cause"] {
-        publish_mistake(&context, &cluster, text).await;
+        publish_bug(&context, &cluster, text).await;
     }
     assert_eq!(*methods.lock().unwrap(), ["POST", "POST", "PATCH"]);
 }

@@ -236,7 +236,11 @@ fn was_disconnected(pod: &Value) -> bool {
 pub(crate) fn stops_a_busy_member(desired: &Desired, observed: &Observed) -> Plan {
     let mut seen = observed.clone();
     let silent = observed.record.members.keys().filter(|name| !observed.serves(name));
-    seen.silences.extend(silent.map(|name| (name.clone(), quorate_api::illness::Illness::Disk)));
+    seen.inquiries
+        .unheard
+        .get_or_insert_default()
+        .causes
+        .extend(silent.map(|name| (name.clone(), quorate_api::illness::Illness::Disk)));
     plan(desired, &seen)
 }
 

@@ -242,10 +242,12 @@ fn run_canary_pod(world: &mut World, name: &str) {
         let ready = if phase == "Running" { "True" } else { "False" };
         let containers = json!([{"name": "etcd", "ready": ready == "True", "restartCount": 0, "image": "", "imageID": "", "state": state}]);
         let conditions = json!([{"type": "Ready", "status": ready, "lastTransitionTime": world.clock()}]);
-        world.api.set_status(
-            &key("Pod", name),
-            json!({"phase": phase, "conditions": conditions, "containerStatuses": containers}),
-        );
+        let mut status = json!({"phase": phase, "conditions": conditions, "containerStatuses": containers});
+        if name == super::restores::POD {
+            let state = json!({"terminated": {"exitCode": 0, "message": super::restores::REPORT}});
+            status["initContainerStatuses"] = json!([{"name": "restore", "ready": true, "restartCount": 0, "image": "", "imageID": "", "state": state}]);
+        }
+        world.api.set_status(&key("Pod", name), status);
     }
 }
 

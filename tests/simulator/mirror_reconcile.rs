@@ -61,7 +61,7 @@ impl Host {
         }
         let answer = self.api.answer(request, NOW);
         if let Some(context) = self.deposed.take_if(|_| request.status) {
-            context.authority.revoke();
+            context.permit.revoke();
         }
         let part = if request.status { "/status" } else { "" };
         let name =
@@ -228,7 +228,7 @@ async fn events_are_not_lost_with_the_lease() {
     let context = context(&host);
     lock(&host).deposed = Some(context.clone());
     drop(tried(&context, &host).await);
-    assert!(context.authority.check().is_err(), "the lease was lost while it worked");
+    assert!(context.permit.check().is_err(), "the lease was lost while it worked");
     assert_eq!(lock(&host).condition("Ready"), "False AgentStarting");
     assert_eq!(lock(&host).events, ["AgentStarting"]);
 }

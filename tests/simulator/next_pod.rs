@@ -116,7 +116,7 @@ fn no_restart_takes_a_member_down_and_each_follows_when_its_obstacle_is_gone() {
 
 fn trusts_the_running_pod(desired: &Desired, observed: &Observed) -> Plan {
     let mut observed = observed.clone();
-    observed.examination.next_pods.obstacles.clear();
+    observed.checks.next_pods.obstacles.clear();
     checked_plan(desired, &observed)
 }
 

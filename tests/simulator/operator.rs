@@ -16,12 +16,15 @@ use quorate_api::EtcdCluster;
 use quorate_client::survey::HASH_DEADLINE;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
-use quorate_etcd::hash::{CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials};
+use quorate_etcd::error::MemberError;
+use quorate_etcd::hash::{
+    CompactionHashes, Compared, Copies, Depth, Hashes, KeyHash, Participants, WithCredentials,
+};
 use quorate_etcd::membership::{Asked, Call, ChangeError, Members, Roll};
+use quorate_etcd::progress::Progress;
 use quorate_etcd::survey::{
     Answer, GuestMetrics, Inspection, ListedMember, NoAnswer, Peers, QuorumAnswer, Survey,
 };
-use quorate_etcd::progress::Progress;
 use quorate_etcd::tls_failure::TlsFailure;
 use quorate_etcd::version::Minor;
 use quorate_operator::clock::ApiserverClock;
@@ -278,7 +281,7 @@ impl Operator {
         self.watch();
         let uid = lock(&self.world).cluster().map(|cluster| uid_of(cluster).to_owned());
         if let Some(uid) = uid {
-            *lock(&self.context.memory.findings(&uid).examination) =
+            *lock(&self.context.memory.measurements(&uid).examination) =
                 super::illness::examination(&lock(&self.world));
         }
         // The metadata that a watch delivers.
@@ -361,7 +364,7 @@ impl Operator {
     /// Members of as many other EtcdClusters as are allowed restart for an edit.
     pub(crate) fn is_busy_elsewhere(&self) {
         let mut others = 0;
-        while self.context.memory.takes_turn(&format!("another-{others}")) {
+        while self.context.memory.take_temporary_slot(&format!("another-{others}")).is_ok() {
             others += 1;
         }
     }
@@ -472,9 +475,6 @@ fn plant_status_bug(world: &World, request: &mut Request) {
 
 /// Executes a request, and checks the invariants before and after it.
 fn act(world: &mut World, request: &Request, known: &mut invariants::Known) -> (u16, String) {
-    if request.part == "log" && request.object() == super::restores::POD {
-        return (200, super::restores::LOG.to_owned());
-    }
     if request.is_dry_run {
         world.note(&format!("dry run for {}", request.object()));
         return world.api.dry_run(request, &world.clock());
@@ -587,12 +587,13 @@ fn listed(members: Vec<etcd::Member>) -> Vec<ListedMember> {
     members.into_iter().map(row).collect()
 }
 
-fn ask(world: &mut World, address: &Address) -> Result<Answer, NoAnswer> {
-    let process = process(world, address)?;
+fn ask(world: &mut World, address: &Address) -> Result<Answer, MemberError> {
+    let process = process(world, address).map_err(MemberError::other)?;
     if super::illness::leader_crawls(world) {
         return Err(quorate_client::survey::no_answer());
     }
-    let status = world.etcd.status(&process).map_err(|error| error.message().to_owned())?;
+    let status =
+        world.etcd.status(&process).map_err(|error| MemberError::classify(error.message().to_owned()))?;
     let quorum = match (!status.learner).then(|| ask_quorum(world, &process)) {
         // etcd's own timeout is longer than the survey's, which then loses the status, too.
         Some(Err(Error::Timeout)) => return Err(quorate_client::survey::no_answer()),
@@ -642,7 +643,9 @@ impl Members for Way {
     }
 
     fn local_list(&self, member: Address, _: Option<ClientIdentity>) -> Asked<'_, Vec<ListedMember>> {
-        let mut world = lock(&self.0.world); let members = process(&world, &member).ok().and_then(|process| world.etcd.member_list(&process, false).ok());
+        let mut world = lock(&self.0.world);
+        let members =
+            process(&world, &member).ok().and_then(|process| world.etcd.member_list(&process, false).ok());
         Box::pin(std::future::ready(members.map(listed).unwrap_or_default()))
     }
 
@@ -653,7 +656,7 @@ impl Members for Way {
             let mut waits = false;
             let answer = |(name, address): (String, Address)| {
                 let answer = if ruling.code.is_some() {
-                    Err("no answer within 3s".to_owned())
+                    Err(quorate_client::survey::no_answer())
                 } else {
                     ask(&mut world, &address)
                 };
@@ -686,7 +689,8 @@ impl Members for Way {
                 return Err(ChangeError::Unknown("no answer".to_owned()));
             }
             world.reads.note(Read::MemberList);
-            let process = process(&world, &member).map_err(ChangeError::Wait)?;
+            let process =
+                process(&world, &member).map_err(|why| ChangeError::Wait(MemberError::other(why)))?;
             world.etcd.read(&process).map_err(change_error)?;
             let status = world.etcd.status(&process).map_err(change_error)?;
             let members = listed(world.etcd.member_list(&process, false).map_err(change_error)?);
@@ -915,7 +919,7 @@ fn hash(world: &World, address: &Address, revision: i64) -> Result<KeyHash, NoAn
 }
 
 fn change(world: &mut World, member: &Address, call: &Call) -> Result<(), ChangeError> {
-    let process = process(world, member).map_err(ChangeError::Wait)?;
+    let process = process(world, member).map_err(|why| ChangeError::Wait(MemberError::other(why)))?;
     let before = invariants::Truth::of(world);
     invariants::before_call(world, before.as_ref(), call);
     let result = match call {

@@ -27,7 +27,7 @@ struct BusyReconciles(u32);
 
 impl BusyReconciles {
     fn count(&mut self, writes: usize) {
-        self.0 = if writes >= EtcdCluster::PASSES { self.0 + 1 } else { 0 };
+        self.0 = if writes >= EtcdCluster::MAX_RECONCILES_IN_A_ROW { self.0 + 1 } else { 0 };
     }
 
     fn is_fight(&self) -> bool {

@@ -15,9 +15,9 @@ use super::story::{Act, formed, key, run_story_from, spec};
 use super::{CLUSTER, World, invariants, kubelet, rest};
 
 const NAME: &str = "undo";
-/// The Pod that checks the backup, and its log.
+/// The Pod that checks the backup, and the termination message of its init container.
 pub(super) const POD: &str = "undo-restore";
-pub(super) const LOG: &str = "/backups/checked.db: whole. Revision 7, 3 keys, 20Ki.\n";
+pub(super) const REPORT: &str = r#"{"file":"checked.db","contents":"Revision 7, 3 keys, 20Ki."}"#;
 
 fn id(world: &World) -> Option<String> {
     text(world.cluster()?, "/status/clusterID")

@@ -23,7 +23,7 @@ pub enum JobError {
     /// What was tried, and the cause.
     #[error("{0}")]
     Failed(String, #[source] Box<dyn Error + Send + Sync>),
-    /// With data of so many bytes, the restored member would refuse writes.
+    /// With data of this size, the restored member would refuse writes.
     #[error("its data exceed the quota")]
     OverQuota { bytes: u64, quota: u64 },
     #[error("it does not fit the volume")]
@@ -47,7 +47,7 @@ pub enum JobError {
 }
 
 impl JobError {
-    /// Of a file that the store does not give, or for which the key is missing, nothing is known.
+    /// Whether a file could not be checked, because the store does not return it or the key is missing. It may still be whole.
     pub fn is_unread(&self) -> bool {
         let (Self::Store(error) | Self::Rebuild(RebuildError::Store(error))) = self else { return false };
         !matches!(error, StoreError::Sealed { source: OpenError::Damaged, .. })

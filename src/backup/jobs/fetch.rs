@@ -1,5 +1,5 @@
-//! Writes the snapshot of a state into a file, which appears only if it is whole and of use. Every restore and restore test
-//! begins with it.
+//! Writes the snapshot of a state into a file, which appears only if it is whole and usable. Every restore and restore test
+//! begins with this job.
 
 use std::io;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use super::error::{JobError, failure_of};
-use super::location::{Location, Unchecked};
+use super::location::{Changes, Location, Unchecked};
 use crate::catalog::Catalog;
 use crate::choose::{Choice, Refusal, Request, first_revision, highest_revision};
 use crate::inspect::{
@@ -20,19 +20,19 @@ use crate::rebuild::Edits;
 use crate::save::while_syncing;
 use crate::store::Store;
 
-/// The first file of etcd's log.
+/// The size of the first file of etcd's log.
 const LOG_BYTES: u64 = 64 << 20;
 
 pub struct FetchJob<'a> {
     pub from: &'a Location,
     pub request: &'a Request,
     pub into: &'a Path,
-    /// The version that must be able to open it.
+    /// The version of etcd that must be able to open the snapshot.
     pub version: Option<Minor>,
     pub drop_leases: bool,
     /// Whether a database without a checksum is taken.
     pub member_file: bool,
-    /// The member on whose volume the new file lies.
+    /// The member on whose volume the new file is.
     pub member: Option<RestoredMember>,
 }
 
@@ -87,7 +87,7 @@ impl FetchJob<'_> {
         self.instruct(&json!({"empty": true})).await.map(|()| true)
     }
 
-    /// `what` names the state in messages.
+    /// Writes the snapshot of the chosen state. `what` names the state in messages.
     pub async fn write(&self, catalog: &Catalog, choice: &Choice, what: &str) -> Result<Written, JobError> {
         let (part, mut written) = self.write_part(choice).await?;
         let Snapshot { contents, bytes, .. } = written.snapshot();
@@ -153,7 +153,7 @@ impl FetchJob<'_> {
         let member = self.member.as_ref();
         let auth = member.map(|member| member.auth_user.clone().map_or(Auth::Off, |user| Auth::On { user }));
         let edits = Edits { drop_leases: self.drop_leases, drop_alarms: member.is_some(), auth };
-        // Its history and free pages may be what fills it.
+        // History and free pages may be what fills the database, and a rebuild leaves them out.
         let is_large = member.is_some_and(|member| base.bytes > member.quota / 5 * 4);
         if choice.pieces.is_empty() && has_checksum && !is_large && !edits.change(base) {
             return Ok(None);
@@ -161,7 +161,9 @@ impl FetchJob<'_> {
         let file = self.directory().begin()?;
         let synced = file.as_file().try_clone().map_err(self.unwritten())?;
         let rebuild = async {
-            self.from.rebuild(base, (&choice.pieces, revision), &edits, revision, &file).await?;
+            self.from
+                .rebuild(base, Changes { pieces: &choice.pieces, revision }, &edits, revision, &file)
+                .await?;
             add_checksum(&file).map_err(failure_of("the rebuilt snapshot cannot be used"))
         };
         let snapshot = while_syncing(synced, rebuild).await.map_err(self.unwritten())??;
@@ -207,7 +209,8 @@ impl FetchJob<'_> {
 }
 
 impl RestoredMember {
-    /// Its volume holds the result together with the snapshot from the store, and then with the copy of `etcdutl`.
+    /// Checks the quota and the volume. The volume holds the result together with the snapshot from the store, and later together
+    /// with the copy that `etcdutl` makes.
     fn check_size(&self, base: u64, bytes: u64) -> Result<(), JobError> {
         let quota = self.quota;
         let needed = bytes + base.max(bytes) + LOG_BYTES;

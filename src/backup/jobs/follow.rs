@@ -1,4 +1,4 @@
-//! Keeps every change, and begins again after a failure.
+//! Stores every change, and begins again after a failure.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -19,10 +19,10 @@ use crate::store::{Store, StoreError};
 use crate::timeline::Timeline;
 use crate::watch_note::WatchNote;
 
-/// Pause before changes are kept again after a failure.
+/// Pause before the next try after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// After so many failures in a row it gives up. A try that has kept changes, or has watched etcd for longer than this, begins a
-/// new row.
+/// The job ends after this many failures in a row. A try that has stored changes, or has watched etcd for longer than
+/// `MIN_SUCCESSFUL_DURATION`, resets the count.
 const MAX_FAILURES_IN_A_ROW: u32 = 10;
 const MIN_SUCCESSFUL_DURATION: Duration = Duration::from_mins(1);
 
@@ -36,7 +36,7 @@ pub struct FollowJob<'a> {
 }
 
 impl FollowJob<'_> {
-    /// What fails is tried again for a while, each time with the members of `reach`. Then it ends, so that its supervisor reports it.
+    /// Follows the members that `reach` returns for each try. After repeated failures the job ends, so that its supervisor reports it.
     pub async fn run<M: Deref<Target = Reached>, E: From<JobError>>(
         &self,
         reach: impl AsyncFn() -> Result<M, E>,
@@ -77,7 +77,7 @@ impl FollowJob<'_> {
         }
     }
 
-    /// Keeps changes until that fails. They begin with a snapshot, and so does what comes after a gap.
+    /// Stores changes until that fails. A snapshot is saved at the first start, and after a gap.
     async fn follow(
         &self,
         members: &Reached,
@@ -87,7 +87,8 @@ impl FollowJob<'_> {
     ) -> Result<(), JobError> {
         let (member, address) = members.best()?;
         let mut client = members.dialer.connect_to_watch(address).await?;
-        let (settings, (id, _)) = (self.settings, read_with_quorum(&mut client, member).await?);
+        let settings = self.settings;
+        let (id, _) = read_with_quorum(&mut client, member).await?;
         let series = &settings.series(id);
         let place = &Location { store: Store::clone(&*(self.store)()?), name: None, progress: self.progress };
         let catalog = match place.catalog_of(series).await {
@@ -121,7 +122,7 @@ impl FollowJob<'_> {
             note.map(|(_, note)| note.clone()).unwrap_or_default(),
             stop,
         );
-        // Meanwhile, since etcd may discard its history before a large one is saved.
+        // The snapshot is saved while the changes are followed, since etcd may compact its history before a large one is saved.
         let snapshot = async {
             if before.is_none() {
                 SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;

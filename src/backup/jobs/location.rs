@@ -19,14 +19,15 @@ use crate::series::Series;
 use crate::store::{Local, Store, StoreError};
 use crate::timeline::Timeline;
 
-/// Pause before the store is read again for a follower's next note, and how late that may be.
-const AGAIN: Duration = Duration::from_secs(3);
-const NOTE_DELAY: Duration = Duration::from_secs(10);
-/// The longest wait for a revision that etcd has acknowledged, and the pause between two looks. A follower stores it within ten seconds.
-const REVISION_WAIT: Duration = Duration::from_secs(30);
-const REVISION_PAUSE: Duration = Duration::from_secs(1);
+/// Pause before the store is read again for a follower's next note, and how late that note may be.
+const NOTE_POLL_INTERVAL: Duration = Duration::from_secs(3);
+const MAX_NOTE_DELAY: Duration = Duration::from_secs(10);
+/// The longest wait for a revision that etcd has acknowledged, and the pause between two reads of the store. A follower stores
+/// a revision within ten seconds.
+const REVISION_TIMEOUT: Duration = Duration::from_secs(30);
+const REVISION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Begins to show how much of a file is "read", "saved" or "written". The result takes the bytes that are done, and all.
+/// Begins to show how much of a file is "read", "saved" or "written". The result is called with the bytes done and the total.
 pub type Progress = fn(&'static str) -> Box<dyn Fn(u64, u64)>;
 
 /// A directory or bucket, and the name of a file in it if one was given.
@@ -40,17 +41,24 @@ pub struct Location {
 pub(super) struct Unchecked {
     pub(super) path: PathBuf,
     pub(super) sum: RunningSum,
-    /// It is deleted when this is dropped.
+    /// The temporary copy, if one was needed. The file is deleted when this is dropped.
     pub(super) copy: Option<NamedTempFile>,
 }
 
+/// The change files that lead from a snapshot to a revision.
+#[derive(Clone, Copy)]
+pub(super) struct Changes<'a> {
+    pub(super) pieces: &'a [Piece],
+    pub(super) revision: i64,
+}
+
 impl Location {
-    /// The place without a slash at the end.
+    /// The path or URL of the store, without a slash at the end.
     pub fn here(&self) -> String {
         self.store.place("").trim_end_matches('/').to_owned()
     }
 
-    /// The state that is meant, or the refusal with the store's content.
+    /// Reads the store's catalog, and returns it with the state that the request means, or with the refusal.
     pub async fn try_choose(
         &self,
         request: &Request,
@@ -75,7 +83,7 @@ impl Location {
             // The follower of an idle etcd notes only once a minute that nothing has happened.
             let is_noted = catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
             if matches!(choice, Err(Refusal::AfterEnd { until, .. }) if is_noted && is_fresh(until, now)) {
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(NOTE_POLL_INTERVAL).await;
                 continue;
             }
             if may_lack_changes(&catalog, request, &choice) {
@@ -97,7 +105,7 @@ impl Location {
         revision: i64,
     ) -> Result<(), StoreError> {
         let begun = Instant::now();
-        while begun.elapsed() < REVISION_WAIT {
+        while begun.elapsed() < REVISION_TIMEOUT {
             let catalog = Catalog::read_recent(&self.store, |cluster| request.concerns(cluster)).await?;
             let now = Timestamp::now().as_millisecond();
             let is_catching_up = |timeline: &Timeline| {
@@ -107,7 +115,7 @@ impl Location {
             if !catalog.timelines.iter().any(is_catching_up) {
                 break;
             }
-            tokio::time::sleep(REVISION_PAUSE).await;
+            tokio::time::sleep(REVISION_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -123,7 +131,7 @@ impl Location {
         Catalog::read_recent(&self.store, |cluster| Some(cluster) == name).await
     }
 
-    /// The snapshot of a state. Its file has no name any more.
+    /// Opens the snapshot of a state. A temporary file that was needed is already unlinked.
     pub async fn open_state(&self, choice: &Choice) -> Result<Snapshot, JobError> {
         let base = self.open(&choice.file).await?;
         if choice.pieces.is_empty() {
@@ -131,7 +139,8 @@ impl Location {
         }
         let Some(revision) = choice.revision else { return Ok(base) };
         let file = self.store.scratch()?;
-        self.rebuild(&base, (&choice.pieces, revision), &Edits::default(), revision, &file).await?;
+        self.rebuild(&base, Changes { pieces: &choice.pieces, revision }, &Edits::default(), revision, &file)
+            .await?;
         drop(base);
         Ok(add_checksum(&file)?)
     }
@@ -166,11 +175,12 @@ impl Location {
     pub(super) async fn rebuild(
         &self,
         base: &Snapshot,
-        (pieces, revision): (&[Piece], i64),
+        changes: Changes<'_>,
         edits: &Edits,
         compacted: i64,
         into: &NamedTempFile,
     ) -> Result<u32, JobError> {
+        let Changes { pieces, revision } = changes;
         let rebuild = Rebuild::plan(base, Moment::Revision(revision), self.store.pieces(pieces)).await?;
         let reached = rebuild.revision;
         if reached != revision {
@@ -191,14 +201,15 @@ impl Location {
         let theirs = wanted.contents.hash(&wanted.database, compacted)?;
         drop(wanted);
         let file = self.store.scratch()?;
-        let ours = self.rebuild(&base, (pieces, revision), &Edits::default(), compacted, &file).await?;
+        let ours =
+            self.rebuild(&base, Changes { pieces, revision }, &Edits::default(), compacted, &file).await?;
         drop(base);
         let made = add_checksum(&file)?;
-        // Without keys, the hash also covers what the later one has discarded.
+        // Without keys, the hash also covers what the later snapshot has discarded.
         Ok(made.contents.keys() == keys && (keys == 0 || ours == theirs) && has_all_leases(&made)?)
     }
 
-    /// Checks that the changes lead to this snapshot from the one before. Returns that one, if there are such changes.
+    /// Checks that the changes lead to this snapshot from the previous one. Returns the previous one's name, if there are changes.
     pub async fn verify_changes(&self, catalog: &Catalog, name: &str) -> Result<Option<String>, JobError> {
         let timeline =
             quorate_report::backup::name::parse(name).and_then(|name| catalog.timeline(name.cluster));
@@ -223,7 +234,7 @@ impl Location {
 
 /// Whether a follower that has last written at this time still runs.
 fn is_fresh(written: i64, now: i64) -> bool {
-    u128::try_from(now - written).is_ok_and(|age| age < (NOTE_INTERVAL + NOTE_DELAY).as_millis())
+    u128::try_from(now - written).is_ok_and(|age| age < (NOTE_INTERVAL + MAX_NOTE_DELAY).as_millis())
 }
 
 /// Whether files that were not listed could change a result, or belong into its message.

@@ -1,4 +1,4 @@
-//! Tells after a backup whether a new cluster could start from the store. That cluster will not know the present cluster ID, so the
+//! Checks after a backup whether a new cluster could start from the store. That cluster will not know the present cluster ID, so the
 //! choice is made without it.
 
 use jiff::Timestamp;
@@ -10,7 +10,7 @@ use crate::recovery::{decisive_unread, second_writer};
 use crate::store::Store;
 use crate::timeline::Timeline;
 
-/// Why it could not.
+/// Why a new cluster could not start from the store.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Obstacle {
     #[error(

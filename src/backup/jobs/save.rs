@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use quorate_client::error::chain;
 use quorate_client::reached::Reached;
 use quorate_etcd::ClusterId;
-use quorate_report::backup::manifest::{Manifest, Parent, Window, beside};
+use quorate_report::backup::manifest::{Manifest, Parent, Restored, Window, beside};
 use quorate_report::counted;
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -17,7 +17,7 @@ use tempfile::NamedTempFile;
 use super::error::{JobError, failure_of};
 use super::location::Location;
 use super::recoverable::{Obstacle, find_obstacle};
-use super::source::{choose_source, read_with_quorum};
+use super::source::{Source, choose_source, read_with_quorum};
 use super::space::{Space, is_storage_full};
 use super::verify::{Verification, verify_snapshot};
 use crate::catalog::Catalog;
@@ -25,13 +25,13 @@ use crate::inspect::{Snapshot, Sum, examine};
 use crate::retention::{Outdated, Retention};
 use crate::save::{SaveError, save};
 use crate::series::Series;
-use crate::store::{AT_ONCE, StoreError};
+use crate::store::{MAX_CONCURRENT_FILES, StoreError};
 use crate::timeline::Timeline;
 
-/// So many windows are in a report, and so many characters of an error. Kubernetes keeps 4 KiB of it.
+/// The most windows in a report, and the most characters of an error in it. Kubernetes keeps 4 KiB of a report.
 const MAX_REPORTED_WINDOWS: usize = 10;
-const REPORTED_ERROR: usize = 400;
-/// Names have whole seconds. A command that finds its name taken by another one saves again, at most so many times in all.
+const MAX_REPORTED_ERROR_CHARS: usize = 400;
+/// Names have whole seconds. A command that finds its name taken by another one saves again, at most this many times in all.
 const MAX_ATTEMPTS: usize = 3;
 
 /// How the files of a cluster are named and written.
@@ -40,8 +40,8 @@ pub struct Settings {
     pub namespace: Option<String>,
     pub schedule: Option<String>,
     pub compress: bool,
-    /// The cluster ID that a restore has made, the one of its backup, and that backup's revision, with colons between them.
-    pub restored: Option<String>,
+    /// The last restore of the cluster, which manifests record as the parent of its timeline.
+    pub restored: Option<Restored>,
     /// The members have different data, and it is not decided whose are right.
     pub tie: bool,
     pub report: fn(Event<'_>),
@@ -80,17 +80,16 @@ impl Settings {
     }
 
     fn parent(&self, id: ClusterId) -> Option<Parent> {
-        let (cluster_id, revision) =
-            self.restored.as_deref()?.strip_prefix(&format!("{id}:"))?.split_once(':')?;
-        Some(Parent { cluster_id: cluster_id.to_owned(), revision: revision.parse().ok()? })
+        let restored = self.restored.as_ref().filter(|restored| restored.cluster_id == id.to_string())?;
+        Some(restored.parent.clone())
     }
 }
 
 impl SaveJob<'_> {
     /// Saves a snapshot, and deletes outdated ones if it is verified. Returns its series and its manifest.
     pub async fn run(&self) -> Result<(Series, Manifest), JobError> {
-        let (series, mut about) = self.save().await?;
-        if about.proven
+        let (series, mut manifest) = self.save().await?;
+        if manifest.proven
             && let Some(retention) = self.retention()
         {
             let deleted = async {
@@ -98,33 +97,36 @@ impl SaveJob<'_> {
                     &mut self.place.catalog_of(&series).await?,
                     &series,
                     retention,
-                    Some(&about.file),
+                    Some(&manifest.file),
                 )
                 .await
             };
             if let Err(error) = deleted.await {
-                about.not_deleted = Some(shorten_message(&chain(&error)));
+                manifest.not_deleted = Some(shorten_message(&chain(&error)));
                 (self.settings.report)(Event::NotDeleted(error));
             }
         }
-        Ok((series, about))
+        Ok((series, manifest))
     }
 
     /// Adds to a report what can be restored now, and for a schedule whether a new cluster could start from it.
-    pub async fn assess(&self, series: &Series, about: &mut Manifest) {
+    pub async fn assess(&self, series: &Series, manifest: &mut Manifest) {
         let store = &self.place.store;
         // Credentials may be for writing only.
         let mut catalog = self.place.catalog_of(series).await.unwrap_or_default();
-        about.windows = self.windows(&mut catalog, series).await;
-        about.unreadable = catalog.describe_unread().as_deref().map(shorten_message);
-        let own =
-            if about.proven && series.schedule().is_some() { catalog.timeline(series.begin()) } else { None };
+        manifest.windows = self.windows(&mut catalog, series).await;
+        manifest.unreadable = catalog.describe_unread().as_deref().map(shorten_message);
+        let own = if manifest.proven && series.schedule().is_some() {
+            catalog.timeline(series.begin())
+        } else {
+            None
+        };
         let found = match own {
             _ if store.has_wrong_key() => Some(Obstacle::WrongKey),
             Some(own) => find_obstacle(store, &catalog, own).await,
             None => None,
         };
-        about.not_recoverable = found.map(|found| shorten_message(&found.to_string()));
+        manifest.not_recoverable = found.map(|found| shorten_message(&found.to_string()));
     }
 
     /// How many backups of the present size the store can keep, if it is a directory.
@@ -151,12 +153,13 @@ impl SaveJob<'_> {
 
     async fn save(&self) -> Result<(Series, Manifest), JobError> {
         for _ in 0..MAX_ATTEMPTS {
-            let (member, mut client, has_quorum) = choose_source(self.members).await?;
-            let id =
-                ClusterId(client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id));
+            let mut source = choose_source(self.members).await?;
+            let id = ClusterId(
+                source.client.status().await?.header().map_or(0, etcd_client::ResponseHeader::cluster_id),
+            );
             let series = self.settings.series(id);
-            match self.save_from((member, client, has_quorum), id, &series).await {
-                Ok(Some(about)) => return Ok((series, about)),
+            match self.save_from(source, id, &series).await {
+                Ok(Some(manifest)) => return Ok((series, manifest)),
                 Ok(None) => {}
                 Err(error) if is_storage_full(&error) => return Err(self.with_remedy(error, &series).await),
                 Err(error) => return Err(error),
@@ -167,7 +170,7 @@ impl SaveJob<'_> {
         ))
     }
 
-    /// Says how many backups fit, if it is the store that is full, and not the temporary directory.
+    /// Adds to the error how many backups fit, if the store is full, and not the temporary directory.
     async fn with_remedy(&self, error: JobError, series: &Series) -> JobError {
         let space = Space::read(&self.place.store, series).await.filter(|space| !space.fits_another());
         let what = match space.map(Space::fitting_backups) {
@@ -181,13 +184,14 @@ impl SaveJob<'_> {
         failure_of(what)(error)
     }
 
-    /// `None` if another command has taken the name meanwhile.
+    /// Saves one member's snapshot. `None` if another command has taken the name meanwhile.
     async fn save_from(
         &self,
-        (member, mut client, has_quorum): (String, Client, bool),
+        source: Source,
         id: ClusterId,
         series: &Series,
     ) -> Result<Option<Manifest>, JobError> {
+        let Source { member, mut client, has_quorum } = source;
         let Self { members, place, settings, lasting, .. } = *self;
         let mut catalog = self.free_space(series).await?;
         let windows = self.windows(&mut catalog, series).await;
@@ -228,7 +232,7 @@ impl SaveJob<'_> {
         if place.name.is_none() && place.store.has(&file).await {
             return Ok(None);
         }
-        let about = Manifest {
+        let manifest = Manifest {
             file,
             revision: contents.revision,
             keys: contents.keys(),
@@ -245,19 +249,19 @@ impl SaveJob<'_> {
             windows,
             ..Manifest::default()
         };
-        // It holds the unencrypted file open.
+        // The snapshot holds the unencrypted file open.
         drop(snapshot);
-        store_snapshot(place, part, &about).await?;
+        store_snapshot(place, part, &manifest).await?;
         (settings.report)(Event::Saved {
-            file: place.store.place(&about.file),
+            file: place.store.place(&manifest.file),
             member: &member,
-            manifest: &about,
+            manifest: &manifest,
         });
-        Ok(Some(about))
+        Ok(Some(manifest))
     }
 
     /// Deletes what is outdated already, so that a full volume has space. One snapshot more than `keep` stays, unless the new one
-    /// would not fit then. And a bucket that cannot be used is known before etcd sends all its data. Returns what the store had.
+    /// would not fit then. This step also finds an unusable bucket before etcd sends its data. Returns the catalog from before.
     async fn free_space(&self, series: &Series) -> Result<Catalog, JobError> {
         if self.place.name.is_some() {
             return Ok(Catalog::default());
@@ -292,7 +296,7 @@ impl SaveJob<'_> {
         Ok(catalog)
     }
 
-    /// One file that cannot be deleted keeps no other one. The first error is returned.
+    /// Deletes the outdated files. A file that cannot be deleted does not stop the others, and the first error is returned.
     async fn delete_outdated(
         &self,
         catalog: &mut Catalog,
@@ -317,21 +321,21 @@ impl SaveJob<'_> {
         // A snapshot that is still there keeps its changes.
         result?;
         let deleted = stream::iter(others.iter().chain(&catalog.abandoned)).map(|name| store.delete(name));
-        Ok(deleted.buffered(AT_ONCE).fold(Ok(()), async |first, next| first.and(next)).await?)
+        Ok(deleted.buffered(MAX_CONCURRENT_FILES).fold(Ok(()), async |first, next| first.and(next)).await?)
     }
 }
 
 fn shorten_message(message: &str) -> String {
-    message.chars().take(REPORTED_ERROR).collect()
+    message.chars().take(MAX_REPORTED_ERROR_CHARS).collect()
 }
 
-/// A snapshot that is not verified replaces no file, which may be better.
-async fn store_snapshot(place: &Location, part: NamedTempFile, about: &Manifest) -> Result<(), JobError> {
-    match place.store.keep(part, &about.file, about.proven, (place.progress)("written")).await {
+/// Puts the snapshot and its manifest into the store. An unverified snapshot replaces no file, since that file may be better.
+async fn store_snapshot(place: &Location, part: NamedTempFile, manifest: &Manifest) -> Result<(), JobError> {
+    match place.store.keep(part, &manifest.file, manifest.proven, (place.progress)("written")).await {
         Err(StoreError::Exists(file)) => {
             let what = format!(
                 "{file} exists, and is not replaced by a snapshot that is not verified. {}",
-                about.proof
+                manifest.proof
             );
             return Err(JobError::Refused(what));
         }
@@ -340,11 +344,11 @@ async fn store_snapshot(place: &Location, part: NamedTempFile, about: &Manifest)
     if place.name.is_some() {
         return Ok(());
     }
-    Ok(place.store.write(&beside(&about.file), json!(about).to_string().as_bytes()).await?)
+    Ok(place.store.write(&beside(&manifest.file), json!(manifest).to_string().as_bytes()).await?)
 }
 
-/// Saves the snapshot under a name of its own. Only this user can read the file, since it has all keys. It goes if this command fails.
-/// Also returns when the first bytes came.
+/// Saves the snapshot in a temporary file, which is deleted if this command fails. Only this user can read the file, since it has
+/// all keys. Also returns the checksum, and when the first bytes came.
 async fn download_snapshot(
     client: &mut Client,
     member: &str,

@@ -15,8 +15,15 @@ use super::error::JobError;
 /// How long a member may take to report its state.
 pub(super) const STATUS_DEADLINE: Duration = Duration::from_secs(3);
 
-/// The member that gives the snapshot, and whether it reads with quorum.
-pub(super) async fn choose_source(members: &Reached) -> Result<(String, Client, bool), JobError> {
+/// The member that sends the snapshot.
+pub(super) struct Source {
+    pub(super) member: String,
+    pub(super) client: Client,
+    /// Whether the member reads with quorum.
+    pub(super) has_quorum: bool,
+}
+
+pub(super) async fn choose_source(members: &Reached) -> Result<Source, JobError> {
     let (member, address, has_quorum) = match members.best() {
         Ok((member, address)) => (member.clone(), address.clone(), true),
         Err(problem) => {
@@ -31,7 +38,7 @@ pub(super) async fn choose_source(members: &Reached) -> Result<(String, Client, 
         );
         return Err(JobError::Refused(what));
     }
-    Ok((member, client, has_quorum))
+    Ok(Source { member, client, has_quorum })
 }
 
 /// Reads with quorum, after which the member does not lag. Returns its cluster ID and its revision.
@@ -54,7 +61,8 @@ pub(super) fn advertised_url(member: &etcd_client::Member) -> Option<(String, Ad
     Some((url.clone(), Address::of_url(url)?))
 }
 
-/// The URL of a member that reads with quorum while this one does not. A copy of this one would count as the newest backup.
+/// The URL of a member that reads with quorum while the client's member does not. A snapshot of the latter would count as the
+/// newest backup.
 async fn find_member_with_quorum(members: &Reached, client: &mut Client) -> Option<String> {
     let list = tokio::time::timeout(STATUS_DEADLINE, client.member_list()).await.ok()?.ok()?;
     let own = list.header()?;
@@ -73,7 +81,7 @@ async fn find_member_with_quorum(members: &Reached, client: &mut Client) -> Opti
     found
 }
 
-/// Without quorum, the member that has applied the most. It still sends its database. An endpoint may be the name of several.
+/// The member that has applied the most entries. It sends its database also without quorum. An endpoint may name several members.
 async fn find_best_survivor(members: &Reached) -> Option<(String, Address)> {
     let each = members.addresses.iter().filter(|(name, _)| !members.discarded.contains(*name)).map(
         async |(name, address)| {

@@ -9,7 +9,7 @@ use crate::change_log::Piece;
 use crate::series::Series;
 use crate::store::{Kept, Store};
 
-/// What a schedule has in a directory, and how much more that can take.
+/// What a schedule has stored in a directory, and how much space is left there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Space {
     free_bytes: u64,

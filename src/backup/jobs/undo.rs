@@ -8,7 +8,7 @@ use crate::deletions::{Deletion, Deletions};
 use crate::stored_changes::{StoredChange, StoredChanges};
 use crate::timeline::Timeline;
 
-/// The search for the last deletion reads at most so many backups. Each may have only deletions of keys with leases.
+/// The most backups that the search for the last deletion reads. Each may have only deletions of keys with leases.
 const MAX_BACKUPS: usize = 5;
 
 /// Which earlier deletions are needed.
@@ -27,13 +27,13 @@ pub struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// The timeline is that of the running etcd.
+    /// Begins a search. The timeline must be that of the running etcd.
     pub fn new(deletions: Deletions, store: Option<(&'a Location, &'a Timeline)>) -> Self {
         let store = store.map(|(place, timeline)| (place, StoredChanges::new(&place.store, timeline)));
         Self { deletions, store_error: None, store }
     }
 
-    /// The last deletion, as far back as it is known. Also says whether it is certain that it began no earlier.
+    /// The last deletion, as far back as it is known, and whether it is certain that it began no earlier.
     pub async fn find_last(&mut self) -> Option<(Deletion, bool)> {
         let mut found = None;
         for backups in 0..=MAX_BACKUPS {
@@ -66,12 +66,13 @@ impl<'a> Search<'a> {
     pub async fn time_of(&mut self, revision: i64) -> Option<i64> {
         let time = self.store.as_mut()?.1.time_of(revision).await;
         time.unwrap_or_else(|error| {
-            self.give_store_up(&error.into());
+            self.stop_using_store(&error.into());
             None
         })
     }
 
-    /// Adds the known requests that belong to a series, which begins `before` a revision. Also says whether another request has ended it.
+    /// Adds the known requests that belong to a series, which begins `before` a revision. Also returns whether an earlier request
+    /// was found that does not belong to it.
     async fn continue_series(
         &mut self,
         before: i64,
@@ -93,10 +94,10 @@ impl<'a> Search<'a> {
         (series, false)
     }
 
-    /// Reads a backup and the changes after it, if they may have deletions that are needed. Says whether it has read one.
+    /// Reads a backup and the changes after it, if they may have deletions that are needed. Returns whether one was read.
     async fn read_earlier(&mut self, goal: Goal) -> bool {
         self.try_read_earlier(goal).await.unwrap_or_else(|error| {
-            self.give_store_up(&error);
+            self.stop_using_store(&error);
             false
         })
     }
@@ -136,7 +137,7 @@ impl<'a> Search<'a> {
         Ok(self.deletions.known_after() < until)
     }
 
-    fn give_store_up(&mut self, error: &JobError) {
+    fn stop_using_store(&mut self, error: &JobError) {
         self.store = None;
         self.store_error = Some(chain(error));
     }

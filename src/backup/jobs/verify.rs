@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use etcd_client::Client;
 use quorate_client::key_hash::hash_keys;
 use quorate_client::reached::Reached;
-use quorate_client::survey::{HASH_DEADLINE, PATIENCE as HASHING, hash, survey};
+use quorate_client::survey::{HASH_DEADLINE, INTERACTIVE_HASH_DEADLINE as HASHING, hash, survey};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::Address;
 use quorate_etcd::flags::SMALL_DATABASE;
@@ -25,19 +25,19 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) enum Verification {
     /// Another member has the same data, or there is none to ask.
     Good(String),
-    /// No other member could compare it.
+    /// No other member could compare the snapshot.
     Unknown(String),
     /// All others have other data.
     Bad(String),
 }
 
-/// What one member says.
+/// The result of the comparison with one member.
 enum MemberResult {
-    /// It has the same data, with this hash.
+    /// The member has the same data, with this hash.
     Same(u32),
-    /// It has other data, with this hash.
+    /// The member has other data, with this hash.
     Other(u32),
-    /// It is not known.
+    /// Why the comparison was not possible.
     Unclear(String),
 }
 
@@ -74,8 +74,8 @@ pub(super) async fn verify_snapshot(
         for Other { id, name, address } in &others {
             let begun = Instant::now();
             let result = match &keys {
-                Some(keys) => compare_keys(members, (*id, address), snapshot.contents.revision, keys).await,
-                None => compare_hash(members, (*id, address), snapshot).await?,
+                Some(keys) => compare_keys(members, *id, address, snapshot.contents.revision, keys).await,
+                None => compare_hash(members, *id, address, snapshot).await?,
             };
             match result {
                 MemberResult::Same(hash) => {
@@ -90,7 +90,7 @@ pub(super) async fn verify_snapshot(
                 MemberResult::Other(hash) => {
                     different.push(format!("{name} has other data ({method} {hash:08x})"));
                 }
-                // It may still compute and serve no client, so no further member is asked.
+                // The member may still compute the hash and serve no client, so no further member is asked.
                 MemberResult::Unclear(why) if begun.elapsed() >= HASHING => {
                     return Ok(Verification::Unknown(format!("It was not compared: {name}: {why}.")));
                 }
@@ -107,27 +107,29 @@ pub(super) async fn verify_snapshot(
 
 async fn compare_keys(
     members: &Reached,
-    (id, address): (MemberId, &Address),
+    id: MemberId,
+    address: &Address,
     revision: i64,
     keys: &KeySummary,
 ) -> MemberResult {
     match hash_keys(address, &members.dialer, revision, Some(id), Some(&keys.largest), HASH_DEADLINE).await {
         Ok(theirs) if theirs.hash == keys.hash => MemberResult::Same(theirs.hash),
         Ok(theirs) => MemberResult::Other(theirs.hash),
-        Err(silence) => MemberResult::Unclear(silence),
+        Err(why) => MemberResult::Unclear(why),
     }
 }
 
 async fn compare_hash(
     members: &Reached,
-    (id, address): (MemberId, &Address),
+    id: MemberId,
+    address: &Address,
     snapshot: &Snapshot,
 ) -> Result<MemberResult, Damage> {
     let contents = &snapshot.contents;
     let theirs = hash(address, &members.dialer, contents.revision, Some(id), HASHING).await;
     let theirs = match theirs {
         Ok(theirs) => theirs,
-        Err(silence) => return Ok(MemberResult::Unclear(silence)),
+        Err(why) => return Ok(MemberResult::Unclear(why)),
     };
     let ours = contents.hash(&snapshot.database, theirs.compact_revision)?;
     if ours == theirs.hash {
@@ -152,8 +154,8 @@ struct Other {
     address: Address,
 }
 
-/// The other voters, by their IDs: an endpoint may be a Service with all of them behind it. `None` if there are some, but none can
-/// be reached, or the member does not tell.
+/// The other voters, by their IDs: an endpoint may be a Service with all of them behind it. `None` if there are some but none can
+/// be reached, or if the source does not list them.
 async fn list_other_voters(members: &Reached, client: &mut Client, source: &str) -> Option<Vec<Other>> {
     let ask = async {
         let status = client.status().await.ok()?;
@@ -166,7 +168,7 @@ async fn list_other_voters(members: &Reached, client: &mut Client, source: &str)
     listed.sort_by_key(|member| member.id() == leader);
     let mut others = Vec::new();
     let has_listed = !listed.is_empty();
-    // With fewer, some are Services, and the next connection may lead to another member.
+    // With fewer endpoints than members, some are Services, and the next connection may lead to another member.
     let each_has_one = members.addresses.len() >= list.members().len();
     for member in listed {
         let id = MemberId(member.id());

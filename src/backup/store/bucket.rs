@@ -25,21 +25,22 @@ use super::settings::{StoreSettings, WORKLOAD_IDENTITY, of_cloud};
 
 /// A file is sent and received in parts of this size. S3 takes 10,000 of them.
 const PART_BYTES: usize = 8 << 20;
-/// So many parts are under way at the same time.
+/// The most parts that are under way at the same time.
 const MAX_CONCURRENT_PARTS: usize = 3;
-/// A store that sends nothing for this time has ended.
+/// A store that sends nothing for this time counts as failed.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
-/// The same while parts are sent, whose answers come only at their end. It is enough for 0.4 Mbit/s.
-const UPLOAD_SILENCE: Duration = Duration::from_mins(10);
-/// So often a request is repeated, and for so much longer than one silence. S3's signatures end after 15 minutes.
-const RETRY_LIMITS: (usize, Duration) = (5, Duration::from_mins(3));
+/// The timeout while parts are sent, whose answers come only at their end. It is enough for 0.4 Mbit/s.
+const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+/// How often a request is repeated, and for how long beyond one timeout. S3's signatures end after 15 minutes.
+const MAX_RETRIES: usize = 5;
+const RETRY_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A file in a store.
 #[derive(Clone, Debug)]
 pub struct Kept {
     pub name: String,
     pub bytes: u64,
-    /// When it was last written.
+    /// When the file was last written.
     pub changed: SystemTime,
 }
 
@@ -52,17 +53,17 @@ impl<T: ObjectStore + PaginatedListStore> Objects for T {}
 #[derive(Clone)]
 pub(super) struct Bucket {
     objects: Arc<dyn Objects>,
-    /// The same with [`UPLOAD_SILENCE`].
+    /// A second client, with [`UPLOAD_IDLE_TIMEOUT`].
     uploads: Arc<dyn Objects>,
     prefix: Key,
-    /// Its URL, without a slash at the end.
+    /// The bucket's URL, without a slash at the end.
     pub(super) url: String,
 }
 
-/// A kind of bucket: how its URLs begin, which settings hold credentials, and the first of them for the message.
+/// A kind of bucket: how its URLs begin, which settings hold credentials, and which variables a message recommends.
 struct Cloud {
     scheme: &'static str,
-    /// How the names of its settings begin.
+    /// The prefix of the names of the cloud's settings.
     prefix: &'static str,
     credentials: &'static [&'static str],
     variables_hint: &'static str,
@@ -72,7 +73,7 @@ struct Cloud {
 const UNSIGNED: &str = "google_skip_signature";
 
 /// Credentials that the libraries use only together with further settings.
-const NEEDS: [(&str, &[&str]); 4] = [
+const REQUIRED_TOGETHER: [(&str, &[&str]); 4] = [
     ("aws_web_identity_token_file", &["aws_role_arn"]),
     ("aws_container_credentials_full_uri", &["aws_container_authorization_token_file"]),
     ("azure_client_secret", &["azure_client_id", "azure_tenant_id"]),
@@ -118,8 +119,8 @@ const CLOUDS: [Cloud; 3] = [
 ];
 
 impl Cloud {
-    /// Why the settings have no whole credentials. The libraries would then ask the cloud's metadata service.
-    fn lack(&self, settings: &StoreSettings) -> Option<String> {
+    /// Why the settings have no complete credentials. The libraries would then ask the cloud's metadata service.
+    fn missing_credentials(&self, settings: &StoreSettings) -> Option<String> {
         let mut why = if settings.contains_key(WORKLOAD_IDENTITY) {
             "the Pod was given no workload identity: check its service account and labels in store.podTemplate".to_owned()
         } else {
@@ -131,7 +132,8 @@ impl Cloud {
             if name.ends_with("_skip_signature") && !is_on {
                 continue;
             }
-            let mut needed = NEEDS.iter().filter(|(own, _)| own == name).flat_map(|(_, more)| *more);
+            let mut needed =
+                REQUIRED_TOGETHER.iter().filter(|(own, _)| own == name).flat_map(|(_, more)| *more);
             let missing = needed.find(|more| !settings.contains_key(**more))?;
             why = format!("{} needs {}, too", name.to_uppercase(), missing.to_uppercase());
         }
@@ -149,12 +151,12 @@ impl Cloud {
         &self,
         bucket: &str,
         settings: &StoreSettings,
-        silence: Duration,
+        idle_timeout: Duration,
     ) -> Result<Arc<dyn Objects>, Error> {
-        let options = client_options(settings)?.with_read_timeout(silence);
+        let options = client_options(settings)?.with_read_timeout(idle_timeout);
         let retry = RetryConfig {
-            max_retries: RETRY_LIMITS.0,
-            retry_timeout: silence + RETRY_LIMITS.1,
+            max_retries: MAX_RETRIES,
+            retry_timeout: idle_timeout + RETRY_TIMEOUT,
             ..RetryConfig::default()
         };
         Ok(match self.scheme {
@@ -202,16 +204,16 @@ impl Bucket {
             return Err(unusable("it names no bucket"));
         }
         let settings = of_cloud(settings, cloud.prefix).map_err(|why| unusable(&why))?;
-        if let Some(why) = cloud.lack(&settings) {
+        if let Some(why) = cloud.missing_credentials(&settings) {
             return Err(unusable(&why));
         }
         let prefix =
             Key::parse(prefix.trim_end_matches('/')).map_err(|error| unusable(&error.to_string()))?;
-        let client = |silence| {
-            cloud.client(bucket, &settings, silence).map_err(|error| unusable(&store_message(&error)))
+        let client = |idle_timeout| {
+            cloud.client(bucket, &settings, idle_timeout).map_err(|error| unusable(&store_message(&error)))
         };
         let objects = client(IDLE_TIMEOUT)?;
-        let uploads = client(UPLOAD_SILENCE)?;
+        let uploads = client(UPLOAD_IDLE_TIMEOUT)?;
         Ok(Self { objects, uploads, prefix, url })
     }
 
@@ -253,7 +255,7 @@ impl Bucket {
                 break;
             }
             if let Err(error) = upload.wait_for_capacity(MAX_CONCURRENT_PARTS).await {
-                // What remains costs room until the bucket's own rule deletes it.
+                // The remaining parts cost space until the bucket's own rule deletes them.
                 drop(upload.abort().await);
                 return Err(error);
             }
@@ -263,7 +265,7 @@ impl Bucket {
         }
         upload.finish().await?;
         let kept = match self.objects.head(&key).await {
-            // Credentials that may only write do not tell.
+            // Credentials that may only write cannot read the size.
             Err(error) if is_denied(&error) => all,
             found => found?.size,
         };
@@ -325,7 +327,7 @@ impl Bucket {
         Ok(found.objects.iter().filter_map(to_stored_file).collect())
     }
 
-    /// The page of a token, or else the first one after a name, and the token of the next one.
+    /// The page of a token, or else the first page after a name, and the token of the next page.
     pub(super) async fn page(
         &self,
         after: &str,
@@ -347,7 +349,7 @@ fn to_stored_file(object: &object_store::ObjectMeta) -> Option<Kept> {
     Some(Kept { name, bytes: object.size, changed: object.last_modified.into() })
 }
 
-/// The image has no certificates of CAs, so the known ones are always trusted, beside those of the machine.
+/// The image has no certificates of CAs, so the well-known ones are always trusted, beside those of the machine.
 fn client_options(settings: &StoreSettings) -> Result<ClientOptions, Error> {
     let plain = settings.values().any(|value| value.contains("http://"));
     let mut options = ClientOptions::new().with_timeout_disabled().with_allow_http(plain);
@@ -364,17 +366,22 @@ fn to_io_error(error: io::Error) -> Error {
     Error::Generic { store: "file", source: Box::new(error) }
 }
 
-/// Whether the credentials lack the permission. The library has no kind of error for a refused listing.
+/// Whether the credentials lack the permission. object_store reports a refused listing as `Generic`, and the type that has the
+/// HTTP status is private, so its text is classified here.
 fn is_denied(error: &Error) -> bool {
     matches!(error, Error::PermissionDenied { .. }) || error.to_string().contains("403 Forbidden")
 }
 
 pub(super) fn to_store_error(what: String, error: &Error) -> StoreError {
-    let words = store_message(error);
+    let message = store_message(error);
     if matches!(error, Error::NotFound { .. }) {
-        return StoreError::NotFound { what, words };
+        return StoreError::NotFound { what, message };
     }
-    if is_denied(error) { StoreError::Denied { what, words } } else { StoreError::Refused { what, words } }
+    if is_denied(error) {
+        StoreError::Denied { what, message }
+    } else {
+        StoreError::Refused { what, message }
+    }
 }
 
 /// The store's own sentence, if its answer has one.

@@ -19,13 +19,13 @@ pub enum StoreError {
     #[error("{what}")]
     Sealed { what: String, source: OpenError },
     /// The credentials lack the permission.
-    #[error("{what}: {words}")]
-    Denied { what: String, words: String },
+    #[error("{what}: {message}")]
+    Denied { what: String, message: String },
     /// The bucket or the object does not exist.
-    #[error("{what}: {words}")]
-    NotFound { what: String, words: String },
-    #[error("{what}: {words}")]
-    Refused { what: String, words: String },
+    #[error("{what}: {message}")]
+    NotFound { what: String, message: String },
+    #[error("{what}: {message}")]
+    Refused { what: String, message: String },
     #[error("the store does not list its files in the order of their names")]
     Unordered,
 }

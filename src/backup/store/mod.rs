@@ -1,7 +1,7 @@
 //! Where snapshots are kept: in a directory, or in a bucket.
 //!
-//! **Invariants:** a name appears only when the whole file is there. With recipients, no value lies in the store in plain text, not
-//! even for a moment.
+//! **Invariants:** a name appears only when the whole file is there. With recipients, no value is in the store in plain text, not
+//! even briefly.
 
 mod bucket;
 mod error;
@@ -29,114 +29,110 @@ use crate::change_log::Piece;
 use crate::encryption::{MAGIC, OpenError, PrivateKey, Recipient};
 
 /// Begins the name of a file that is being written.
-const BEGUN: &str = ".quorate-backup-";
-/// After this time no command writes to such a file any more.
+const UNFINISHED_PREFIX: &str = ".quorate-backup-";
+/// After this time no command writes to an unfinished file any more.
 const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 /// Small files that are read or deleted at the same time.
-pub const AT_ONCE: usize = 16;
+pub const MAX_CONCURRENT_FILES: usize = 16;
 /// Files with changes that are in memory at the same time.
-const PIECES_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_PIECES: usize = 8;
 /// Largest snapshot when it is unpacked, and largest file that is read into memory.
-const LARGEST_SNAPSHOT: u64 = 128 << 30;
-const LARGEST_READ: u64 = 1 << 30;
+const MAX_SNAPSHOT_BYTES: u64 = 128 << 30;
+const MAX_READ_BYTES: u64 = 1 << 30;
 
 /// A directory or bucket. With `AGE_RECIPIENTS` in its settings files are encrypted, and with `AGE_IDENTITY` they can be read.
 #[derive(Clone)]
 pub struct Store {
-    room: Room,
+    backend: Backend,
     recipients: Vec<Recipient>,
     identities: Vec<PrivateKey>,
     compresses: bool,
 }
 
 #[derive(Clone)]
-enum Room {
-    Folder(PathBuf),
+enum Backend {
+    Directory(PathBuf),
     Bucket(Bucket),
 }
 
 /// The name and the content of a file with changes.
 pub type PieceFile = Result<(String, Vec<u8>), StoreError>;
 
-/// A file that can be read here. One that was fetched goes when this is dropped.
+/// A file that can be read on this machine. A fetched copy is deleted when this is dropped.
 pub struct Local {
     pub path: PathBuf,
     _fetched: Option<TempPath>,
 }
 
-impl Local {
-    /// A file that was made here, and goes when this is dropped.
-    pub fn made(file: NamedTempFile) -> Self {
-        Self { path: file.path().to_owned(), _fetched: Some(file.into_temp_path()) }
-    }
-}
-
 impl Store {
     /// Opens a directory, or the bucket of a URL such as `s3://bucket/prefix`.
     pub fn open(place: &str, settings: &StoreSettings) -> Result<Self, StoreError> {
-        let room = match place.split_once("://") {
-            None => Room::Folder(PathBuf::from(place)),
-            Some((scheme, rest)) => Room::Bucket(Bucket::open(scheme, rest, settings)?),
+        let backend = match place.split_once("://") {
+            None => Backend::Directory(PathBuf::from(place)),
+            Some((scheme, rest)) => Backend::Bucket(Bucket::open(scheme, rest, settings)?),
         };
         let (recipients, identities) = settings::encryption_keys(settings)?;
-        Ok(Self { room, recipients, identities, compresses: false })
+        Ok(Self { backend, recipients, identities, compresses: false })
     }
 
     /// A directory whose files are not encrypted.
     pub fn folder(path: PathBuf) -> Self {
-        Self { room: Room::Folder(path), recipients: Vec::new(), identities: Vec::new(), compresses: false }
+        Self {
+            backend: Backend::Directory(path),
+            recipients: Vec::new(),
+            identities: Vec::new(),
+            compresses: false,
+        }
     }
 
-    /// Whether what is written gets compressed.
+    /// Sets whether files are compressed when they are written.
     #[must_use]
     pub fn compressing(self, compresses: bool) -> Self {
         Self { compresses, ..self }
-    }
-
-    pub fn compresses(&self) -> bool {
-        self.compresses
     }
 
     pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()
     }
 
-    /// Whether it has keys to decrypt, and none of them opens what it writes.
+    /// Whether the store has keys to decrypt, and none of them opens what it writes.
     pub(crate) fn has_wrong_key(&self) -> bool {
         let fits = |identity: &PrivateKey| self.recipients.contains(&identity.recipient());
         self.encrypts() && !self.identities.is_empty() && !self.identities.iter().any(fits)
     }
 
-    /// The path or URL of a file in it.
+    /// The path or URL of a file in the store.
     pub fn place(&self, name: &str) -> String {
-        match &self.room {
-            Room::Folder(folder) => folder.join(name).display().to_string(),
-            Room::Bucket(bucket) => format!("{}/{name}", bucket.url),
+        match &self.backend {
+            Backend::Directory(directory) => directory.join(name).display().to_string(),
+            Backend::Bucket(bucket) => format!("{}/{name}", bucket.url),
         }
     }
 
-    /// An empty file for what will be kept. Only this user can read it, and it goes with this process.
+    /// An empty temporary file for what will be stored. Only this user can read it, and it is deleted when it is dropped.
     pub fn begin(&self) -> Result<NamedTempFile, StoreError> {
         self.draft(!self.encrypts() && !self.compresses)
     }
 
-    /// An empty file in the temporary directory, which goes with this process.
+    /// An empty file in the temporary directory, which is deleted when it is dropped.
     pub fn scratch(&self) -> Result<NamedTempFile, StoreError> {
         self.draft(false)
     }
 
     /// An empty file, in the directory or elsewhere.
-    fn draft(&self, in_folder: bool) -> Result<NamedTempFile, StoreError> {
-        let folder = match &self.room {
-            Room::Folder(folder) if in_folder && folder.as_os_str().is_empty() => PathBuf::from("."),
-            Room::Folder(folder) if in_folder => folder.clone(),
-            Room::Folder(_) | Room::Bucket(_) => std::env::temp_dir(),
+    fn draft(&self, in_directory: bool) -> Result<NamedTempFile, StoreError> {
+        let directory = match &self.backend {
+            Backend::Directory(directory) if in_directory && directory.as_os_str().is_empty() => {
+                PathBuf::from(".")
+            }
+            Backend::Directory(directory) if in_directory => directory.clone(),
+            Backend::Directory(_) | Backend::Bucket(_) => std::env::temp_dir(),
         };
-        let made = tempfile::Builder::new().prefix(BEGUN).tempfile_in(&folder);
-        made.map_err(|source| file_error(format!("no file can be made in {}", folder.display()), source))
+        let made = tempfile::Builder::new().prefix(UNFINISHED_PREFIX).tempfile_in(&directory);
+        made.map_err(|source| file_error(format!("no file can be made in {}", directory.display()), source))
     }
 
-    /// Puts a file into the store under this name. `progress` hears how many bytes of all are there.
+    /// Puts a file into the store under this name. `progress` gets the bytes written and the total.
     pub async fn keep(
         &self,
         part: NamedTempFile,
@@ -157,9 +153,9 @@ impl Store {
         replaces: bool,
         progress: impl Fn(u64, u64),
     ) -> Result<(), StoreError> {
-        match &self.room {
-            Room::Folder(folder) => {
-                let path = folder.join(name);
+        match &self.backend {
+            Backend::Directory(directory) => {
+                let path = directory.join(name);
                 // Otherwise a power failure could leave the name and not the content.
                 part.as_file()
                     .sync_all()
@@ -175,7 +171,7 @@ impl Store {
                     }
                 }
             }
-            Room::Bucket(bucket) => {
+            Backend::Bucket(bucket) => {
                 let failed = |error| to_store_error(format!("could not write {}", self.place(name)), &error);
                 if !replaces && self.has(name).await {
                     return Err(StoreError::Exists(self.place(name)));
@@ -185,11 +181,11 @@ impl Store {
         }
     }
 
-    /// All files in it, but none in directories below.
+    /// All files in the store, but none in directories below it.
     pub async fn list(&self) -> Result<Vec<Kept>, StoreError> {
-        match &self.room {
-            Room::Folder(folder) => files_in(folder),
-            Room::Bucket(bucket) => bucket
+        match &self.backend {
+            Backend::Directory(directory) => files_in(directory),
+            Backend::Bucket(bucket) => bucket
                 .list()
                 .await
                 .map_err(|error| to_store_error(format!("could not list {}", bucket.url), &error)),
@@ -198,9 +194,9 @@ impl Store {
 
     /// Lists the files whose names come after this one.
     pub(crate) fn pages(&self, after: &str) -> Pages<'_> {
-        let source = match &self.room {
-            Room::Folder(folder) => Source::Directory(folder),
-            Room::Bucket(bucket) => Source::Bucket(bucket),
+        let source = match &self.backend {
+            Backend::Directory(directory) => Source::Directory(directory),
+            Backend::Bucket(bucket) => Source::Bucket(bucket),
         };
         Pages::new(source, after)
     }
@@ -221,19 +217,22 @@ impl Store {
     /// The content of a small file.
     pub async fn read(&self, name: &str) -> Result<Vec<u8>, StoreError> {
         let mut bytes = Vec::new();
-        let unpacked = match &self.room {
-            Room::Folder(folder) => {
-                unpack(self.opened(&folder.join(name), name)?, &self.identities, LARGEST_READ, &mut bytes)
-            }
-            Room::Bucket(bucket) => {
-                let found = bucket.read(name, LARGEST_READ).await;
+        let unpacked = match &self.backend {
+            Backend::Directory(directory) => unpack(
+                self.opened(&directory.join(name), name)?,
+                &self.identities,
+                MAX_READ_BYTES,
+                &mut bytes,
+            ),
+            Backend::Bucket(bucket) => {
+                let found = bucket.read(name, MAX_READ_BYTES).await;
                 let found = found.map_err(|error| {
                     to_store_error(format!("could not read {}", self.place(name)), &error)
                 })?;
                 if !is_packed(&found) {
                     return Ok(found);
                 }
-                unpack(Cursor::new(found), &self.identities, LARGEST_READ, &mut bytes)
+                unpack(Cursor::new(found), &self.identities, MAX_READ_BYTES, &mut bytes)
             }
         };
         unpacked.map(|()| bytes).map_err(|source| self.not_unpacked(name, source))
@@ -242,40 +241,40 @@ impl Store {
     /// Files with changes, in this order.
     pub fn pieces<'a>(&'a self, pieces: &'a [Piece]) -> impl Stream<Item = PieceFile> + 'a {
         let read = async |piece: &Piece| Ok((piece.name.clone(), self.read(&piece.name).await?));
-        stream::iter(pieces).map(read).buffered(PIECES_AT_ONCE)
+        stream::iter(pieces).map(read).buffered(MAX_CONCURRENT_PIECES)
     }
 
     /// The path of a file that can be read where it is.
     pub(crate) fn plain_path(&self, name: &str) -> Result<Option<PathBuf>, StoreError> {
-        let Room::Folder(folder) = &self.room else { return Ok(None) };
-        let path = folder.join(name);
+        let Backend::Directory(directory) = &self.backend else { return Ok(None) };
+        let path = directory.join(name);
         self.opened(&path, name)?;
         Ok((!is_packed_file(&path)).then_some(path))
     }
 
     /// The free bytes of a directory's file system.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
-        let Room::Folder(folder) = &self.room else { return None };
-        let file_system = rustix::fs::statvfs(folder).ok()?;
+        let Backend::Directory(directory) = &self.backend else { return None };
+        let file_system = rustix::fs::statvfs(directory).ok()?;
         Some(file_system.f_bavail.saturating_mul(file_system.f_frsize))
     }
 
-    /// Whether a file exists. Credentials that may only write do not tell.
+    /// Whether a file exists. With credentials that may only write, the answer is no.
     pub(crate) async fn has(&self, name: &str) -> bool {
-        match &self.room {
-            Room::Folder(folder) => folder.join(name).exists(),
-            Room::Bucket(bucket) => bucket.has(name).await.unwrap_or(false),
+        match &self.backend {
+            Backend::Directory(directory) => directory.join(name).exists(),
+            Backend::Bucket(bucket) => bucket.has(name).await.unwrap_or(false),
         }
     }
 
-    /// Makes a file readable here.
+    /// Makes a file readable on this machine, as an unpacked copy if necessary.
     pub async fn fetch(&self, name: &str, progress: impl Fn(u64, u64)) -> Result<Local, StoreError> {
         if let Some(path) = self.plain_path(name)? {
             return Ok(Local { path, _fetched: None });
         }
         let mut into = self.scratch()?;
         self.copy(name, into.as_file_mut(), progress).await?;
-        Ok(Local::made(into))
+        Ok(Local { path: into.path().to_owned(), _fetched: Some(into.into_temp_path()) })
     }
 
     /// Copies a file of the store into an empty one, and unpacks it.
@@ -285,9 +284,9 @@ impl Store {
         into: &mut File,
         progress: impl Fn(u64, u64),
     ) -> Result<(), StoreError> {
-        let bucket = match &self.room {
-            Room::Folder(folder) => return self.unpack_file(&folder.join(name), name, into),
-            Room::Bucket(bucket) => bucket,
+        let bucket = match &self.backend {
+            Backend::Directory(directory) => return self.unpack_file(&directory.join(name), name, into),
+            Backend::Bucket(bucket) => bucket,
         };
         let failed = |error| to_store_error(format!("could not copy {}", self.place(name)), &error);
         if !is_packed(&bucket.begin_of(name, MAGIC.len() as u64).await.map_err(failed)?) {
@@ -328,28 +327,30 @@ impl Store {
         }
         let mut into = BufWriter::with_capacity(1 << 20, into);
         let done =
-            unpack(from, &self.identities, LARGEST_SNAPSHOT, &mut into).and_then(|()| Ok(into.flush()?));
+            unpack(from, &self.identities, MAX_SNAPSHOT_BYTES, &mut into).and_then(|()| Ok(into.flush()?));
         done.map_err(|source| self.not_unpacked(name, source))
     }
 
     /// Deletes a file. It is no error if it is gone.
     pub async fn delete(&self, name: &str) -> Result<(), StoreError> {
         let what = || format!("could not delete {}", self.place(name));
-        match &self.room {
-            Room::Folder(folder) => match std::fs::remove_file(folder.join(name)) {
+        match &self.backend {
+            Backend::Directory(directory) => match std::fs::remove_file(directory.join(name)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => Err(file_error(what(), error)),
                 Ok(()) | Err(_) => Ok(()),
             },
-            Room::Bucket(bucket) => bucket.delete(name).await.map_err(|error| to_store_error(what(), &error)),
+            Backend::Bucket(bucket) => {
+                bucket.delete(name).await.map_err(|error| to_store_error(what(), &error))
+            }
         }
     }
 
     /// The files that commands have begun, and not finished yet.
     pub fn unfinished(files: &[Kept]) -> impl Iterator<Item = &Kept> {
-        files.iter().filter(|file| file.name.starts_with(BEGUN))
+        files.iter().filter(|file| file.name.starts_with(UNFINISHED_PREFIX))
     }
 
-    /// Those of them that were left more than a day ago.
+    /// The unfinished files that were left more than a day ago.
     pub fn abandoned(files: &[Kept]) -> impl Iterator<Item = &str> {
         let old = |file: &&Kept| file.changed.elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
         Self::unfinished(files).filter(old).map(|file| file.name.as_str())

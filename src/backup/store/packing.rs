@@ -1,4 +1,4 @@
-//! How a file lies in a store: compressed, then encrypted. Both are recognized by the first bytes, as are the archives of other tools.
+//! How a file is stored: compressed, then encrypted. Both are recognized by the first bytes, as are the archives of other tools.
 
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 
@@ -30,7 +30,7 @@ pub(super) fn pack(
     }
 }
 
-/// Whether a file that begins so must be unpacked.
+/// Whether a file with these first bytes must be unpacked.
 pub(super) fn is_packed(begin: &[u8]) -> bool {
     [MAGIC, ZSTD, GZIP, ZIP].iter().any(|magic| begin.starts_with(magic))
 }

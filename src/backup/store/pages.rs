@@ -94,7 +94,7 @@ fn names_in(directory: &Path) -> Result<impl Iterator<Item = Result<String, Stor
     }))
 }
 
-/// `None` if another command has deleted it meanwhile.
+/// The entry of a file; `None` if another command has deleted the file meanwhile.
 fn read_file_entry(directory: &Path, name: String) -> Result<Option<Kept>, StoreError> {
     let path = directory.join(&name);
     match std::fs::metadata(&path).and_then(|found| Ok((found.len(), found.modified()?))) {

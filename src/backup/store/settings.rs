@@ -18,7 +18,7 @@ pub const WORKLOAD_IDENTITY: &str = "quorate_workload_identity";
 const RECIPIENTS: &str = "age_recipients";
 const IDENTITY: &str = "age_identity";
 /// Settings that may have several lines.
-const LONG: [&str; 3] =
+const MULTILINE: [&str; 3] =
     ["google_service_account_key", "aws_proxy_ca_certificate", "azure_proxy_ca_certificate"];
 /// Names of Azure's command line, and those of the library.
 const ALIASES: [(&str, &str); 2] = [
@@ -36,7 +36,7 @@ pub(super) fn of_cloud(settings: &StoreSettings, prefix: &str) -> Result<StoreSe
         if leads_to_metadata(name, value) {
             continue;
         }
-        if is_of(prefix, name) && !LONG.contains(&name.as_str()) && !name.ends_with("_certificate") {
+        if is_of(prefix, name) && !MULTILINE.contains(&name.as_str()) && !name.ends_with("_certificate") {
             if value.contains(['\n', '\r']) {
                 return wrong("has more than one line");
             }
@@ -65,14 +65,14 @@ pub(super) fn of_cloud(settings: &StoreSettings, prefix: &str) -> Result<StoreSe
     Ok(clean)
 }
 
-/// The libraries also know most names without their prefix.
+/// Whether a setting belongs to the cloud with this prefix. The libraries also know most names without their prefix.
 fn is_of(prefix: &str, name: &str) -> bool {
     name.starts_with(prefix)
         || (prefix == "aws_" && name.parse::<AmazonS3ConfigKey>().is_ok())
         || (prefix == "azure_" && name.parse::<AzureConfigKey>().is_ok())
 }
 
-/// Whether a setting would make the libraries pass over the given credentials and ask a metadata service.
+/// Whether a setting would make the libraries ignore the given credentials and ask a metadata service.
 fn leads_to_metadata(name: &str, value: &str) -> bool {
     name == "skip_signature"
         || name.ends_with("container_credentials_relative_uri")
@@ -80,7 +80,7 @@ fn leads_to_metadata(name: &str, value: &str) -> bool {
 }
 
 fn strip_quotes(value: &str) -> &str {
-    let value = value.trim_start_matches('\u{feff}').trim();
+    let value = value.trim();
     ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value)
 }
 
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn a_credential_is_taken_as_editors_save_it_or_refused_by_its_name() {
         let read = |value| of_cloud(&one("aws_access_key_id", value), "aws_");
-        for value in ["KEY", "KEY\r", "\u{feff}KEY\r\n", " \"KEY\" \n", "'KEY'"] {
+        for value in ["KEY", "KEY\r", "KEY\r\n", " \"KEY\" \n", "'KEY'"] {
             assert_eq!(read(value), Ok(one("aws_access_key_id", "KEY")), "{value:?}");
         }
         for value in ["KEY\nOTHER", "K\u{e4}Y", "K\0Y"] {

@@ -173,13 +173,13 @@ async fn inspect_guests(
     })?;
     let mut entry = ask(&etcd, first.clone()).await;
     // A chart may have root's password although auth is off.
-    if entry.as_ref().is_err_and(|why| EtcdError::of(why) == Some(EtcdError::AuthNotEnabled)) {
+    if entry.as_ref().is_err_and(|why| why.kind == Some(EtcdError::AuthNotEnabled)) {
         access.login = None;
         first.login = None;
         entry = ask(&etcd, first.clone()).await;
     }
     let entry = entry.map_err(|why| {
-        Problem::Other(if EtcdError::of(&why) == Some(EtcdError::InvalidLogin) {
+        Problem::Other(if why.kind == Some(EtcdError::InvalidLogin) {
             format!("etcd refuses the password: {why}. Give the right one with --password-file")
         } else {
             format!("the etcd does not answer: {why}. If it has auth or TLS, give --password-file, and --tls-secret or --cacert")

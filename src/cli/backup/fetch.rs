@@ -13,7 +13,6 @@ use quorate_backup::jobs::fetch::{FetchJob, RestoredMember};
 use quorate_backup::recovery::{later_timelines, used_before};
 use quorate_etcd::version::{InvalidVersion, Minor};
 use quorate_mirror::switchover::fenced_keys::fence_ids;
-use quorate_report::backup::fetched;
 use quorate_report::backup::fetched::{AWAIT_REVISION_VARIABLE, FetchReport, REPORT_VARIABLE};
 use quorate_report::backup::manifest::Parent;
 use quorate_report::grouped;
@@ -27,7 +26,7 @@ use crate::exit::Exit;
 use crate::problem::to_sentences;
 use crate::terminal;
 
-/// A message names so many other clusters.
+/// The most other clusters that a message names.
 const MAX_NAMED_CLUSTERS: usize = 5;
 
 #[derive(clap::Args, Debug)]
@@ -108,7 +107,7 @@ pub(super) async fn execute(arguments: Fetch) -> anyhow::Result<Exit> {
     }
     let (what, report) = done?;
     let notes: String = report.notes.iter().flat_map(|note| [note, "\n"]).collect();
-    terminal::print(&(notes + &fetched::line(&what, &report.contents)))?;
+    terminal::print(&format!("{notes}{what}: whole. {}\n", report.contents))?;
     Ok(Exit::Done)
 }
 
@@ -185,7 +184,7 @@ impl Fetch {
         Ok((what, report))
     }
 
-    /// What the state has besides plain keys, and what is changed of that.
+    /// Sentences about what the state has besides plain keys, and about what the fetch has changed of that.
     fn differences(&self, base: &Snapshot, result: &Snapshot) -> Vec<String> {
         let before = &base.metadata;
         let after = &result.metadata;
@@ -232,7 +231,7 @@ impl Fetch {
     }
 }
 
-/// Adds the sizes, and the field to raise.
+/// Adds to an error about the quota or the volume the sizes, and the field to raise.
 fn with_remedy(error: JobError) -> anyhow::Error {
     let mebibytes = |bytes: u64| format!("{}Mi", bytes.div_ceil(1 << 20));
     if let JobError::OverQuota { bytes, quota } = error {
@@ -251,7 +250,7 @@ fn with_remedy(error: JobError) -> anyhow::Error {
     )
 }
 
-/// Where a state comes from.
+/// Sentences about the cluster, the time and the backup that a state comes from.
 fn describe_origin(catalog: &Catalog, choice: &Choice, request: &Request) -> Vec<String> {
     let Some((_, backup)) = catalog.holder(&choice.file) else { return Vec::new() };
     let time = choice.time.map(|time| format!(" at {} UTC", format_utc(time))).unwrap_or_default();

@@ -27,8 +27,8 @@ use crate::reach::Target;
 use crate::terminal;
 use crate::terminal::progress_callback;
 
-/// After SIGTERM the last changes may take so long to reach the store.
-const LAST_WRITE: Duration = Duration::from_secs(10);
+/// How long the last changes may take to reach the store after SIGTERM.
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args, Debug)]
 #[command(override_usage = "quorate backup follow [OPTIONS] [NAME] <DIRECTORY>")]
@@ -46,7 +46,7 @@ pub(super) struct Follow {
     target: Target,
 }
 
-/// Keeps all changes.
+/// Stores all changes until SIGTERM.
 pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     let Follow { what, listen: address, writer, target } = arguments;
     let (name, path) = cluster_and_place(what, &target)?;
@@ -81,7 +81,7 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
     let on_failure = |error: &anyhow::Error| terminal::print_error(&to_sentences(error));
     tokio::select! {
         ended = job.run(async || target.open(name.as_deref()).await, on_failure, &stop) => ended.map(|()| Exit::Done),
-        () = stop.clone().then(|()| tokio::time::sleep(LAST_WRITE)) => Ok(Exit::Done),
+        () = stop.clone().then(|()| tokio::time::sleep(LAST_WRITE_TIMEOUT)) => Ok(Exit::Done),
     }
 }
 

@@ -21,14 +21,14 @@ use crate::terminal;
 
 const IN_A_TIE: &str = "was made while the members' data differed, and is restored only by its name";
 
-/// The whole store, if it has a snapshot.
+/// The catalog of the whole store, or an error if the store has no snapshot.
 async fn read_catalog(place: &Location) -> anyhow::Result<Catalog> {
     let catalog = Catalog::read(&place.store, |_| true).await?;
     let is_empty = catalog.foreign.is_empty() && catalog.timelines.iter().all(|one| one.backups.is_empty());
     if is_empty { Err(empty_store_error(place)) } else { Ok(catalog) }
 }
 
-/// Shows what is kept, the newest first.
+/// Lists the backups in a store, the newest first.
 pub(super) async fn list_backups(place: &Location, output: Output) -> anyhow::Result<Exit> {
     let catalog = read_catalog(place).await?;
     if output.is_json() {
@@ -111,7 +111,7 @@ pub(super) async fn check_backups(place: &Location) -> anyhow::Result<Exit> {
     })
 }
 
-/// The same as the table and the bars, for scripts.
+/// The content of the table and the timelines' bars as JSON, for scripts.
 fn listing_as_json(catalog: &Catalog) -> Value {
     let time = |at: i64| Timestamp::from_millisecond(at).ok().map(|at| at.to_string());
     let timeline = |timeline: &Timeline| {
@@ -146,17 +146,18 @@ fn corrupt_alarm(backup: &Backup) -> Option<bool> {
 }
 
 fn backup_row(backup: &Backup) -> (i64, Vec<Cell>) {
-    let about = backup.manifest.as_ref();
+    let manifest = backup.manifest.as_ref();
     let number = |number: Option<i64>| number.map_or_else(|| "?".to_owned(), grouped);
-    let keys = number(about.and_then(|about| i64::try_from(about.keys).ok()));
+    let keys = number(manifest.and_then(|manifest| i64::try_from(manifest.keys).ok()));
     let proven = if backup.proven { ("yes", Ink::Good) } else { ("no", Ink::Warning) };
-    let encrypted = about.and_then(|about| about.encrypted).map_or("?", |is| if is { "yes" } else { "no" });
+    let encrypted =
+        manifest.and_then(|manifest| manifest.encrypted).map_or("?", |is| if is { "yes" } else { "no" });
     let revision = number(backup.revision());
     let known = [(revision.as_str(), Ink::Plain), (&keys, Ink::Plain), proven, (encrypted, Ink::Plain)];
     row_cells(backup.made, backup.bytes, &backup.file, known)
 }
 
-/// The name of another tool's snapshot does not say its time.
+/// The row of another tool's snapshot. Its name has no time, so the time of its last change is shown.
 fn foreign_row(file: &Kept) -> (i64, Vec<Cell>) {
     let changed = Timestamp::try_from(file.changed).unwrap_or_default().as_millisecond();
     row_cells(changed, file.bytes, &file.name, [("?", Ink::Plain); 4])

@@ -12,8 +12,8 @@ use crate::problem::Problem;
 use crate::reach::{Target, credential_file};
 use crate::terminal::progress_callback;
 
-/// With these the names of environment variables for buckets and for encryption begin.
-const KNOWN: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "AGE_"];
+/// The prefixes of the environment variables for buckets and for encryption.
+const VARIABLE_PREFIXES: [&str; 4] = ["AWS_", "AZURE_", "GOOGLE_", "AGE_"];
 
 /// How to reach a bucket, and to read what is encrypted.
 #[derive(clap::Args, Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// Finds out what kind of place it is. A directory must exist.
+    /// Opens a file, a directory or a bucket, whichever `place` names. A directory must exist.
     pub(crate) fn open(&self, place: &Path) -> anyhow::Result<Location> {
         let text = place.to_string_lossy();
         let settings = self.settings()?;
@@ -53,15 +53,21 @@ impl StoreOptions {
 
     /// The settings as they are now. The kubelet replaces the files of a Secret that was edited.
     pub(super) fn settings(&self) -> anyhow::Result<StoreSettings> {
-        let known = |name: &str| {
-            // A key under a name in lower case must not be passed over.
-            KNOWN.iter().any(|cloud| name.starts_with(cloud)) || name.to_lowercase().starts_with("age_rec")
+        let is_known = |name: &str| {
+            // A recipient under a name in lower case must not be ignored, or backups would stay unencrypted.
+            VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+                || name.to_lowercase().starts_with("age_rec")
         };
-        let mut settings: StoreSettings = std::env::vars_os()
-            .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()))
-            .filter(|(name, _)| known(name))
-            .map(|(name, value)| (name.to_lowercase(), value))
-            .collect();
+        let mut settings = StoreSettings::new();
+        for (name, value) in std::env::vars_os() {
+            let name = name.to_string_lossy();
+            if is_known(&name) {
+                // A variable that was filled from a file may begin with that file's byte-order mark.
+                let value = text(value.to_string_lossy().as_bytes())
+                    .with_context(|| format!("{name} cannot be used"))?;
+                settings.insert(name.to_lowercase(), value);
+            }
+        }
         if let Some(directory) = &self.credentials {
             let read = || format!("could not read the credentials in {}", directory.display());
             for entry in std::fs::read_dir(directory).with_context(read)? {

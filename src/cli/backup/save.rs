@@ -9,7 +9,7 @@ use quorate_backup::jobs::save::{Event, SaveJob, Settings};
 use quorate_backup::retention::Retention;
 use quorate_backup::store::Store;
 use quorate_client::reached::Reached;
-use quorate_report::backup::manifest::SaveReport;
+use quorate_report::backup::manifest::{Restored, SaveReport};
 use serde_json::json;
 
 use super::location::{StoreOptions, cluster_and_place};
@@ -74,7 +74,7 @@ pub(super) struct Writer {
     pub(super) compress: bool,
     /// The cluster ID that a restore has made, the one of its backup, and that backup's revision, with colons between them.
     #[arg(long, env = "QUORATE_RESTORED", hide = true)]
-    restored: Option<String>,
+    restored: Option<Restored>,
     /// The namespace of the EtcdCluster.
     #[arg(long, env = "QUORATE_FOR_NAMESPACE", hide = true)]
     for_namespace: Option<String>,
@@ -102,7 +102,7 @@ impl Keep {
 }
 
 impl Writer {
-    /// `name` is that of the EtcdCluster.
+    /// The settings of a job. `name` is that of the EtcdCluster, if the command has one.
     pub(super) fn settings(&self, name: Option<&String>) -> Settings {
         let schedule = self.schedule.clone();
         let restored = self.restored.clone();
@@ -122,11 +122,15 @@ impl Writer {
 
 fn print_event(event: Event<'_>) {
     let line = match event {
-        Event::Saved { file, member, manifest: about } => {
-            let contents =
-                describe_contents(about.revision, about.keys, about.bytes, about.corrupt_alarm == Some(true));
-            let encrypted = if about.encrypted == Some(true) { "Encrypted" } else { "Not encrypted" };
-            format!("{file}: saved from {member}. {contents} {encrypted}. {}\n", about.proof)
+        Event::Saved { file, member, manifest } => {
+            let contents = describe_contents(
+                manifest.revision,
+                manifest.keys,
+                manifest.bytes,
+                manifest.corrupt_alarm == Some(true),
+            );
+            let encrypted = if manifest.encrypted == Some(true) { "Encrypted" } else { "Not encrypted" };
+            format!("{file}: saved from {member}. {contents} {encrypted}. {}\n", manifest.proof)
         }
         Event::Deleted(file) => format!("{file}: deleted.\n"),
         Event::NotDeleted(error) => return terminal::print_error(&to_sentences(&error.into())),
@@ -163,9 +167,9 @@ pub(crate) async fn save_verified(
         tie: false,
         report: print_event,
     };
-    let (_, about) = SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;
+    let (_, manifest) = SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;
     anyhow::ensure!(
-        about.proven,
+        manifest.proven,
         "the backup of {cluster} is not verified: see `kubectl quorate status {cluster}`"
     );
     Ok(())
@@ -187,17 +191,17 @@ pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
     let members = &target.open(name.as_deref()).await?;
     let settings = &writer.settings(name.as_ref());
     let job = SaveJob { members, place: &place, settings, retention, lasting };
-    let (series, mut about) = job.run().await?;
+    let (series, mut manifest) = job.run().await?;
     if let Some(report) = report {
-        job.assess(&series, &mut about).await;
-        if let Some(why) = &about.not_recoverable {
+        job.assess(&series, &mut manifest).await;
+        if let Some(why) = &manifest.not_recoverable {
             terminal::print_error(&format!("Warning: a recovery from this store would stop: {why}."));
         }
         let whole =
-            SaveReport { manifest: about.clone(), fitting_backups: job.fitting_backups(&series).await };
+            SaveReport { manifest: manifest.clone(), fitting_backups: job.fitting_backups(&series).await };
         std::fs::write(&report, json!(whole).to_string())
             .with_context(|| format!("could not write {}", report.display()))?;
     }
-    // A Job that failed would save the same snapshot again. Its report says that it is not verified.
-    Ok(if about.proven || writer.tie { Exit::Done } else { Exit::Degraded })
+    // A Job that failed would save the same snapshot again, so a tie is no failure. The report shows that it is not verified.
+    Ok(if manifest.proven || writer.tie { Exit::Done } else { Exit::Degraded })
 }

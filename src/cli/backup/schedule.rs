@@ -30,9 +30,9 @@ use crate::reach::hibernated_problem;
 use crate::restore::pod::{CommandPod, pod_phase, terminated_state};
 use crate::{clusters, status, terminal};
 
-/// The Pod may wait so long for a node, its volume and its image.
+/// How long the Pod may wait for a node, its volume and its image.
 const POD_START_TIMEOUT: Duration = quorate_plan::observed::member_pod::STARTING.unsigned_abs();
-const STATUS_PATIENCE: Duration = Duration::from_secs(10);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Which schedule's store is meant.
@@ -61,20 +61,20 @@ pub(crate) struct Schedule {
     task: Task,
 }
 
-/// What the operator takes a Pod for.
+/// How the operator treats a command's Pod.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Command,
-    /// Its result goes into the schedule's status.
+    /// The Pod's result goes into the schedule's status.
     Backup,
 }
 
 impl ClusterName {
-    /// Shows what is kept. The EtcdCluster may be gone.
+    /// Lists the backups of the cluster's schedule and its EtcdBackups. The EtcdCluster may be gone.
     pub(crate) async fn list(self, output: Output) -> anyhow::Result<Exit> {
         let host = self.connection.open().await?;
         let all = status::backups::list_schedules(&host, &self.name).await?;
-        // A missing permission to list them hides no schedule.
+        // Without the RBAC permission to list EtcdBackups, the schedule's backups are still listed.
         let single = status::backups::single_backups(&host, &self.name).await.unwrap_or_default();
         let mut exit = Exit::Done;
         let mut listed = String::new();
@@ -135,7 +135,7 @@ impl ScheduleChoice {
         Ok(Schedule { task: self.among(&all, &host, cluster)?.task(), host })
     }
 
-    /// The named one of a cluster's schedules, or one that keeps every change.
+    /// The named one of a cluster's schedules, or else a continuous one.
     pub(crate) fn continuous(
         &self,
         mut all: Vec<EtcdBackupSchedule>,
@@ -184,7 +184,7 @@ impl Schedule {
         self.run_alone(verb, flags).await
     }
 
-    /// The same with an endpoint for each member.
+    /// Runs a command that talks to the members, with an endpoint for each member.
     pub(crate) async fn run_with_each_member(
         &self,
         verb: &[&str],
@@ -249,7 +249,7 @@ impl Schedule {
     /// Leaves the operator some time to read a backup's report from its Pod.
     async fn wait_for_status(&self, report: &str) {
         let file = serde_json::from_str::<Manifest>(report).ok().map(|made| made.file);
-        let end = Instant::now() + STATUS_PATIENCE;
+        let end = Instant::now() + STATUS_TIMEOUT;
         while let Ok(all) = status::backups::list_schedules(&self.host, &self.task.cluster).await
             && Instant::now() < end
         {
@@ -285,7 +285,7 @@ impl Schedule {
             print(&format!("{line}\n"))?;
         }
         let end = pod.wait(POD_START_TIMEOUT, terminated_state).await?.map_err(|why| late("end", why))?;
-        // Higher codes are signals, and the command has said nothing of them.
+        // Higher codes mean a signal, of which the command has printed nothing.
         let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());
         let exit = Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?);

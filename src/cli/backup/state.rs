@@ -7,6 +7,7 @@ use quorate_backup::inspect::Snapshot;
 use quorate_backup::jobs::location::Location;
 use quorate_backup::rebuild::RebuildError;
 use quorate_backup::timeline::Stretch;
+use quorate_report::backup::fetched::Summary;
 
 use super::time::format_utc;
 use super::timeline::{KEPT, describe_window};
@@ -15,10 +16,10 @@ use crate::problem::Problem;
 use crate::terminal;
 
 pub(super) const UNDER_ALARM: &str = "was taken under the alarm CORRUPT, so its data may be wrong";
-/// A refusal names so many ranges of revisions.
+/// The most ranges of revisions that a refusal names.
 const MAX_NAMED_RANGES: usize = 10;
 
-/// The state that is meant.
+/// Chooses the state that the request means, or explains the refusal.
 async fn choose_state(place: &Location, request: &Request) -> anyhow::Result<(Catalog, Choice)> {
     let (catalog, choice) = place.try_choose(request).await?;
     let choice = choice.map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
@@ -33,7 +34,7 @@ pub(crate) async fn named_or_newest(place: &Location, request: &Request) -> anyh
     }
 }
 
-/// A refusal, with what can be had instead.
+/// Turns a refusal into an error that also names what can be restored instead.
 pub(crate) fn explain_refusal(
     place: &Location,
     catalog: &Catalog,
@@ -74,8 +75,8 @@ pub(crate) fn explain_refusal(
     }
 }
 
-/// The snapshot of the state that is meant. Its file has no name any more. Beside JSON nothing is printed, because a Pod's
-/// log does not keep standard error apart.
+/// Opens the snapshot of the state that the request means; its temporary file is already unlinked. With JSON output nothing
+/// is printed, because a Pod's log does not keep standard error apart.
 pub(crate) async fn fetch_snapshot(
     place: &Location,
     request: &Request,
@@ -90,7 +91,7 @@ pub(crate) async fn fetch_snapshot(
     Ok((place.open_state(&choice).await?, choice))
 }
 
-/// The path of the snapshot, or the revision and where it comes from. The plugin of v0.1.0 reads how this begins.
+/// The path of the snapshot, or the revision and where it comes from.
 pub(super) fn describe_choice(place: &Location, choice: &Choice, request: &Request) -> String {
     let file = place.store.place(&choice.file);
     let Some(revision) = choice.revision else { return file };
@@ -102,7 +103,7 @@ pub(super) fn describe_choice(place: &Location, choice: &Choice, request: &Reque
     format!("Revision {revision}{more}, from {file}")
 }
 
-/// Says what a user who has named no state would miss.
+/// A sentence about the later revisions that a user who has named no state would miss.
 pub(super) fn describe_later_state(choice: &Choice, request: &Request) -> Option<String> {
     let later = Some(choice.later).filter(|later| *later > 0 && request.target == Target::Backup)?;
     let revisions = if later == 1 { "revision is" } else { "revisions are" };
@@ -119,9 +120,7 @@ pub(super) fn describe_state(Snapshot { contents, bytes, metadata, .. }: &Snapsh
 
 pub(super) fn describe_contents(revision: i64, keys: usize, bytes: u64, corrupt_alarm: bool) -> String {
     let alarm = if corrupt_alarm { format!(" It {UNDER_ALARM}.") } else { String::new() };
-    format!(
-        "Revision {revision}, {}, {}.{alarm}",
-        quorate_report::counted_plainly(keys, "key"),
-        format_bytes(bytes)
-    )
+    let details =
+        format!("{}, {}.{alarm}", quorate_report::counted_plainly(keys, "key"), format_bytes(bytes));
+    Summary { revision, details }.to_string()
 }

@@ -83,7 +83,7 @@ fn parse_clock_time(text: &str, half: Option<&str>) -> Option<Time> {
     format!("{hour:02}:{rest}").parse().ok()
 }
 
-/// Reads nothing, `z`, `utc`, `+01:00` or `utc+1`. Other abbreviations mean several zones.
+/// Reads an empty text, `z`, `utc`, `+01:00` or `utc+1`. Other abbreviations are refused, because each means several zones.
 fn parse_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
     let offset = match text {
         "" => return Some(now.time_zone().clone()),

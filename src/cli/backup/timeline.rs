@@ -1,4 +1,4 @@
-//! Draws from when to when every moment can come back, and the gaps in between. Pure.
+//! Draws the periods of which every point in time can be restored, and the gaps in between. Pure.
 
 use quorate_backup::timeline::{Stretch, Timeline};
 use quorate_report::backup::manifest::Window;
@@ -21,7 +21,7 @@ pub(super) fn describe_window(&Window { first, last, since, at }: &Window) -> St
     }
 }
 
-/// Says what can be restored of a timeline.
+/// Describes what can be restored of a timeline.
 pub(super) fn describe_timeline(timeline: &Timeline, style: &Style) -> String {
     let stretches = timeline.stretches();
     let windows: Vec<Window> = stretches.iter().map(|stretch| stretch.window).collect();
@@ -41,7 +41,7 @@ pub(super) fn describe_timeline(timeline: &Timeline, style: &Style) -> String {
     text
 }
 
-/// A bar from the first moment to the last one, and a line for each of its parts.
+/// A bar from the first point in time to the last one, and a line for each of its parts.
 fn draw_timeline(windows: &[Window], style: &Style) -> String {
     let (Some(first), Some(last)) = (windows.first(), windows.last()) else { return String::new() };
     let kept = style.paint(style.symbol("█", "#"), Ink::Good);

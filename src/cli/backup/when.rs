@@ -75,7 +75,7 @@ impl When {
         })
     }
 
-    /// The same flags for a command on another machine.
+    /// These flags as arguments of a command on another machine.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let flags = [
             ("at", self.time()),
@@ -87,7 +87,7 @@ impl When {
         flags.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))).collect()
     }
 
-    /// Says how the time was read.
+    /// Prints how `--at` was understood.
     pub(crate) fn echo(&self) {
         let Some(At::Time(time)) = &self.at else { return };
         let zone = time.time_zone().iana_name().map(|name| format!(" ({name})")).unwrap_or_default();
@@ -106,7 +106,7 @@ impl When {
 fn parse_point_in_time(text: &str) -> Result<At, String> {
     match text.trim().to_lowercase().as_str() {
         "latest" | "now" => Ok(At::Latest),
-        // The library would take UTC in its place.
+        // jiff would silently use UTC instead of an unknown zone.
         _ if let Some(zone) = std::env::var_os("TZ")
             && jiff::tz::TimeZone::try_system().is_err() =>
         {

@@ -15,6 +15,7 @@ use quorate_client::error::{EtcdError, classify, error_message};
 use quorate_client::http::read_from;
 use quorate_diagnosis::DatabaseFile;
 use quorate_etcd::address::Address;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::{NoAnswer, Survey};
 
@@ -39,11 +40,16 @@ pub(super) enum Failure {
 
 impl Failure {
     pub(super) fn of(message: &str) -> Self {
-        match EtcdError::of(message) {
-            Some(EtcdError::PermissionDenied | EtcdError::Unauthenticated) => {
-                Self::Denied(strip_control_characters(message))
-            }
-            _ => Self::Member(strip_control_characters(message)),
+        Self::from(&MemberError::classify(message.to_owned()))
+    }
+}
+
+impl From<&MemberError> for Failure {
+    fn from(error: &MemberError) -> Self {
+        let message = strip_control_characters(&error.message);
+        match error.kind {
+            Some(EtcdError::PermissionDenied | EtcdError::Unauthenticated) => Self::Denied(message),
+            _ => Self::Member(message),
         }
     }
 }
@@ -105,7 +111,7 @@ pub(super) async fn try_each_member<T>(
 pub(super) fn require_status(survey: &Survey) -> Result<(), Problem> {
     check_refusals(
         "to tell its status",
-        survey.values().filter_map(|answer| Some(Failure::of(answer.as_ref().err()?))),
+        survey.values().filter_map(|answer| Some(Failure::from(answer.as_ref().err()?))),
     )
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<E
         stop = wait_until_stopped_for(arguments.give_up_after, || agent.decision()) => Ended::Stopped(stop),
     };
     match ended {
-        Ended::Told => Ok(Exit::Done),
+        Ended::ShutDown => Ok(Exit::Done),
         Ended::Stopped(stop) => Ok(report_stop(&stop, &stop.to_string())),
     }
 }
@@ -293,18 +293,18 @@ fn report_stop(stop: &Stop, message: &str) -> Exit {
             terminal::print_error(message);
             return if alike { Exit::Done } else { Exit::Degraded };
         }
-        Stop::SameCluster(_) | Stop::Strays(_) => 3,
+        Stop::SameCluster(_) | Stop::EndpointsDisagree(_) => 3,
         Stop::TargetDiffers(_) => 10,
         Stop::SourceChanged { .. } | Stop::SourceRewound { .. } => 11,
         Stop::PruneGuard { .. } => 12,
         Stop::Fenced => 13,
         Stop::Promoted | Stop::Site(_) => 14,
-        Stop::Claimed { .. } | Stop::Circle(_) => 15,
+        Stop::Claimed { .. } | Stop::ReplicationLoop(_) => 15,
         Stop::Unreadable { .. } | Stop::CheckpointLost | Stop::CheckpointChanged => 16,
         Stop::ValueTooLarge { .. } | Stop::Nameless(_) | Stop::TooFewOperations | Stop::TooManyLeases(_) => {
             17
         }
-        Stop::Denied(..) | Stop::Apart(_) => 18,
+        Stop::Denied(..) | Stop::RoleTooNarrow(_) => 18,
         Stop::Agent(problem) => {
             terminal::print_error(&format!("{}: {message}", problem.reason));
             if problem.reason == ProblemReason::SourceRewound {

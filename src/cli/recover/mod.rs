@@ -23,7 +23,7 @@ use crate::connect::{Host, Options, parse_positive_duration};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
-use crate::restore::in_place::{InPlace, describe_consequences, has_ended, requested_backup, wrong_id};
+use crate::restore::in_place::{InPlace, describe_consequences, has_ended, wrong_id};
 use crate::status;
 use crate::style::{Ink, format_table, strip_control_characters};
 use crate::terminal::{self, shell_quote};
@@ -62,7 +62,7 @@ pub(crate) struct Arguments {
     connection: Options,
 }
 
-/// A volume on a dead node is never read, so the long wait is only for the first one.
+/// Reads the voters' volumes. A volume on a dead node is never read, so the long wait applies only while none was read.
 async fn read_volumes(
     target: &InPlace,
     image: Option<&str>,
@@ -96,12 +96,6 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let is_present = found.cluster_id() == Some(given);
         let is_meant =
             |member: &Option<String>| member.is_some() && (survivor.is_none() || member == survivor);
-        // The command of an earlier release has edited the spec.
-        let begun =
-            requested_backup(found).filter(|from| from.gives_up == *gives_up && is_meant(&from.survivor));
-        if !is_present && let Some(from) = begun {
-            return target.follow_spec(given, from).await;
-        }
         earlier = target.earlier(given).await?;
         // After a failure the members run again, and the evidence must be new.
         let goes_on =
@@ -137,7 +131,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let plan = recovery::plan(name, &members, survivor.as_deref())
         .or_else(|refusal| recovery::without_foreign_voter(&members, foreign).ok_or(refusal))
         .map_err(Problem::Other)?;
-    // A missing permission to list them does not hold up a recovery.
+    // A missing RBAC permission to list the schedules does not hold up a recovery.
     let schedules = status::backups::list_schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
     output.sentences(&plan.message(name, backup.as_ref()))?;
@@ -201,7 +195,7 @@ fn has_quorum(cluster: &EtcdCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY))
 }
 
-/// The status says so, and the Pods do not contradict it.
+/// Whether the status reports quorum, and the Pods do not contradict it.
 async fn still_has_quorum(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<bool> {
     Ok(has_quorum(cluster)
         && status::is_serving(&status::freshness::read_one(host, &cluster.name_any()).await?))

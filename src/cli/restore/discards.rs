@@ -4,16 +4,16 @@ use std::fmt;
 
 use quorate_api::restore::CheckedBackup;
 use quorate_plan::backup::observed::cluster_id_in;
-use quorate_report::backup::fetched::revision_in;
+use quorate_report::backup::fetched::Summary;
 use quorate_report::{counted, grouped};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Discards {
     /// The backup is an earlier state of the present data.
     Revisions { restored: i64, present: i64 },
-    /// Its revisions say nothing about the present data.
+    /// The backup is not known to be an earlier state, so its revision cannot be compared with the present one.
     OtherCluster { present: i64 },
-    /// Why etcd has not told its revision.
+    /// Why etcd has not reported its revision.
     Unknown(String),
 }
 
@@ -25,7 +25,7 @@ impl Discards {
             Err(error) => return Self::Unknown(error.to_string()),
         };
         let is_own = backup.file.as_deref().and_then(cluster_id_in) == Some(cluster_id);
-        match backup.revision.or_else(|| revision_in(&backup.contents)) {
+        match backup.revision.or_else(|| Some(backup.contents.parse::<Summary>().ok()?.revision)) {
             Some(restored) if is_own && restored <= present => Self::Revisions { restored, present },
             Some(_) | None => Self::OtherCluster { present },
         }

@@ -2,33 +2,27 @@
 //!
 //! The EtcdRestore is named after the cluster ID that it discards, so the same command goes on after an interruption.
 
-use std::ops::ControlFlow;
-use std::ops::ControlFlow::{Break, Continue};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, ListParams, PostParams};
-use quorate_api::backup::StartFrom;
-use quorate_api::cluster::{ClusterState, OnDelete};
-use quorate_api::condition::{READY, is_true};
-use quorate_api::reason::Reason;
+use quorate_api::cluster::OnDelete;
+use quorate_api::condition::READY;
 use quorate_api::reference::ClusterRef;
 use quorate_api::restore::{EtcdRestoreSpec, RestoreFrom, RestorePhase, RestoreStatus};
-use quorate_api::{EtcdCluster, EtcdClusterStatus, EtcdMirror, EtcdRestore};
+use quorate_api::{EtcdCluster, EtcdMirror, EtcdRestore};
 use quorate_plan::mirror::observed::using;
-use serde_json::json;
 
 use super::pod::until_interrupted;
 use crate::connect::{Host, Options};
-use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::{clusters, reach, terminal};
 
 /// Time between two observations.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A restore needs no member, so it does not wait long for their answers.
+/// How long to wait for the members' answers. It is short, because a restore needs no member.
 const ETCD_DEADLINE: Duration = Duration::from_secs(15);
 
 /// A cluster whose data are replaced.
@@ -53,7 +47,7 @@ impl InPlace {
         Self::at(connection.open().await?, name, wait, connection, output).await
     }
 
-    /// The same in the namespace of `host`.
+    /// Like [`Self::open`], but in the namespace of `host`.
     pub(crate) async fn at(
         host: Host,
         name: &str,
@@ -76,7 +70,7 @@ impl InPlace {
         })
     }
 
-    /// The EtcdMirrors that use the cluster, in words. A missing permission to list them does not hold up a restore.
+    /// A text about the EtcdMirrors that use the cluster. A missing RBAC permission to list them does not hold up a restore.
     pub(crate) async fn mirrors(&self) -> String {
         let Host { client, namespace, timeout, .. } = &self.host;
         let everywhere = (Api::<EtcdMirror>::all(client.clone()), "");
@@ -128,10 +122,17 @@ impl InPlace {
         if given.len() > 16 || !given.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Err(wrong_id(&self.name, given));
         }
-        match self.get(&self.object_name(given)).await? {
-            None if self.found.cluster_id() != Some(given) => Err(wrong_id(&self.name, given)),
-            found => Ok(found),
+        let earlier = self.get(&self.object_name(given)).await?;
+        if earlier.is_some() || self.found.cluster_id() == Some(given) {
+            return Ok(earlier);
         }
+        let name = &self.name;
+        if self.found.spec.start_from.as_ref().is_some_and(|from| from.gives_up.as_deref() == Some(given)) {
+            return Err(Problem::Usage(format!(
+                "spec.startFrom of {name} has already discarded the cluster ID {given}, so nothing was changed: follow that restore with `kubectl quorate status {name}`"
+            )));
+        }
+        Err(wrong_id(name, given))
     }
 
     /// Creates the `wanted` EtcdRestore, unless it is the `earlier` one, and waits until it is complete.
@@ -170,61 +171,29 @@ impl InPlace {
         Ok(check_succeeded(status)?)
     }
 
-    /// Waits until the EtcdRestore has ended.
+    /// Waits until the EtcdRestore has ended, and prints each new summary.
     pub(super) async fn follow(&self, name: &str) -> anyhow::Result<RestoreStatus> {
-        let observe = async || {
-            let found =
-                self.get(name).await?.with_context(|| format!("the EtcdRestore {name} was deleted"))?;
-            let status = found.status.unwrap_or_default();
-            Ok(if status.phase.is_some_and(RestorePhase::is_over) {
-                Break(status)
-            } else {
-                Continue(status.summary)
-            })
-        };
-        self.wait(&format!("the EtcdRestore {name}"), observe).await
-    }
-
-    /// Waits for a restore that `spec.startFrom` asks for, as the commands of earlier releases have written it.
-    pub(crate) async fn follow_spec(&self, given: &str, from: &StartFrom) -> anyhow::Result<Exit> {
-        let name = &self.name;
-        let backup = describe_backup(from);
-        self.output.text(&format!("The restore of {given} was started already, from {backup}.\n"))?;
-        let observe = async || {
-            let cluster = self.cluster().await?;
-            let summary = current_status(&cluster).and_then(|status| status.summary.clone());
-            Ok(if serves_backup(&cluster, from)? { Break(cluster) } else { Continue(summary) })
-        };
-        let cluster = self.wait("the restore", observe).await?;
-        let new = cluster.cluster_id().unwrap_or_default();
-        self.output.sentences(&format!(
-            "{name} serves, restored from {backup}. Its cluster ID is {new}. Now remove spec.startFrom.\n"
-        ))?;
-        self.output.json(&json!({"changed": true, "clusterID": new}))?;
-        Ok(Exit::Done)
-    }
-
-    /// Prints each new summary until `observe` has a result.
-    async fn wait<T>(
-        &self,
-        what: &str,
-        observe: impl AsyncFn() -> anyhow::Result<ControlFlow<T, Option<String>>>,
-    ) -> anyhow::Result<T> {
         until_interrupted(async {
             let begun = Instant::now();
             let mut shown = String::new();
             while begun.elapsed() < self.wait {
-                match observe().await? {
-                    Break(result) => return Ok(result),
-                    Continue(Some(summary)) if summary != shown => {
-                        terminal::print_error(&terminal::wrap_to_terminal(&summary));
-                        shown = summary;
-                    }
-                    Continue(_) => {}
+                let found =
+                    self.get(name).await?.with_context(|| format!("the EtcdRestore {name} was deleted"))?;
+                let status = found.status.unwrap_or_default();
+                if status.phase.is_some_and(RestorePhase::is_over) {
+                    return Ok(status);
+                }
+                if let Some(summary) = status.summary.filter(|summary| *summary != shown) {
+                    terminal::print_error(&terminal::wrap_to_terminal(&summary));
+                    shown = summary;
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            Err(Problem::Late(format!("{what} has not ended in {} s", self.wait.as_secs_f64())).into())
+            Err(Problem::Late(format!(
+                "the EtcdRestore {name} has not ended in {} s",
+                self.wait.as_secs_f64()
+            ))
+            .into())
         })
         .await
     }
@@ -244,23 +213,12 @@ impl InPlace {
             let restores = self.host.objects::<EtcdRestore>();
             restores.send("create", None, restores.api.create(&parameters, &object)).await
         };
-        let outdated = |what: &str| {
-            Problem::Usage(format!(
-                "the installed CRD does not know {what}, so nothing was changed: upgrade the operator and its CRDs"
-            ))
-        };
         // The apiserver silently drops a field that its CRD lacks.
         if object.spec.raise_revision_to.is_some() && create(true).await?.spec.raise_revision_to.is_none() {
-            return Err(outdated("--raise-revision-to"));
+            let what = "the installed CRD does not know --raise-revision-to, so nothing was changed: upgrade the operator and its CRDs";
+            return Err(Problem::Usage(what.to_owned()));
         }
-        match create(false).await {
-            Err(Problem::Refused { message, .. })
-                if object.spec.from.survivor.is_some() && message.contains("from names one source") =>
-            {
-                Err(outdated("from.survivor"))
-            }
-            created => created,
-        }
+        create(false).await
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<(), Problem> {
@@ -276,7 +234,7 @@ impl InPlace {
     }
 }
 
-/// Beside a cluster that has the ID which it discards, such an EtcdRestore has failed, or was undone since.
+/// Whether the EtcdRestore is in a final phase. If the cluster still has the discarded ID, the restore has failed or was undone.
 pub(crate) fn has_ended(restore: &EtcdRestore) -> bool {
     restore.status.as_ref().and_then(|status| status.phase).is_some_and(RestorePhase::is_over)
 }
@@ -296,22 +254,6 @@ pub(crate) fn wrong_id(name: &str, given: &str) -> Problem {
     ))
 }
 
-/// The status, unless it is about an earlier spec.
-fn current_status(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
-    cluster.status.as_ref().filter(|status| status.observed_generation == cluster.metadata.generation)
-}
-
-/// The backup on which the operator may act.
-pub(crate) fn requested_backup(cluster: &EtcdCluster) -> Option<&StartFrom> {
-    if cluster.spec.state == ClusterState::Running { cluster.spec.start_from.as_ref() } else { None }
-}
-
-fn describe_backup(from: &StartFrom) -> String {
-    let revision = from.revision.map(|revision| format!("revision {revision}"));
-    let survivor = from.survivor.as_ref().map(|member| format!("the volume {member}"));
-    from.file.clone().or(revision).or(survivor).unwrap_or_else(|| "the backup of spec.startFrom".to_owned())
-}
-
 /// The lines of a plan that are the same for every source. `discards` is the line about the writes that are lost, if there is one.
 pub(crate) fn describe_consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str) -> String {
     let name = cluster.name_any();
@@ -324,52 +266,4 @@ pub(crate) fn describe_consequences(cluster: &EtcdCluster, discards: &str, mirro
          Clients   get no answer until the data are restored, because all members stop\n\
          Mirrors   {mirrors}\n"
     ))
-}
-
-fn serves_backup(cluster: &EtcdCluster, from: &StartFrom) -> anyhow::Result<bool> {
-    let is_kept = requested_backup(cluster) == Some(from);
-    anyhow::ensure!(is_kept, "spec.state or spec.startFrom was changed meanwhile, perhaps by a GitOps tool");
-    let Some(status) = current_status(cluster) else { return Ok(false) };
-    let failures = [Reason::RestoreFailed, Reason::InvalidSpec].map(|reason| reason.to_string());
-    if let Some(failure) = status.conditions.iter().find(|one| failures.contains(&one.reason)) {
-        anyhow::bail!("{}: {}", failure.reason, failure.message);
-    }
-    Ok(status.cluster_id.is_some()
-        && status.cluster_id != from.gives_up
-        && is_true(&status.conditions, READY))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn from() -> StartFrom {
-        serde_json::from_value(json!({"store": {"claimName": "backups"}, "file": "main.db", "givesUp": "a1"}))
-            .unwrap()
-    }
-
-    fn cluster(id: Option<&str>, condition: &str, reason: &str) -> EtcdCluster {
-        serde_json::from_value(json!({
-            "apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster",
-            "metadata": {"name": "main", "generation": 3}, "spec": {"startFrom": from()},
-            "status": {"observedGeneration": 3, "clusterID": id, "revision": 9, "conditions": [{
-                "type": condition, "status": "True", "reason": reason, "message": "Why.",
-                "lastTransitionTime": "2026-12-24T03:00:00Z",
-            }]},
-        }))
-        .unwrap()
-    }
-
-    #[test]
-    fn a_restore_is_done_when_another_cluster_is_ready() {
-        for (id, done) in [(Some("a1"), false), (None, false), (Some("b2"), true)] {
-            assert_eq!(serves_backup(&cluster(id, READY, "Healthy"), &from()).unwrap(), done);
-        }
-        let mut failed = cluster(Some("a1"), "Stalled", "RestoreFailed");
-        assert_eq!(serves_backup(&failed, &from()).unwrap_err().to_string(), "RestoreFailed: Why.");
-        failed.metadata.generation = Some(4);
-        assert!(!serves_backup(&failed, &from()).unwrap(), "that is the failure of an earlier spec");
-        failed.spec.start_from = None;
-        assert!(serves_backup(&failed, &from()).is_err(), "the spec was reverted");
-    }
 }

@@ -1,4 +1,4 @@
-//! `restore`: puts a backup instead of a cluster's data, by an EtcdRestore. One without `givesUp` makes the plan.
+//! `restore`: replaces a cluster's data with a backup, by an EtcdRestore. An EtcdRestore without `givesUp` makes the plan.
 //!
 //! **Invariant:** nothing changes before the user has named the ID of the current data.
 
@@ -18,7 +18,7 @@ use quorate_plan::names;
 use serde_json::json;
 
 use self::discards::Discards;
-use self::in_place::{InPlace, check_succeeded, describe_consequences, requested_backup, wrong_id};
+use self::in_place::{InPlace, check_succeeded, describe_consequences};
 use self::source::Source;
 use crate::backup::when::When;
 use crate::connect::{Options, parse_positive_duration};
@@ -121,21 +121,7 @@ impl Restore {
     }
 
     async fn restore(&self, given: &str) -> anyhow::Result<Exit> {
-        let Arguments { name, when, .. } = &self.arguments;
-        let is_present = self.target.found.cluster_id() == Some(given);
-        // The command of v0.1.0 has edited the spec.
-        if let Some(from) = requested_backup(&self.target.found)
-            .filter(|from| from.gives_up.as_deref() == Some(given) && !is_present)
-        {
-            let is_same = when.time().is_none()
-                && when.revision.is_none_or(|one| Some(one) == from.revision)
-                && (when.file.is_none() || when.file == from.file);
-            return if is_same {
-                self.target.follow_spec(given, from).await
-            } else {
-                Err(wrong_id(name, given).into())
-            };
-        }
+        let name = &self.arguments.name;
         let earlier = self.target.earlier(given).await?;
         let wanted = self.object(self.from().await?, given).await;
         let backup = backup_of(self.target.restore(wanted, earlier).await?)?;

@@ -19,9 +19,9 @@ use crate::terminal;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The events of a pending Pod are read at this interval.
-const EVENTS_PAUSE: Duration = Duration::from_secs(2);
-/// After this time a pending Pod is reported, also if nothing says what it waits for.
-const SILENT_WAIT: Duration = Duration::from_secs(20);
+const EVENTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// After this time a pending Pod is reported, also if it is not known what it waits for.
+const PENDING_NOTICE_DELAY: Duration = Duration::from_secs(20);
 
 /// A Pod that was created.
 pub(crate) struct CommandPod<'a> {
@@ -50,7 +50,8 @@ impl<'a> CommandPod<'a> {
         done
     }
 
-    /// Waits until the Pod shows something, and prints what holds it up. After `patience` the inner error has that, if it is known.
+    /// Waits until `shown` returns a value for the Pod, and prints what holds the Pod up. After `patience` the inner error is that
+    /// obstacle, if it is known.
     pub(crate) async fn wait<T>(
         &self,
         patience: Duration,
@@ -72,7 +73,7 @@ impl<'a> CommandPod<'a> {
                 continue;
             }
             let is_pending = pod_phase(&pod) == Some("Pending");
-            if is_pending && events_read.elapsed() >= EVENTS_PAUSE {
+            if is_pending && events_read.elapsed() >= EVENTS_POLL_INTERVAL {
                 warning = self.last_warning(&pod).await;
                 events_read = Instant::now();
             }
@@ -85,7 +86,7 @@ impl<'a> CommandPod<'a> {
                         strip_control_characters(why)
                     ));
                 }
-                None if is_pending && !has_printed && begun.elapsed() >= SILENT_WAIT => {
+                None if is_pending && !has_printed && begun.elapsed() >= PENDING_NOTICE_DELAY => {
                     terminal::print_error(&format!(
                         "The Pod {name} has not started yet: kubectl describe pod {name} shows why."
                     ));
@@ -99,7 +100,7 @@ impl<'a> CommandPod<'a> {
         Ok(Err(obstacle))
     }
 
-    /// Only events tell why a volume is not mounted. A user may lack the permission to list them.
+    /// The Pod's last warning. Only events show why a volume is not mounted, and a user may lack the RBAC permission to list them.
     async fn last_warning(&self, pod: &Pod) -> Option<String> {
         let selector = format!("involvedObject.uid={},type=Warning,reason!=FailedScheduling", pod.uid()?);
         let events =

@@ -60,9 +60,8 @@ impl Source {
                 let file = url.rsplit_once('/').filter(|(bucket, file)| {
                     !bucket.ends_with('/') && quorate_backup::catalog::looks_like_snapshot(file)
                 });
-                (store.url, from.file) = file.map_or((Some(url.clone()), None), |(bucket, file)| {
-                    (Some(bucket.to_owned()), Some(file.to_owned()))
-                });
+                store.url = Some(file.map_or(url.as_str(), |(bucket, _)| bucket).to_owned());
+                from.file = file.map(|(_, file)| file.to_owned());
             }
             (_, Some(file), _) => {
                 let (claim, file) = upload_file(host, cluster, Path::new(file), output).await?;

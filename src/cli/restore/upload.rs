@@ -32,9 +32,9 @@ use crate::terminal::Progress;
 
 /// Name of the file on the volume.
 const FILE: &str = "uploaded.db";
-/// Annotation on the volume of an upload: it has the whole file.
+/// The annotation that marks the volume of an upload as having the whole file.
 const UPLOADED: &str = "quorate.dev/uploaded";
-/// Either side may take so long to send or take the next bytes.
+/// How long the sender or the receiver may take for the next bytes.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// What the Pod answers when the file is on its disk.
 const KEPT: &[u8] = b"kept";
@@ -50,7 +50,7 @@ pub(crate) struct Receive {
 /// Takes one file, and returns when the sender has closed the connection.
 pub(crate) async fn receive_file(Receive { directory, bytes }: Receive) -> anyhow::Result<Exit> {
     let store = Store::folder(directory);
-    // The volume has no room for what an earlier try has left.
+    // The volume has no capacity for what an earlier try has left.
     for left in Store::unfinished(&store.list().await?).map(|file| file.name.as_str()).chain([FILE]) {
         store.delete(left).await?;
     }
@@ -163,7 +163,7 @@ async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -
     {
         anyhow::bail!("the Pod {name} has ended: {}", end.message.or(end.reason).unwrap_or_default().trim());
     }
-    // The Pod runs a moment before it listens.
+    // The Pod is Running shortly before it listens.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let forward = Forward::open(host, name).await?;
     let port = forward.port;

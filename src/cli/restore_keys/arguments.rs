@@ -43,7 +43,7 @@ impl Arguments {
         }
         let host = target.connection.open().await?;
         let schedules = match status::backups::list_schedules(&host, name).await {
-            // etcd's own history is left.
+            // `--undo` can still read etcd's own history.
             Err(Problem::Forbidden(_)) if self.undo => Vec::new(),
             schedules => schedules?,
         };

@@ -54,7 +54,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     {
         let has_written = arguments.yes;
         terminal::print(
-            &undo::warn_of_outdated_values(&members, sides.prefix(), (revision, later), has_written).await,
+            &undo::warn_of_outdated_values(&members, sides.prefix(), revision, later, has_written).await,
         )?;
     }
     report.finish()

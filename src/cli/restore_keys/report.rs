@@ -56,7 +56,7 @@ impl Report {
         Self { writes, overwrites, ..Self::default() }
     }
 
-    /// Notes the next keys, and writes them if that is asked for. `value` reads a value from its record.
+    /// Records the next keys, and writes them if that is asked for. `value` reads a value from its record.
     pub(super) async fn add(
         &mut self,
         states: Vec<KeyState>,

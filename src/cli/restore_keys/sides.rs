@@ -94,7 +94,8 @@ impl Sides {
 
     /// The cluster's schedule, and all flags for a command in its Pod.
     pub(crate) async fn schedule(&self, flags: Vec<String>) -> anyhow::Result<(Schedule, Vec<String>)> {
-        let (Some(name), false) = (&self.name, self.target.is_foreign()) else {
+        let name = if self.target.is_foreign() { None } else { self.name.as_ref() };
+        let Some(name) = name else {
             let what = "give the NAME of an EtcdCluster, or --from and --endpoints";
             return Err(Problem::Usage(what.to_owned()).into());
         };
@@ -119,7 +120,7 @@ impl Sides {
     }
 
     pub(super) fn request(&self) -> Request {
-        // In a Pod, the command that has made it has said so.
+        // In a Pod, the command that has created the Pod has already printed how `--at` was understood.
         if self.for_cluster.for_cluster.is_none() {
             self.when.echo();
         }
@@ -131,7 +132,7 @@ impl Sides {
         Ok(state::fetch_snapshot(&self.access.open(from)?, &self.request(), output).await?.0)
     }
 
-    /// Begins to compare them.
+    /// Begins to compare the snapshot with etcd.
     pub(crate) async fn compare(&self, from: &Path, output: Output) -> anyhow::Result<KeyComparison> {
         let place = self.access.open(from)?;
         let request = self.request();

@@ -152,7 +152,7 @@ async fn read_history(members: &Members, prefix: &[u8]) -> anyhow::Result<Deleti
         .context("could not read etcd's history")
 }
 
-/// What the store has, once it has the last deletion and all that etcd has compacted.
+/// The store's catalog, once the store has the last deletion and all that etcd has compacted.
 async fn read_catalog(
     place: &Location,
     request: &Request,
@@ -231,7 +231,8 @@ fn describe_no_deletion(deletions: &Deletions) -> String {
 pub(super) async fn warn_of_outdated_values(
     members: &Members,
     prefix: &[u8],
-    (revision, later_stored): (i64, i64),
+    revision: i64,
+    later_stored: i64,
     has_written: bool,
 ) -> String {
     let remedy = if has_written {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_api::{EtcdBackupSchedule, EtcdCluster};
+use quorate_etcd::error::MemberError;
 use quorate_etcd::metrics::Metrics;
 use quorate_etcd::survey::{Answer, NoAnswer, Survey};
 
@@ -37,7 +38,7 @@ impl Facts {
 pub struct Member {
     pub name: String,
     /// The member's answer at the end of the interval.
-    pub answer: Result<Answer, NoAnswer>,
+    pub answer: Result<Answer, MemberError>,
     /// The member's metrics at the beginning and at the end of the interval.
     pub metrics: Result<(Metrics, Metrics), NoAnswer>,
     /// The memory limit of the member's container, in bytes.

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::hash::{Compared, KeyHash, Subject};
 use quorate_etcd::metrics::Metrics;
 use quorate_etcd::metrics::{FSYNC, ROUND_TRIP, SLOW_WATCHERS};
@@ -134,7 +135,7 @@ fn answers_are_judged_without_metrics_and_the_gap_is_reported() {
     facts.members[0].answer.as_mut().unwrap().version = "3.5.2".to_owned();
     facts.members[0].memory = Some(300_000_000);
     assert_eq!(found(&facts), "NoSpaceAlarm OldRelease LowMemory NoMetrics");
-    facts.members[0].answer = Err("refused".to_owned());
+    facts.members[0].answer = Err(MemberError::other("refused"));
     facts.members[0].killed = Some(facts.now);
     assert_eq!(found(&facts), "LowMemory SilentMember");
 }
@@ -152,7 +153,7 @@ fn memory_is_reported_before_a_kill() {
 fn a_member_that_waits_for_a_leader_is_not_called_silent() {
     for (has_leader, expected) in [(0, "NoLeader"), (1, "SilentMember")] {
         let mut facts = facts("", &format!("etcd_server_has_leader {has_leader}"));
-        facts.members[0].answer = Err("no answer within 3s".to_owned());
+        facts.members[0].answer = Err(MemberError::other("no answer within 3s"));
         assert_eq!(found(&facts), expected);
     }
 }

@@ -75,7 +75,7 @@ impl Agent {
         let target = known.reading(config, config.other(&active));
         if source.trouble.is_none() && source.at > *sampled {
             *sampled = source.at;
-            lag.look(
+            lag.add_sample(
                 source.at.map_or(Duration::ZERO, |at| at.saturating_duration_since(*begun)),
                 source.revision,
             );

@@ -412,7 +412,7 @@ pub fn reason(stop: &Stop) -> ProblemReason {
         Stop::Promoted | Stop::Site(_) => ProblemReason::ActiveMismatch,
         Stop::SameCluster(_) => ProblemReason::SameCluster,
         Stop::Claimed { .. } => ProblemReason::ClaimOverlaps,
-        Stop::Circle(_) => ProblemReason::MirrorLoop,
+        Stop::ReplicationLoop(_) => ProblemReason::MirrorLoop,
         Stop::Unreadable { .. } | Stop::CheckpointLost | Stop::CheckpointChanged => {
             ProblemReason::CheckpointDamaged
         }
@@ -425,8 +425,8 @@ pub fn reason(stop: &Stop) -> ProblemReason {
         Stop::TooFewOperations => ProblemReason::TooFewOperations,
         Stop::TooManyLeases(_) => ProblemReason::TooManyLeases,
         Stop::Denied(_, denial) => denied_reason(*denial).unwrap_or(ProblemReason::SourceUnreachable),
-        Stop::Apart(_) => ProblemReason::PermissionDenied,
-        Stop::Strays(_) => ProblemReason::EndpointsDisagree,
+        Stop::RoleTooNarrow(_) => ProblemReason::PermissionDenied,
+        Stop::EndpointsDisagree(_) => ProblemReason::EndpointsDisagree,
         Stop::Agent(problem) => problem.reason,
     }
 }
@@ -468,7 +468,7 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
         | Stop::Fenced
         | Stop::SameCluster(_)
         | Stop::Claimed { .. }
-        | Stop::Circle(_)
+        | Stop::ReplicationLoop(_)
         | Stop::Unreadable { .. }
         | Stop::CheckpointLost
         | Stop::CheckpointChanged
@@ -477,8 +477,8 @@ pub fn stop_message(config: &AgentConfig, stop: &Stop) -> String {
         | Stop::TooFewOperations
         | Stop::TooManyLeases(_)
         | Stop::Denied(..)
-        | Stop::Apart(_)
-        | Stop::Strays(_)
+        | Stop::RoleTooNarrow(_)
+        | Stop::EndpointsDisagree(_)
         | Stop::Agent(_) => stop.to_string(),
     }
 }
@@ -500,7 +500,7 @@ fn waiting_plan(stop: &Stop) -> Option<WaitingPlan> {
         | Stop::Site(_)
         | Stop::SameCluster(_)
         | Stop::Claimed { .. }
-        | Stop::Circle(_)
+        | Stop::ReplicationLoop(_)
         | Stop::Unreadable { .. }
         | Stop::CheckpointLost
         | Stop::CheckpointChanged
@@ -510,8 +510,8 @@ fn waiting_plan(stop: &Stop) -> Option<WaitingPlan> {
         | Stop::TooFewOperations
         | Stop::TooManyLeases(_)
         | Stop::Denied(..)
-        | Stop::Apart(_)
-        | Stop::Strays(_)
+        | Stop::RoleTooNarrow(_)
+        | Stop::EndpointsDisagree(_)
         | Stop::Agent(_) => None,
     }
 }

@@ -24,7 +24,7 @@ use crate::switchover::loss;
 use crate::switchover::lost_writes::Lost;
 use crate::switchover::permissions::Writers;
 use crate::switchover::returned_site::{Baseline, is_at, plan_for_approval};
-use crate::switchover::steps::{BothSides, Reversal, SwitchError, connect_to_site, put_since, reverse_from};
+use crate::switchover::steps::{BothSides, Reversal, SwitchError, connect_to_site, put_since, reverse};
 use crate::text::shown;
 
 /// Keys that a message names at most.
@@ -190,7 +190,7 @@ pub(super) async fn make_old_site_follow(
     let access = strongest_access(old, &old.active);
     let listed = sessions::list_sessions(&connect_to_site(&access).await?, &pair.id, &pair.keyspace()?).await;
     let sessions = handover::unless_unlistable(listed, &access)?.unwrap_or_default();
-    reverse_from(pair, Reversal { from, term, to: old.other(&old.active), begins, sessions }).await
+    reverse(pair, Reversal { from, term, to: old.other(&old.active), begins, sessions }).await
 }
 
 /// What a user must know before a returned site may follow.

@@ -153,7 +153,7 @@ impl Agent {
     pub async fn run(&self, file: &Path, shutdown: impl Future<Output = ()>) -> Ended {
         tokio::select! {
             ended = self.boxed(file) => ended,
-            () = shutdown => Ended::Told,
+            () = shutdown => Ended::ShutDown,
         }
     }
 

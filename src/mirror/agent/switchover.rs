@@ -21,7 +21,7 @@ use super::status::{Problem, ProblemReason, SwitchStep};
 use crate::run::RunRequest;
 use crate::store::checkpoint::Scan;
 use crate::switchover::permissions::Writers;
-use crate::switchover::steps::{BothSides, KEPT_OUT, attempt, promote_above, put_since, take_back};
+use crate::switchover::steps::{BothSides, KEPT_OUT, attempt, promote, put_since, take_back};
 use crate::switchover::{permissions, revisions, steps};
 use crate::text::shown;
 use crate::verify::VerifyResult;
@@ -219,7 +219,7 @@ impl Agent {
                 // No agent publishes a site while its opening has a revision, and its queues must be put in order first.
                 Revisions::Independent => has_queues.then_some(0),
             };
-            match promote_above(&pair, &attempt, &compared, to, above).await {
+            match promote(&pair, &attempt, &compared, to, above).await {
                 Ok(term) => break (term, above),
                 // The last transaction of the mirror may have come after the comparison.
                 Err(error) if tries == MAX_PROMOTION_ATTEMPTS || copied.is_none() => return Err(error.into()),

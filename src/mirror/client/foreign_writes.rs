@@ -12,7 +12,7 @@ use super::quirks::progress_is_exact;
 use super::wire::WATCH_BYTES;
 use crate::config::MirrorId;
 use crate::engine::assembler::STREAM;
-use crate::engine::machine::{GapCheck, KEYS};
+use crate::engine::machine::{GapCheck, MAX_NAMED_KEYS};
 use crate::keyspace::{Fate, Keyspace, Side, Span, next_key};
 
 /// Interval of progress requests: etcd answers them only while all watchers are up to date.
@@ -91,7 +91,7 @@ fn classify_changes(mut changes: Changes, ours: &[i64]) -> GapCheck {
     for revision in ours {
         changes.remove(revision);
     }
-    let names = changes.values().take(KEYS).map(|(_, key)| key.clone());
+    let names = changes.values().take(MAX_NAMED_KEYS).map(|(_, key)| key.clone());
     GapCheck {
         writes: changes.values().map(|(count, _)| count).sum(),
         first: changes.keys().next().copied(),

@@ -133,7 +133,7 @@ impl Source {
             match context.page(span, keys).await {
                 Ok(page) => (Event::SourcePage(number, page), None),
                 Err(problem) if problem.needs_smaller_page() => (Event::SourcePageTooLarge(number), None),
-                Err(problem) => (Event::SourceSilent, Some(problem)),
+                Err(problem) => (Event::SourceDisconnected, Some(problem)),
             }
         });
     }
@@ -144,7 +144,7 @@ impl Source {
         self.spawn(async move {
             match context.write_site(key, value).await {
                 Ok(()) => (Event::SiteKeyWritten, None),
-                Err(problem) => (Event::SourceSilent, Some(problem)),
+                Err(problem) => (Event::SourceDisconnected, Some(problem)),
             }
         });
     }
@@ -187,7 +187,7 @@ impl Source {
 fn sample_reply(sample: Result<SourceSample, RequestError>) -> Reply {
     match sample {
         Ok(sample) => (Event::Sample(sample), None),
-        Err(problem) => (Event::SourceSilent, Some(problem)),
+        Err(problem) => (Event::SourceDisconnected, Some(problem)),
     }
 }
 

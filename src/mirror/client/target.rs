@@ -18,7 +18,7 @@ use super::foreign_writes::check_gap;
 use super::keys::{Keys, read_keys};
 use super::wire::{PAGE_BYTES, Reply, answer_of, page_of, range_options};
 use crate::config::{MirrorId, claims_key};
-use crate::engine::machine::{Command, Event, Own, Refusal};
+use crate::engine::machine::{Command, Event, OwnKeys, Refusal};
 use crate::engine::transaction::{Guard, Lease, Node, Transaction};
 use crate::keyspace::{Keyspace, Side, Span};
 
@@ -118,9 +118,9 @@ async fn send_command(
 ) -> Result<Event, Error> {
     let mut kv = client.kv_client().max_decoding_message_size(PAGE_BYTES);
     match command {
-        Command::ReadOwn => with_deadline(read_own(&client, id)).await.map(Event::Own),
+        Command::ReadOwnKeys => with_deadline(read_own(&client, id)).await.map(Event::OwnKeys),
         Command::Commit(transaction) => {
-            let answer = within_time(deadline, kv.txn(to_etcd_txn(transaction, id.parking()))).await?;
+            let answer = within_time(deadline, kv.txn(to_etcd_txn(transaction, id.holding_leases()))).await?;
             Ok(Event::Committed(answer_of(&answer)))
         }
         Command::ReadTarget(number, span, keys) => {
@@ -147,13 +147,13 @@ async fn send_command(
             Ok(Event::GapChecked(number, gap))
         }
         Command::GrantHoldingLease => {
-            grant_holding_leases(&client, id.parking()).await.map(|()| Event::HoldingLeaseGranted)
+            grant_holding_leases(&client, id.holding_leases()).await.map(|()| Event::HoldingLeaseGranted)
         }
-        Command::Probe { .. }
+        Command::SampleSource { .. }
         | Command::ReadSource(..)
         | Command::Watch { .. }
-        | Command::Progress
-        | Command::WriteSite(_)
+        | Command::RequestProgress
+        | Command::WriteSiteKey(_)
         | Command::Lease(_)
         | Command::Stop(_) => Err(Error::InvalidArgs("not a request to the target".to_owned())),
     }
@@ -211,12 +211,12 @@ pub(crate) async fn count_keys(client: &Client, span: Span) -> Result<u64, Error
 }
 
 /// Reads the mirror's own keys at one revision.
-pub async fn read_own(client: &Client, id: &MirrorId) -> Result<Own, Error> {
+pub async fn read_own(client: &Client, id: &MirrorId) -> Result<OwnKeys, Error> {
     let keys = [id.key("owner"), id.key("checkpoint"), id.key("site"), claims_key()];
     let Keys { cluster, revision, values } = read_keys(&client.kv_client(), &keys).await?;
     let mut values = values.into_iter();
     let mut next = || values.next().flatten();
-    Ok(Own { cluster, revision, owner: next(), checkpoint: next(), site: next(), claims: next() })
+    Ok(OwnKeys { cluster, revision, owner: next(), checkpoint: next(), site: next(), claims: next() })
 }
 
 /// The event for a request without an answer.
@@ -224,9 +224,9 @@ fn no_answer_event(command: &Command) -> Event {
     if let Command::ReadTarget(number, ..) = command {
         Event::TargetPageLost(*number)
     } else if let Command::CheckGap { number, .. } = command {
-        Event::LookLost(*number)
+        Event::GapCheckLost(*number)
     } else {
-        Event::TargetSilent
+        Event::TargetNoAnswer
     }
 }
 
@@ -239,7 +239,7 @@ fn failure_event(lost: Event, problem: &RequestError) -> Event {
         {
             Event::TargetPageTooLarge(number)
         }
-        (Event::TargetSilent, Some(refusal)) => Event::Refused(refusal),
+        (Event::TargetNoAnswer, Some(refusal)) => Event::Refused(refusal),
         (lost, _) => lost,
     }
 }
@@ -278,7 +278,7 @@ fn to_etcd_op(node: Node, holding: HoldingLeases) -> TxnOp {
         Node::Put { key, value, lease } => {
             let id = match lease {
                 Lease::None => None,
-                Lease::Parking => Some(holding.of(&key)),
+                Lease::Holding => Some(holding.of(&key)),
                 Lease::Same(id) => Some(id),
             };
             TxnOp::put(key, value, id.map(|id| PutOptions::new().with_lease(id)))
@@ -298,8 +298,8 @@ mod tests {
         let late = RequestError::timeout(PAGE_DEADLINE);
         assert_eq!(failure_event(Event::TargetPageLost(1), &late), Event::TargetPageTooLarge(1));
         assert_eq!(
-            failure_event(Event::TargetSilent, &late),
-            Event::TargetSilent,
+            failure_event(Event::TargetNoAnswer, &late),
+            Event::TargetNoAnswer,
             "it may still take effect"
         );
         let put = Node::Put { key: b"k".to_vec(), value: vec![0; 1 << 20], lease: Lease::None };
@@ -311,6 +311,6 @@ mod tests {
     fn a_proxy_that_refuses_the_size_gets_a_smaller_transaction() {
         let message = "grpc-status header missing, mapped from HTTP status code 413";
         let error = RequestError::etcd(&Error::Internal(message.to_owned()));
-        assert_eq!(failure_event(Event::TargetSilent, &error), Event::Refused(Refusal::TooLarge));
+        assert_eq!(failure_event(Event::TargetNoAnswer, &error), Event::Refused(Refusal::TooLarge));
     }
 }

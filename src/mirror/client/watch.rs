@@ -105,11 +105,11 @@ impl RequestContext {
                     continue;
                 }
             };
-            let Some((Event::Watched(_, response), _)) = reply else {
+            let Some((Event::WatchAnswer(_, response), _)) = reply else {
                 return reply.and_then(|(_, problem)| problem).map_or(Ok(()), Err);
             };
             for response in ranges.take(range, response) {
-                if watch_replies.send((Event::Watched(watch.number, response), None)).await.is_err() {
+                if watch_replies.send((Event::WatchAnswer(watch.number, response), None)).await.is_err() {
                     return Ok(());
                 }
             }
@@ -145,7 +145,7 @@ impl RequestContext {
                 let message = format!("the source ended the watch: {reason}");
                 return Err(RequestError::new(ErrorKind::of(reason), message));
             }
-            room.send((Event::Watched(watch.number, response), None));
+            room.send((Event::WatchAnswer(watch.number, response), None));
         }
     }
 
@@ -173,7 +173,7 @@ impl RequestContext {
                     continue;
                 }
             };
-            let Event::Watched(number, response) = event else {
+            let Event::WatchAnswer(number, response) = event else {
                 // The stream may have been closed before it ended.
                 if let Event::WatchEnded(number) | Event::WatchDenied(number) = event
                     && !listeners.contains_key(&number)
@@ -189,7 +189,7 @@ impl RequestContext {
             }
             listeners.extend(open.into_iter().map(start));
             for response in ready {
-                if watch_replies.send((Event::Watched(watch.number, response), None)).await.is_err() {
+                if watch_replies.send((Event::WatchAnswer(watch.number, response), None)).await.is_err() {
                     return Ok(());
                 }
             }

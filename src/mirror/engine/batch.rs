@@ -285,7 +285,7 @@ mod tests {
         let lease = |leases| change.op(&keyspace, leases).unwrap().lease();
         assert_eq!(
             (lease(LeasePolicy::Strip), lease(LeasePolicy::Recreate)),
-            (Lease::Parking, Lease::Same(7))
+            (Lease::Holding, Lease::Same(7))
         );
         assert_eq!(put("a", "1").op(&keyspace, LeasePolicy::Recreate).unwrap().lease(), Lease::None);
         assert_eq!(change.op(&keyspace, LeasePolicy::Skip), Some(Op::Delete(b"a".to_vec())));

@@ -19,7 +19,7 @@ pub struct Lag {
 
 impl Lag {
     /// Records that the source's newest revision was `head` at `now`.
-    pub fn look(&mut self, now: Duration, head: i64) {
+    pub fn add_sample(&mut self, now: Duration, head: i64) {
         if self.samples.len() == MAX_SAMPLES {
             let mut keep = false;
             self.samples.retain(|_| {
@@ -63,7 +63,7 @@ mod tests {
         let mut lag = Lag::default();
         assert_eq!(lag.age(at(9), 5), None);
         for (second, head) in [(10, 5), (11, 5), (12, 8), (13, 9)] {
-            lag.look(at(second), head);
+            lag.add_sample(at(second), head);
         }
         lag.reached(5);
         assert_eq!(lag.age(at(14), 5), Some(at(3)), "it had everything at 11");
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn before_the_first_copy_it_is_not_known() {
         let mut lag = Lag::default();
-        lag.look(at(10), 5);
+        lag.add_sample(at(10), 5);
         lag.reached(3);
         assert_eq!(lag.age(at(30), 3), None);
         assert!((lag.seconds(at(30), 3) - 20.0).abs() < 0.001);
@@ -85,7 +85,7 @@ mod tests {
     fn the_number_of_samples_is_limited() {
         let mut lag = Lag::default();
         for second in 0..100_000 {
-            lag.look(at(second), i64::try_from(second).unwrap());
+            lag.add_sample(at(second), i64::try_from(second).unwrap());
         }
         assert!(lag.samples.len() <= MAX_SAMPLES);
         lag.reached(0);

@@ -13,7 +13,7 @@ use crate::client::connect::{Access, describe_error, reach};
 use crate::client::target::{DEADLINE, read_own, with_deadline};
 use crate::client::wire::{page_of, range_options};
 use crate::config::{LeasePolicy, MirrorId};
-use crate::engine::machine::Own;
+use crate::engine::machine::OwnKeys;
 use crate::engine::resync::PageEntry;
 use crate::keyspace::{Side, Span, next_key};
 use crate::store::checkpoint::{Checkpoint, Owner, Role, SiteRecord, SiteRole};
@@ -82,7 +82,7 @@ pub async fn promote(target: &Access, id: &MirrorId) -> Result<Promoted, Promote
 }
 
 /// The result of an earlier promotion.
-fn earlier_promotion(own: &Own) -> Option<(u64, i64, Option<Checkpoint>)> {
+fn earlier_promotion(own: &OwnKeys) -> Option<(u64, i64, Option<Checkpoint>)> {
     let owner = own.owner.as_ref()?;
     let promoted = Owner::parse(&owner.value).is_ok_and(|owner| owner.role == Role::Promoted);
     let site = SiteRecord::parse(&own.site.as_ref()?.value).ok()?;
@@ -93,7 +93,7 @@ fn earlier_promotion(own: &Own) -> Option<(u64, i64, Option<Checkpoint>)> {
 async fn take_ownership(
     client: &Client,
     id: &MirrorId,
-    own: &Own,
+    own: &OwnKeys,
 ) -> Result<(u64, i64, Option<Checkpoint>), Error> {
     let site = own.site.as_ref().and_then(|stored| SiteRecord::parse(&stored.value).ok());
     let term = site.as_ref().map_or(0, |site| site.term) + 1;
@@ -121,7 +121,7 @@ async fn take_ownership(
 ///
 /// The keys are spread over the new leases as they were over the holding leases.
 pub(crate) async fn expire_held_keys(client: &Client, id: &MirrorId, spans: &[Span]) -> Result<usize, Error> {
-    let holding = id.parking();
+    let holding = id.holding_leases();
     let listed = futures::stream::iter(holding.all()).map(|lease| read_held_keys(client, lease));
     let listed: Result<Vec<_>, ListError> =
         listed.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await;

@@ -14,7 +14,7 @@ use crate::client::connect::Access;
 use crate::client::target::with_deadline;
 use crate::client::wire::range_options;
 use crate::config::{Config, InitialSyncPolicy};
-use crate::engine::machine::Own;
+use crate::engine::machine::OwnKeys;
 use crate::engine::resync::Counts;
 use crate::keyspace::{OWN_KEYS, Side, Span};
 use crate::store::checkpoint::{Checkpoint, Position, Scan, SourceIdentity};
@@ -104,9 +104,9 @@ async fn survey_from(
 
 /// Where the sites diverged: a checkpoint of what the new site has of the old one, and the new site's revision at that time. The
 /// site that was promoted last has recorded both. `None` if neither has followed the other, or if the old site was restored since.
-fn divergence_point(old: &Own, new: &Own) -> Option<(Checkpoint, i64)> {
-    let record = |own: &Own| parse_site_record(own.site.as_ref()?).ok();
-    let recorded = |own: &Own| {
+fn divergence_point(old: &OwnKeys, new: &OwnKeys) -> Option<(Checkpoint, i64)> {
+    let record = |own: &OwnKeys| parse_site_record(own.site.as_ref()?).ok();
+    let recorded = |own: &OwnKeys| {
         Some((Checkpoint::parse(&own.checkpoint.as_ref()?.value).ok()?, own.owner.as_ref()?.modified))
     };
     match record(new)?.promoted_in().cmp(&record(old)?.promoted_in()) {

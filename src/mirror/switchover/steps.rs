@@ -54,7 +54,7 @@ use crate::client::connect::{Access, describe_error, reach, read_status};
 use crate::client::target::{read_own, with_deadline};
 use crate::client::wire::WATCH_BYTES;
 use crate::config::{Config, InitialSyncPolicy, LeasePolicy, MirrorId};
-use crate::engine::machine::Own;
+use crate::engine::machine::OwnKeys;
 use crate::engine::transaction::OwnKey;
 use crate::keyspace::{Fate, Keyspace, Side, Span};
 use crate::store::checkpoint::{
@@ -211,7 +211,7 @@ fn is_active(site: &OwnKey) -> bool {
 }
 
 /// The key `site` of the following site.
-fn follower_record(own: &Own) -> Result<OwnKey, SwitchError> {
+fn follower_record(own: &OwnKeys) -> Result<OwnKey, SwitchError> {
     let lost = || SwitchError("the follower has lost its key `site`".to_owned());
     let site = own.site.clone().ok_or_else(lost)?;
     match parse_site_record(&site)?.role {
@@ -222,17 +222,8 @@ fn follower_record(own: &Own) -> Result<OwnKey, SwitchError> {
 
 /// Makes the new site active, unless something was written since `compared` or the attempt was cancelled. Returns the
 /// new term.
+/// `above` is recorded as the revision to which the new site must be raised before its writers are let in.
 pub async fn promote(
-    pair: &BothSides,
-    attempt: &Attempt,
-    compared: &VerifyResult,
-    to: &str,
-) -> Result<u64, SwitchError> {
-    promote_above(pair, attempt, compared, to, None).await
-}
-
-/// Like [`promote`], and records the revision to which the new site must be raised before its writers are let in.
-pub async fn promote_above(
     pair: &BothSides,
     attempt: &Attempt,
     compared: &VerifyResult,
@@ -285,12 +276,6 @@ pub async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(
     expired.map(drop).map_err(switch_error(active))
 }
 
-/// Makes the old site follow the new one, which is active in `term`. Does nothing if that is already done. `begins` is
-/// the scan with which the reverse mirror starts.
-pub async fn reverse(pair: &BothSides, term: u64, to: &str, begins: Scan) -> Result<(), SwitchError> {
-    reverse_from(pair, Reversal { from: None, term, to, begins, sessions: Vec::new() }).await
-}
-
 /// How the old site becomes the follower.
 #[derive(Debug)]
 pub struct Reversal<'a> {
@@ -307,7 +292,7 @@ pub struct Reversal<'a> {
 }
 
 /// Makes the old site follow the new one. With an approval the old site may also be a follower of an earlier term.
-pub async fn reverse_from(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
+pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), SwitchError> {
     let Reversal { from, term, to, begins, sessions } = reversal;
     with_step_deadline(async {
         let (old, new) = tokio::try_join!(connect_to_site(&pair.old), connect_to_site(&pair.new))?;
@@ -408,7 +393,7 @@ async fn watch_mirrored_ranges(
 
 /// The keys of the old site that the reverse mirror may overwrite and delete: those that an approved plan has counted, or else
 /// those that were compared before the promotion. The file may have been edited since, and then select others.
-fn overwritable_areas(pair: &BothSides, promoted: &Own, is_approved: bool) -> Vec<Area> {
+fn overwritable_areas(pair: &BothSides, promoted: &OwnKeys, is_approved: bool) -> Vec<Area> {
     let compared = promoted.checkpoint.as_ref().and_then(|stored| Checkpoint::parse(&stored.value).ok());
     let config =
         if is_approved { Some(pair.back.clone()) } else { compared.map(|last| last.config.reversed()) };
@@ -418,7 +403,7 @@ fn overwritable_areas(pair: &BothSides, promoted: &Own, is_approved: bool) -> Ve
 /// Writes the old site's own keys that make it a follower.
 fn become_follower_txn(
     pair: &BothSides,
-    own: &Own,
+    own: &OwnKeys,
     (site, next): (&OwnKey, &SiteRecord),
     source: SourceIdentity,
     begins: Scan,
@@ -491,7 +476,7 @@ pub(crate) async fn read_own_keys(
     client: &Client,
     access: &Access,
     id: &MirrorId,
-) -> Result<Own, SwitchError> {
+) -> Result<OwnKeys, SwitchError> {
     with_deadline(read_own(client, id)).await.map_err(switch_error(access))
 }
 

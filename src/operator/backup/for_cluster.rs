@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt as _};
@@ -18,13 +17,7 @@ use quorate_plan::observed::record::Record;
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::read;
-
-/// When the operator first saw the generation of a cluster that asks for hibernation.
-#[derive(Clone)]
-struct HibernationRequest {
-    generation: i64,
-    since: Timestamp,
-}
+use crate::state::HibernationRequest;
 
 /// The schedules of a cluster that are not paused, each with the revision of its last backup of the present cluster ID.
 pub(crate) async fn last_revisions(
@@ -39,7 +32,7 @@ pub(crate) async fn last_revisions(
     Ok(list_running(context, desired).await?.iter().map(|one| (one.name_any(), last(one))).collect())
 }
 
-/// Whether the members must not stop for hibernation yet. Once they have left the Service, nothing is waited for.
+/// Whether the members must not stop for hibernation yet. Once they have left the Service, no backup is awaited.
 pub(crate) async fn awaits_backup(
     context: &Context,
     desired: &Desired,
@@ -51,9 +44,11 @@ pub(crate) async fn awaits_backup(
     }
     let generation = desired.generation;
     let now = context.now();
-    let known = context.memory.copy::<HibernationRequest>(&desired.uid);
+    let known = context.memory.read(&desired.uid, |state| state.hibernation_request);
     let since = known.filter(|known| known.generation == generation).map_or(now, |known| known.since);
-    context.memory.keep(&desired.uid, HibernationRequest { generation, since });
+    context.memory.change(&desired.uid, |state| {
+        state.hibernation_request = Some(HibernationRequest { generation, since });
+    });
     if now.duration_since(since) >= MAX_WAIT {
         return Ok(false);
     }

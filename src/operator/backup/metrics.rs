@@ -5,30 +5,30 @@ use quorate_api::backup::BackupStatus;
 use quorate_api::condition::{CHANGES_KEPT, STALLED, is_true};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule};
 
-use crate::metrics::{Amount, ObjectGauge, Sample, one, truth};
+use crate::metrics::{Amount, ObjectGauge, Sample, boolean_series, one};
 
 /// State of a schedule when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScheduleSample {
-    /// Name of its EtcdCluster.
+    /// Name of the schedule's EtcdCluster.
     pub cluster: String,
     /// Whether nothing is wrong with the last backup.
     pub ready: bool,
     /// When the last verified backup was made.
     pub made: Option<i64>,
-    /// When the next one is due, or was.
+    /// When the next backup is due, or was due.
     pub due: Option<i64>,
-    /// Whether the last changes are in the store, where they should be.
+    /// Whether the last changes are in the store; `None` unless the schedule is continuous and runs.
     pub changes_kept: Option<bool>,
     /// Whether outdated files could not be deleted.
     pub retention_failed: bool,
 }
 
-/// Nothing.
+/// An EtcdBackup has no metrics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupSample;
 
-/// Nothing, for an EtcdRestore.
+/// An EtcdRestore has no metrics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RestoreSample;
 
@@ -48,7 +48,7 @@ impl Sample for ScheduleSample {
         (
             "backup_ready",
             "1 while a schedule's last backup was made and verified, and until its first has ended.",
-            |sample| truth(sample.ready),
+            |sample| boolean_series(sample.ready),
         ),
         (
             "backup_timestamp_seconds",
@@ -68,7 +68,7 @@ impl Sample for ScheduleSample {
         (
             "backup_retention_failed",
             "1 if outdated files could not be deleted after the last backup.",
-            |sample| truth(sample.retention_failed),
+            |sample| boolean_series(sample.retention_failed),
         ),
     ];
 }
@@ -80,30 +80,22 @@ impl Sample for BackupSample {
 
 /// A kind whose metrics come from its status.
 pub trait Measured {
-    /// Its metrics.
+    /// The values from which the metrics are rendered.
     type Sample: Sample;
-    /// Its state.
-    fn sample(status: &BackupStatus) -> Self::Sample;
-    /// The same with what its spec says.
-    fn whole_sample(&self, status: &BackupStatus) -> Self::Sample {
-        Self::sample(status)
-    }
+    /// The values of this object when it has this status.
+    fn sample(&self, status: &BackupStatus) -> Self::Sample;
 }
 
 impl Measured for EtcdBackupSchedule {
     type Sample = ScheduleSample;
 
-    fn whole_sample(&self, status: &BackupStatus) -> ScheduleSample {
-        ScheduleSample { cluster: self.spec.cluster_ref.name.clone(), ..Self::sample(status) }
-    }
-
-    fn sample(status: &BackupStatus) -> ScheduleSample {
+    fn sample(&self, status: &BackupStatus) -> ScheduleSample {
         let made = status.last.as_ref().and_then(|last| last.time.parse::<Timestamp>().ok());
         // Until the first backup has ended, and during a pause, nothing is wrong.
         let ready = !is_true(&status.conditions, STALLED);
         let changes = status.conditions.iter().find(|one| one.type_ == CHANGES_KEPT);
         ScheduleSample {
-            cluster: String::new(),
+            cluster: self.spec.cluster_ref.name.clone(),
             ready,
             made: made.map(Timestamp::as_second),
             due: status.due.as_ref().and_then(|due| due.parse().ok()).map(Timestamp::as_second),
@@ -116,7 +108,7 @@ impl Measured for EtcdBackupSchedule {
 impl Measured for EtcdBackup {
     type Sample = BackupSample;
 
-    fn sample(_: &BackupStatus) -> BackupSample {
+    fn sample(&self, _: &BackupStatus) -> BackupSample {
         BackupSample
     }
 }

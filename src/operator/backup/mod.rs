@@ -4,8 +4,8 @@
 
 pub(crate) mod for_cluster;
 pub mod metrics;
-pub mod observe;
-pub mod reconcile;
+mod observe;
+mod reconcile;
 mod references;
 mod restore;
-pub mod watch;
+mod watch;

@@ -28,22 +28,22 @@ use quorate_plan::names;
 use serde_json::{Value, json};
 
 use super::metrics::Measured;
-use super::observe::{Observation, observe_with_store};
+use super::observe::observe;
 use super::watch::watch_tasks;
 use crate::change::Watches;
 use crate::context::Context;
-use crate::failure::{ApplyError, ReconcileError};
+use crate::failure::{ApplyError, ReconcileError, Verb};
 use crate::read::read_child;
-use crate::reconcile::{Action, Kind, Pass, write_status};
+use crate::reconcile::{Action, Kind, Outcome, write_status};
 use crate::scope::Scope;
 use crate::write::{Notes, apiserver_message, delete_canary_pod, dynamic_api, server_side_apply, write};
 
-/// Time until the next check. Events of its cluster, Jobs and Pods cause one at once.
+/// Time until the next reconcile. An event of the cluster, a Job or a Pod causes one at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// The same while an object of the store is missing. Its creation causes no event.
+/// Time until the next reconcile while an object of the store is missing. The creation of that object causes no event.
 const MISSING_OBJECT_PAUSE: Duration = Duration::from_secs(5);
 
-/// Both kinds differ only in what they ask for.
+/// Implements [`Kind`] for EtcdBackup and EtcdBackupSchedule, which differ only in their [`Task`].
 macro_rules! kind {
     ($kind:ty, $label:expr, $smallest:expr) => {
         impl Kind for $kind {
@@ -51,10 +51,10 @@ macro_rules! kind {
             type Status = BackupStatus;
 
             const LABEL: &str = $label;
-            const PASSES: usize = 4;
+            const MAX_RECONCILES_IN_A_ROW: usize = 4;
             const HAS_RECORD: bool = false;
             const IS_CACHED: bool = true;
-            const TOLD: &[&str] = &[READY, STALLED, STORE_TOO_SMALL];
+            const CONDITIONS_WITH_EVENTS: &[&str] = &[READY, STALLED, STORE_TOO_SMALL];
 
             fn smallest_spec() -> Value {
                 $smallest
@@ -81,11 +81,15 @@ macro_rules! kind {
                 Notes::new()
             }
 
-            fn measure_invalid(&self, context: &Context, status: &BackupStatus) {
+            fn update_metrics_of_invalid(&self, context: &Context, status: &BackupStatus) {
                 update_metrics(context, self, status);
             }
 
-            async fn pass(&self, context: &Context, _: Option<&str>) -> Result<Pass, ReconcileError> {
+            async fn reconcile_once(
+                &self,
+                context: &Context,
+                _: Option<&str>,
+            ) -> Result<Outcome, ReconcileError> {
                 reconcile_once(context, self).await
             }
 
@@ -100,7 +104,7 @@ kind!(EtcdBackup, names::BACKUP, json!({"clusterRef": {"name": ""}, "store": {}}
 
 kind!(EtcdBackupSchedule, names::BACKUP_SCHEDULE, json!({"clusterRef": {"name": ""}, "store": {}}));
 
-async fn reconcile_once<K>(context: &Context, object: &K) -> Result<Pass, ReconcileError>
+async fn reconcile_once<K>(context: &Context, object: &K) -> Result<Outcome, ReconcileError>
 where
     K: Kind<Status = BackupStatus, Sample = <K as Measured>::Sample> + HasTask + Measured,
 {
@@ -108,17 +112,16 @@ where
     let before = object.status().cloned().unwrap_or_default();
     if task.deleting {
         // Kubernetes deletes the Jobs by their owner references.
-        return Ok(Pass::Done(Action::AwaitChange));
+        return Ok(Outcome::Done(Action::AwaitChange));
     }
-    let Observation { observed, store, jobs, fitting_backups } =
-        observe_with_store(context, &task, &before).await?;
-    let mut finding = status::missing_references(&before, &task, &observed, &store.missing, context.now());
-    if store.has_changed && before.last.is_some() {
+    let observed = observe(context, &task, &before).await?;
+    let mut finding = status::missing_references(&before, &task, &observed, context.now());
+    if observed.store.has_changed && before.last.is_some() {
         // Only the CronJob shows which store the status is about, so the status changes first.
         let after =
             status::status(&without_backups(&before), &task, &observed, finding.as_ref(), context.now());
         write_status(context, object, after).await?;
-        return Ok(Pass::Again);
+        return Ok(Outcome::Again);
     }
     let mut changed = false;
     let step = restore_test::next(&task, &observed, &before, &context.installation, context.now());
@@ -157,8 +160,6 @@ where
                 task: &task,
                 observed: &observed,
                 cluster,
-                store: &store,
-                jobs: &jobs,
                 status: &known,
                 now: context.now(),
             };
@@ -176,7 +177,7 @@ where
                 done.push(apply_manifest(context, &task, ObjectKind::Job, job, None).await);
             }
             if let Some(RestoreTestStep::Begin(pods)) = step {
-                done.push(begin_restore_test(context, &task, observed.drill.as_ref(), pods).await);
+                done.push(begin_restore_test(context, &task, observed.restore_test.as_ref(), pods).await);
             }
         }
     }
@@ -184,20 +185,20 @@ where
         match one {
             Ok(done) => changed |= done,
             Err(Refused::Reported(reported)) => finding = Some(reported),
-            Err(Refused::Ends) => return Ok(Pass::Done(Action::AwaitChange)),
+            Err(Refused::NamespaceEnds) => return Ok(Outcome::Done(Action::AwaitChange)),
             Err(Refused::Other(error)) => return Err(error.into()),
         }
     }
     let mut after = status::status(&before, &task, &observed, finding.as_ref(), context.now());
-    after.conditions.extend(store_too_small(&before, &task, fitting_backups, context.now()));
+    after.conditions.extend(store_too_small(&before, &task, observed.fitting_backups, context.now()));
     update_metrics(context, object, &after);
     write_status(context, object, after).await?;
     let action = match finding {
-        Some(_) if !store.missing.is_empty() => Action::Wait(MISSING_OBJECT_PAUSE),
+        Some(_) if !observed.store.missing.is_empty() => Action::Wait(MISSING_OBJECT_PAUSE),
         Some(_) => Action::Wait(CHECK_INTERVAL),
         None => Action::Quiet(CHECK_INTERVAL),
     };
-    Ok(if changed { Pass::Again } else { Pass::Done(action) })
+    Ok(if changed { Outcome::Again } else { Outcome::Done(action) })
 }
 
 /// Deletes a Job, and with it its Pods.
@@ -205,19 +206,21 @@ async fn delete_job(context: &Context, task: &Task, job: &ScheduleJob) -> Result
     let preconditions = Some(Preconditions { uid: Some(job.uid.clone()), resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::background() };
     let api = dynamic_api(context, &task.namespace, ObjectKind::Job);
-    match write(context, "delete", format!("Job {}", job.name), api.delete(&job.name, &parameters)).await {
+    match write(context, Verb::Delete, format!("Job {}", job.name), api.delete(&job.name, &parameters)).await
+    {
         Err(error) if !error.is_overtaken() => Err(to_refusal(error)),
         Ok(_) | Err(_) => Ok(true),
     }
 }
 
+/// Creates the Pod of a restore test: with few requests, or with a member's if Kubernetes refuses those.
 pub(super) async fn begin_restore_test(
     context: &Context,
     task: &Task,
     found: Option<&RestoreTestPod>,
     [little, larger]: [Value; 2],
 ) -> Result<bool, Refused> {
-    let found = found.map(|drill| &drill.found);
+    let found = found.map(|test| &test.found);
     match apply_manifest(context, task, ObjectKind::Pod, little, found).await {
         Err(Refused::Reported((Reason::ReconcileError, _))) => {
             apply_manifest(context, task, ObjectKind::Pod, larger, found).await
@@ -226,11 +229,12 @@ pub(super) async fn begin_restore_test(
     }
 }
 
+/// Why a write has not happened.
 pub(super) enum Refused {
     /// Only a user can help.
     Reported(BackupFinding),
     /// The namespace is being deleted.
-    Ends,
+    NamespaceEnds,
     Other(ApplyError),
 }
 
@@ -266,19 +270,19 @@ async fn apply_manifest(
 }
 
 pub(super) fn to_refusal(error: ApplyError) -> Refused {
-    if error.namespace_ends() {
-        return Refused::Ends;
+    if error.is_namespace_terminating() {
+        return Refused::NamespaceEnds;
     }
     if !error.is_refusal() || error.is_conflict() {
         return Refused::Other(error);
     }
     let cause = apiserver_message(&error);
-    let message = format!("Kubernetes refuses a write: {}. {}", cause.trim_end_matches('.'), error.cure());
+    let message = format!("Kubernetes refuses a write: {}. {}", cause.trim_end_matches('.'), error.remedy());
     Refused::Reported((Reason::ReconcileError, message.trim_end().to_owned()))
 }
 
 fn update_metrics<K: Kind + Measured>(context: &Context, object: &K, status: &BackupStatus) {
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
-    context.metrics.tell(&namespace, &name, &object.whole_sample(status));
+    context.metrics.set_sample(&namespace, &name, &object.sample(status));
 }

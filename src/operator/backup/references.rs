@@ -1,6 +1,5 @@
 //! Reads the objects that a store refers to.
 
-use jiff::Timestamp;
 use quorate_api::backup::BackupStore;
 use quorate_plan::backup::store::{References, list_references};
 use quorate_plan::backup::task::Task;
@@ -9,29 +8,24 @@ use crate::cache::Reads;
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::needs::{read_object, reading_interval};
+use crate::state::KnownReferences;
 
-/// The last reading.
-#[derive(Clone)]
-struct Known {
-    at: Timestamp,
-    generation: i64,
-    references: References,
-}
-
-/// The references of a backup or a schedule. A check may take them from the last reading.
+/// The references of a backup or a schedule. A reconcile that uses the cache may get those that were last read.
 pub(super) async fn of_task(context: &Context, task: &Task) -> Result<References, ObserveError> {
-    let is_current = |known: &Known| {
+    let is_current = |known: &KnownReferences| {
         let interval = reading_interval(context, !known.references.missing.is_empty());
         known.generation == task.generation && context.now().duration_since(known.at).abs() < interval
     };
     if context.view.reads == Reads::Cached
-        && let Some(known) = context.memory.copy::<Known>(&task.uid).filter(is_current)
+        && let Some(known) =
+            context.memory.read(&task.uid, |state| state.store_references.clone()).filter(is_current)
     {
         return Ok(known.references);
     }
     let at = context.now();
     let references = read_references(context, &task.namespace, &task.store).await?;
-    context.memory.keep(&task.uid, Known { at, generation: task.generation, references: references.clone() });
+    let known = KnownReferences { at, generation: task.generation, references: references.clone() };
+    context.memory.change(&task.uid, |state| state.store_references = Some(known));
     Ok(references)
 }
 

@@ -1,4 +1,4 @@
-//! What is watched for backups: the objects, their Jobs, and the Pods, whose end has the result.
+//! What is watched for backups: the objects, their Jobs, and the Pods, whose termination messages have the results.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::{CronJob, Job};

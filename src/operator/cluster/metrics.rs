@@ -17,7 +17,7 @@ use quorate_plan::tls::user_certificates::Use;
 use quorate_plan::versions::defects::KnownDefects;
 
 use crate::metrics::{
-    Amount, ConditionLabels, ObjectGauge, Sample, TimeSeries, conditions, labels, one, truth,
+    Amount, ConditionLabels, ObjectGauge, Sample, TimeSeries, boolean_series, conditions, labels, one,
 };
 
 /// State of a cluster when it was last observed.
@@ -53,7 +53,7 @@ impl Sample for ClusterSample {
     const KIND: &'static str = "EtcdCluster";
     const GAUGES: &'static [ObjectGauge<Self>] = &[
         ("cluster_ready", "1 while the cluster serves with quorum, and etcd has no alarm.", |sample| {
-            truth(sample.ready)
+            boolean_series(sample.ready)
         }),
         (
             "cluster_members",
@@ -82,7 +82,7 @@ impl Sample for ClusterSample {
         (
             "cluster_access_enforced",
             "1 while spec.auth.enabled holds; 0 if auth is still off, or clients can get past it or past a revocation. Absent without auth, and while its state is unknown.",
-            |sample| sample.access_enforced.map(truth).unwrap_or_default(),
+            |sample| sample.access_enforced.map(boolean_series).unwrap_or_default(),
         ),
         ("cluster_condition", "1 for each current condition.", |sample| conditions(&sample.conditions)),
         (

@@ -30,7 +30,7 @@ use super::metrics::ClusterSample;
 use super::observe::objects::read_replacements;
 use super::observe::observe;
 use super::report::{report, report_record, update_metrics};
-use super::restore_order::{has_orphan, put_order};
+use super::restore_order::{has_orphaned_order, put_order};
 use super::timeouts::ShortTimeout;
 use super::watch::watch_clusters;
 use super::{events, finalizer, next_pod, planning, slots};
@@ -38,7 +38,7 @@ use crate::cache::Reads;
 use crate::change::Watches;
 use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
-use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
+use crate::reconcile::{Action, Kind, Outcome, report_invalid, write_status};
 use crate::scope::Scope;
 use crate::write::{Notes, delete_canary_pod, publish_events};
 
@@ -88,7 +88,7 @@ async fn remove_orphaned_restore_order<'a>(
     context: &Context,
     object: &'a EtcdCluster,
 ) -> Result<Cow<'a, EtcdCluster>, EarlyExit> {
-    if !has_orphan(context, object).await? {
+    if !has_orphaned_order(context, object).await? {
         return Ok(Cow::Borrowed(object));
     }
     match put_order(context, object, None).await {
@@ -246,7 +246,7 @@ async fn apply_and_report(
 ) -> Result<Action, EarlyExit> {
     let applied = apply(context, inputs.desired, inputs.observed, &plan).await;
     // The namespace is being deleted, so nothing can be created in it. Its deletion causes an event.
-    if applied.as_ref().is_err_and(ApplyError::namespace_ends) {
+    if applied.as_ref().is_err_and(ApplyError::is_namespace_terminating) {
         if finalizer::is_set(object) {
             finalizer::set_or_remove(context, object, false).await?;
         }
@@ -302,10 +302,10 @@ impl Kind for EtcdCluster {
 
     const LABEL: &str = names::CLUSTER;
     // A bootstrap takes five.
-    const PASSES: usize = 12;
+    const MAX_RECONCILES_IN_A_ROW: usize = 12;
     const HAS_RECORD: bool = true;
     const IS_CACHED: bool = true;
-    const TOLD: &[&str] = &[READY, STALLED];
+    const CONDITIONS_WITH_EVENTS: &[&str] = &[READY, STALLED];
 
     fn smallest_spec() -> Value {
         json!({})
@@ -339,14 +339,14 @@ impl Kind for EtcdCluster {
         events::of_status_change(before, after)
     }
 
-    fn measure_invalid(&self, context: &Context, status: &EtcdClusterStatus) {
+    fn update_metrics_of_invalid(&self, context: &Context, status: &EtcdClusterStatus) {
         update_metrics(context, self, status, None);
     }
 
-    async fn pass(&self, context: &Context, _: Option<&str>) -> Result<Pass, ReconcileError> {
+    async fn reconcile_once(&self, context: &Context, _: Option<&str>) -> Result<Outcome, ReconcileError> {
         match reconcile_cluster(context, self).await {
-            Ok(action) => Ok(Pass::Done(action)),
-            Err(EarlyExit::Repeat) => Ok(Pass::Again),
+            Ok(action) => Ok(Outcome::Done(action)),
+            Err(EarlyExit::Repeat) => Ok(Outcome::Again),
             Err(EarlyExit::Failed(error)) => Err(error),
         }
     }

@@ -142,5 +142,5 @@ pub(super) fn update_metrics(
 ) {
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
-    context.metrics.tell(&namespace, &name, &ClusterSample::of(object, status, inputs));
+    context.metrics.set_sample(&namespace, &name, &ClusterSample::of(object, status, inputs));
 }

@@ -10,7 +10,7 @@ use quorate_plan::names;
 use serde_json::json;
 
 use crate::context::Context;
-use crate::failure::ApplyError;
+use crate::failure::{ApplyError, Verb};
 use crate::write::{dynamic_api, server_side_apply, write};
 
 /// Carries out the plan in its order. Returns whether anything has changed. A refused write does not stop the others;
@@ -26,7 +26,9 @@ pub async fn apply(
     for ensure in &plan.ensure {
         match carry_out(context, desired, observed, ensure).await {
             Ok(done) => changed |= done,
-            Err(error @ ApplyError::Refused { .. }) if !error.is_conflict() && !error.namespace_ends() => {
+            Err(error @ ApplyError::Refused { .. })
+                if !error.is_conflict() && !error.is_namespace_terminating() =>
+            {
                 refused.get_or_insert(error);
             }
             Err(error) => return Err(error),
@@ -64,7 +66,7 @@ async fn carry_out(
             let patch = Patch::Merge(&patch);
             let request = dynamic_api(context, &desired.namespace, ObjectKind::Pod);
             let request = request.patch(pod, &parameters, &patch);
-            write(context, "change", format!("Pod {pod}"), request).await.map(|_| true)
+            write(context, Verb::Change, format!("Pod {pod}"), request).await.map(|_| true)
         }
     }
 }

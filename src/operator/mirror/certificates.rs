@@ -22,21 +22,17 @@ use quorate_plan::tls::revocation::{Holder, Ledger};
 use crate::cluster::apply::issue::issue_client;
 use crate::context::Context;
 use crate::ledger;
-use crate::memory::Question;
 use crate::read::read;
+use crate::state::Question;
 
 /// Interval at which a certificate is checked against the CA and the ledger.
 const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 
-/// By site: the cluster's client Secret at the last check, and the mirror's own fields.
-#[derive(Default)]
-struct Checked(BTreeMap<String, (Fields, Fields)>);
-
 /// In `observed`, replaces the client Secret of each EtcdCluster in another namespace by the mirror's own certificate. On failure
 /// the mirror keeps its current certificate, or waits for one, and `certificate_failure` has the reason.
 pub(super) async fn provide_certificates(context: &Context, desired: &Desired, observed: &mut Observed) {
-    let mut before = context.memory.take::<Checked>(&desired.uid);
-    let mut after = Checked::default();
+    let mut before = context.memory.take(&desired.uid, |state| &mut state.mirror_certificates);
+    let mut after = BTreeMap::new();
     let is_due = context.memory.is_due(&desired.uid, Question::Certificates, CHECK_INTERVAL);
     for (site, seen) in &mut observed.clusters {
         let ClusterSeen::Formed(cluster) = seen else { continue };
@@ -47,7 +43,7 @@ pub(super) async fn provide_certificates(context: &Context, desired: &Desired, o
             continue;
         };
         let Some(shared) = fields.take() else { continue };
-        let known = before.0.remove(site);
+        let known = before.remove(site);
         let copy = observed.children.get(&(ObjectKind::Secret, names::site_secret(&desired.name, site)));
         let copy = copy.and_then(|copy| serde_json::from_value(copy.clone()).ok()).map(Fields::of);
         let is_current = !is_due && known.as_ref().is_some_and(|(checked, _)| *checked == shared);
@@ -60,12 +56,12 @@ pub(super) async fn provide_certificates(context: &Context, desired: &Desired, o
                 .await
         };
         match &checked {
-            Ok(own) => drop(after.0.insert(site.clone(), (shared, own.clone()))),
+            Ok(own) => drop(after.insert(site.clone(), (shared, own.clone()))),
             Err(why) => cluster.certificate_failure = Some(why.clone()),
         }
         *fields = checked.ok().or(present.filter(|present| present.has("tls.crt")));
     }
-    context.memory.keep(&desired.uid, after);
+    context.memory.change(&desired.uid, |state| state.mirror_certificates = after);
 }
 
 /// The `present` fields if they are valid, or else new ones. The certificate is recorded before it is returned.
@@ -112,7 +108,7 @@ async fn current_or_new_certificate(
         return Ok(fields);
     }
     let user = names::client_certificate(name);
-    let issued = issue_client(&ca, (Some(&user), &label), cluster.lifetimes.leaf, now)
-        .map_err(|error| chain(&error))?;
+    let issued =
+        issue_client(&ca, Some(&user), &label, cluster.lifetimes.leaf, now).map_err(|error| chain(&error))?;
     record(issued).await?.ok_or_else(|| "its new certificate is revoked".to_owned())
 }

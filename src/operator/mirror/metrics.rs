@@ -6,7 +6,7 @@ use quorate_plan::mirror::desired::Desired;
 use quorate_plan::mirror::observed::Observed;
 use quorate_report::mirror::status::AgentPhase;
 
-use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, conditions, labels, one, truth};
+use crate::metrics::{Amount, ConditionLabels, ObjectGauge, Sample, boolean_series, conditions, labels, one};
 
 /// State of a mirror when it was last observed.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,13 +34,13 @@ pub struct MirrorSample {
 impl Sample for MirrorSample {
     const KIND: &'static str = "EtcdMirror";
     const GAUGES: &'static [ObjectGauge<Self>] = &[
-        ("mirror_up", "1 while the mirror's agent copies.", |sample| truth(sample.up)),
+        ("mirror_up", "1 while the mirror's agent copies.", |sample| boolean_series(sample.up)),
         (
             "mirror_state",
             "1 for the desired state: Running, Paused, Stopped or Switching. Alerts about copying fire only while Running.",
             |sample| vec![(vec![("state", sample.state.to_owned())], Amount::Whole(1))],
         ),
-        ("mirror_ready", "1 while the mirror is Ready.", |sample| truth(sample.ready)),
+        ("mirror_ready", "1 while the mirror is Ready.", |sample| boolean_series(sample.ready)),
         (
             "mirror_lag_revisions",
             "Revisions by which the target is behind. Absent while unknown or not copying, like the lag in seconds and the history margin.",

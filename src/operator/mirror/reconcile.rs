@@ -25,7 +25,7 @@ use super::watch::watch_mirrors;
 use crate::change::Watches;
 use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
-use crate::reconcile::{Action, Kind, Pass, report_invalid, write_status};
+use crate::reconcile::{Action, Kind, Outcome, report_invalid, write_status};
 use crate::scope::Scope;
 use crate::write::{Notes, apiserver_message};
 
@@ -40,9 +40,9 @@ impl Kind for EtcdMirror {
 
     const LABEL: &str = names::MIRROR;
     // A new EtcdMirror takes two reconciles.
-    const PASSES: usize = 6;
+    const MAX_RECONCILES_IN_A_ROW: usize = 6;
     const HAS_RECORD: bool = false;
-    const TOLD: &[&str] = &[READY, STALLED, INITIAL_SYNC_COMPLETE, VERIFIED];
+    const CONDITIONS_WITH_EVENTS: &[&str] = &[READY, STALLED, INITIAL_SYNC_COMPLETE, VERIFIED];
 
     fn smallest_spec() -> Value {
         json!({"active": "", "sites": []})
@@ -89,11 +89,15 @@ impl Kind for EtcdMirror {
         notes
     }
 
-    fn measure_invalid(&self, context: &Context, status: &EtcdMirrorStatus) {
+    fn update_metrics_of_invalid(&self, context: &Context, status: &EtcdMirrorStatus) {
         update_metrics(context, self, status, None);
     }
 
-    async fn pass(&self, context: &Context, scope: Option<&str>) -> Result<Pass, ReconcileError> {
+    async fn reconcile_once(
+        &self,
+        context: &Context,
+        scope: Option<&str>,
+    ) -> Result<Outcome, ReconcileError> {
         reconcile_once(context, self, scope).await
     }
 
@@ -106,35 +110,35 @@ async fn reconcile_once(
     context: &Context,
     object: &EtcdMirror,
     scope: Option<&str>,
-) -> Result<Pass, ReconcileError> {
+) -> Result<Outcome, ReconcileError> {
     let before = object.status.clone().unwrap_or_default();
     let desired = match Desired::of(object, &context.installation) {
         Ok(desired) => desired,
-        Err(error) => return report_invalid(context, object, &error).await.map(Pass::Done),
+        Err(error) => return report_invalid(context, object, &error).await.map(Outcome::Done),
     };
     // Kubernetes deletes the mirror's objects by their owner references. The records in etcd stay, for a new
     // EtcdMirror.
     if desired.deleting {
-        return Ok(Pass::Done(Action::AwaitChange));
+        return Ok(Outcome::Done(Action::AwaitChange));
     }
     let mut observed = observe(context, &desired, scope).await?;
     Box::pin(certificates::provide_certificates(context, &desired, &mut observed)).await;
     let mut plan = plan(&desired, &observed, &before);
     let applied = apply(context, &desired, &observed, &plan).await;
     // Nothing can be created in this namespace any more. A watch reports its end.
-    if applied.as_ref().is_err_and(ApplyError::namespace_ends) {
-        return Ok(Pass::Done(Action::AwaitChange));
+    if applied.as_ref().is_err_and(ApplyError::is_namespace_terminating) {
+        return Ok(Outcome::Done(Action::AwaitChange));
     }
     if let Err(error @ ApplyError::Refused { .. }) = &applied
         && !error.is_conflict()
     {
-        plan.findings.insert(0, MirrorFinding::refused(&apiserver_message(error), &error.cure()));
+        plan.findings.insert(0, MirrorFinding::refused(&apiserver_message(error), &error.remedy()));
     }
     let after = status::status(&before, &desired, &observed, &plan, context.now());
     update_metrics(context, object, &after, Some((&desired, &observed)));
     let pause = poll_interval(&desired, &after);
     write_status(context, object, after).await?;
-    Ok(if applied? { Pass::Again } else { Pass::Done(Action::Wait(pause)) })
+    Ok(if applied? { Outcome::Again } else { Outcome::Done(Action::Wait(pause)) })
 }
 
 fn poll_interval(desired: &Desired, status: &EtcdMirrorStatus) -> Duration {
@@ -155,5 +159,5 @@ fn update_metrics(
 ) {
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
-    context.metrics.tell(&namespace, &name, &MirrorSample::of(object, status, seen));
+    context.metrics.set_sample(&namespace, &name, &MirrorSample::of(object, status, seen));
 }

@@ -10,7 +10,7 @@ use quorate_api::cluster::ClusterState;
 use super::jobs::final_state;
 use crate::names;
 
-/// Less than the default of `spec.progressDeadline`.
+/// How long a hibernation waits for its backups. It is less than the default of `spec.progressDeadline`.
 pub const MAX_WAIT: SignedDuration = SignedDuration::from_mins(10);
 
 pub fn job_name(schedule: &str) -> String {

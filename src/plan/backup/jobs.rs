@@ -18,7 +18,7 @@ const CREATED_BY_USER: &str = "cronjob.kubernetes.io/instantiate";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobState {
-    /// It has no Pod that runs: the Pod is refused, is pending, or waits for its next try.
+    /// The Job has no Pod that runs: the Pod is refused, is pending, or waits for its next try.
     Waiting,
     Running,
     Succeeded,
@@ -67,7 +67,7 @@ impl ScheduleJob {
         })
     }
 
-    /// Whether it writes to a former store, or has not got anywhere with an older spec than `template`. A Job cannot be edited.
+    /// Whether the Job writes to a former store, or is stuck with an older spec than `template`. A Job cannot be edited.
     pub fn is_outdated(&self, store: &PresentStore, template: &str, before: &BackupStatus) -> bool {
         let is_stuck = matches!(self.state, JobState::Waiting | JobState::Failed);
         !store.is_used_by(self.store.as_ref(), before)
@@ -116,5 +116,5 @@ fn is_about_to_run(schedule: &Schedule, cron_job: &Value, now: Timestamp) -> boo
     let deadline = cron_job.pointer("/spec/startingDeadlineSeconds").and_then(Value::as_i64);
     let oldest_run = deadline.and_then(|seconds| now.checked_sub(SignedDuration::from_secs(seconds)).ok());
     let Some(after) = last_run.max(oldest_run) else { return false };
-    matches!(next_run(&schedule.schedule, &schedule.time_zone, after), NextRun::At(at) if at <= now)
+    matches!(next_run(&schedule.cron, &schedule.time_zone, after), NextRun::At(at) if at <= now)
 }

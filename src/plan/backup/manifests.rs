@@ -1,4 +1,4 @@
-//! The Jobs that make backups.
+//! The workloads of backups: the Jobs, a schedule's CronJob, and the Deployment of its follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,181 +9,201 @@ use quorate_api::EtcdCluster;
 use quorate_api::cluster::TlsMode;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_report::PORT;
-use serde_json::{Value, json};
+use quorate_report::backup::manifest::{Parent, Restored};
+use serde_json::{Map, Value, json};
 
+use super::hibernation;
 use super::store::StoreId;
 use super::task::{Schedule, Task};
 use crate::installation::Installation;
 use crate::json;
-use crate::manifests::backup_store::{StoreAccess, access, gather, identify};
+use crate::manifests::backup_store::{StoreAccess, access, add_store_identity, prefer_node_of_store};
 use crate::manifests::base::{
-    self, COMPONENT, PodManifest, container_port, empty_dir, http_probe, if_any, literal, read_only_mount,
+    self, COMPONENT, PodManifest, container_port, empty_dir, http_probe, literal, non_empty, read_only_mount,
     resource_requirements, restricted_container, secret_volume, variable, volume_mount,
 };
-use crate::manifests::common::{digest, is_controlled_by, labels, sealed, string_map};
+use crate::manifests::common::{digest, is_controlled_by, labels, string_map};
 use crate::manifests::restore::fetch_report;
 use crate::manifests::scratch::{keep_node, request_disk};
 use crate::names;
 
-/// Name of the container.
+/// Name of the container that makes a backup.
 pub const CONTAINER: &str = "backup";
-/// Name of the container that keeps changes.
+/// Name of the follower's container, which stores the changes between backups.
 pub const CHANGES: &str = "changes";
 /// Directory of the client certificate in the container.
 const TLS: &str = "/tls";
 /// A backup that takes longer, or whose Pod waits for so long, has failed. Otherwise it would hold up all later ones.
 pub const LONGEST_SECONDS: u32 = 3 * 3600;
 /// After this time Kubernetes does not begin a missed run, and the operator does.
-const LATEST_SECONDS: u32 = 600;
-/// The Pod that keeps changes is ready while the last kept state is not older. That of an idle etcd is renewed every minute.
+const STARTING_DEADLINE_SECONDS: u32 = 600;
+/// The follower's Pod is ready while the last stored state is at most this old. For an idle etcd it is renewed every minute.
 pub const LONGEST_LAG: SignedDuration = SignedDuration::from_secs(90);
-/// A Job beside the schedule is deleted so long after its end. If it has failed, it is then made again.
+/// An extra Job is deleted this long after its end. If the Job has failed, it is then created again.
 const EXTRA_JOB_SECONDS: u32 = 3600;
-/// So often a failed or evicted backup is tried again. A `podFailurePolicy` could exempt drains, but with one Kubernetes does not
+/// How often a failed or evicted backup is retried. A `podFailurePolicy` could exempt drains, but with one Kubernetes does not
 /// replace a Pod on a dead node.
 const MAX_RETRIES: u32 = 4;
 
 /// Name of the Job that makes the first backup of a schedule.
-pub fn first(task: &Task) -> String {
+pub fn first_job_name(task: &Task) -> String {
     format!("{}-first", task.name)
 }
 
-/// A Job.
-pub fn job(task: &Task, cluster: &EtcdCluster, installation: &Installation, name: &str) -> Value {
-    json!({
-        "apiVersion": "batch/v1",
-        "kind": "Job",
-        "metadata": task_metadata(task, name),
-        "spec": backup_workload(task, cluster, installation),
-    })
+/// Name of the Deployment of the follower, which stores the changes between backups.
+pub fn follower_name(task: &Task) -> String {
+    format!("{}-changes", task.name)
 }
 
-/// A Job beside the schedule, for a backup that cannot wait.
-pub fn extra_job(task: &Task, cluster: &EtcdCluster, installation: &Installation, name: &str) -> Value {
-    let mut job = job(task, cluster, installation, name);
-    if let Some(spec) = job.get_mut("spec").and_then(Value::as_object_mut) {
-        spec.insert("ttlSecondsAfterFinished".to_owned(), EXTRA_JOB_SECONDS.into());
+/// Builds the workloads of one EtcdBackup or EtcdBackupSchedule.
+#[derive(Clone, Copy)]
+pub struct Workloads<'a> {
+    pub task: &'a Task,
+    pub cluster: &'a EtcdCluster,
+    pub installation: &'a Installation,
+    /// The present store. Only the workloads of a schedule record it.
+    pub store: &'a StoreId,
+}
+
+impl Workloads<'_> {
+    /// The Job of an EtcdBackup, or the first one of a schedule.
+    pub fn job(self, name: &str) -> Value {
+        self.job_manifest(name, &self.job_annotations(), None)
     }
-    job
-}
 
-/// The CronJob of a schedule.
-pub fn cron_job(
-    task: &Task,
-    schedule: &Schedule,
-    cluster: &EtcdCluster,
-    installation: &Installation,
-) -> Value {
-    sealed(json!({
-        "apiVersion": "batch/v1",
-        "kind": "CronJob",
-        "metadata": task_metadata(task, &task.name),
-        "spec": {
-            "schedule": schedule.schedule,
-            "timeZone": schedule.time_zone,
-            "suspend": schedule.paused,
-            "concurrencyPolicy": "Forbid",
-            // Kubernetes counts the interval of `@every` from the start of this deadline, so a longer one would never end.
-            "startingDeadlineSeconds": (!schedule.schedule.starts_with("@every")).then_some(LATEST_SECONDS),
-            "successfulJobsHistoryLimit": 1,
-            "failedJobsHistoryLimit": 1,
-            "jobTemplate": {
-                "metadata": {"labels": all_labels(task)},
-                "spec": backup_workload(task, cluster, installation),
-            },
-        },
-    }))
-}
-
-/// A hash of the spec of a schedule's Jobs.
-pub(super) fn template_hash(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> String {
-    digest(&backup_workload(task, cluster, installation).to_string())
-}
-
-/// Records in a Job, or in the Jobs of a CronJob, which store and which spec it has.
-pub(super) fn with_store_id(mut manifest: Value, store: &StoreId, template_hash: &str) -> Value {
-    let job = job_path(&manifest);
-    set_annotation(&mut manifest, job, names::TEMPLATE, template_hash);
-    set_annotation(&mut manifest, job, names::STORE_ID, &store.to_string());
-    set_annotation(&mut manifest, &format!("{job}/spec/template"), names::STORE_ID, &store.to_string());
-    manifest
-}
-
-/// Stops the kubelet from changing the group of every file on the store's volume at each start of a Pod. It is a step of its own,
-/// because the library's manifests stay as they were released.
-pub(super) fn with_lazy_fs_group(mut manifest: Value) -> Value {
-    let path = format!("{}/spec/template/spec/securityContext", job_path(&manifest));
-    if let Some(security) = manifest.pointer_mut(&path).and_then(Value::as_object_mut) {
-        security.insert("fsGroupChangePolicy".to_owned(), "OnRootMismatch".into());
+    /// A Job beside the schedule, for a backup that cannot wait.
+    pub(super) fn extra_job(self, name: &str) -> Value {
+        self.job_manifest(name, &self.job_annotations(), Some(EXTRA_JOB_SECONDS))
     }
-    manifest
-}
 
-/// Where a CronJob has its Job. A Job or a Deployment has its Pod's template at the same place below the root.
-fn job_path(manifest: &Value) -> &'static str {
-    if manifest.pointer("/spec/jobTemplate").is_some() { "/spec/jobTemplate" } else { "" }
-}
-
-/// Sets an annotation of the object or template at `path`.
-pub(super) fn set_annotation(manifest: &mut Value, path: &str, name: &str, value: &str) {
-    let metadata = manifest.pointer_mut(&format!("{path}/metadata")).and_then(Value::as_object_mut);
-    let annotations = metadata.map(|metadata| metadata.entry("annotations").or_insert_with(|| json!({})));
-    if let Some(annotations) = annotations.and_then(Value::as_object_mut) {
-        annotations.insert(name.to_owned(), value.into());
+    /// The Job for the backup before a hibernation. `request` is from [`hibernation::backup_request`].
+    pub(super) fn hibernation_job(self, request: &str) -> Value {
+        let mut annotations = self.job_annotations();
+        annotations.insert(names::BEFORE_HIBERNATION.to_owned(), request.to_owned());
+        self.job_manifest(&hibernation::job_name(&self.task.name), &annotations, None)
     }
+
+    /// The CronJob of a schedule.
+    pub fn cron_job(self, schedule: &Schedule) -> Value {
+        let manifest = |annotations, job_annotations, pod: &PodManifest| {
+            let job_metadata = ObjectMeta {
+                labels: Some(all_labels(self.task)),
+                annotations: job_annotations,
+                ..ObjectMeta::default()
+            };
+            json!({
+                "apiVersion": "batch/v1",
+                "kind": "CronJob",
+                "metadata": self.metadata(&self.task.name, annotations),
+                "spec": {
+                    "schedule": schedule.cron,
+                    "timeZone": schedule.time_zone,
+                    "suspend": schedule.paused,
+                    "concurrencyPolicy": "Forbid",
+                    // Kubernetes counts the interval of `@every` from the start of this deadline, so a longer one would never end.
+                    "startingDeadlineSeconds": (!schedule.cron.starts_with("@every")).then_some(STARTING_DEADLINE_SECONDS),
+                    "successfulJobsHistoryLimit": 1,
+                    "failedJobsHistoryLimit": 1,
+                    "jobTemplate": {"metadata": job_metadata, "spec": job_spec(pod, None)},
+                },
+            })
+        };
+        let hashed = manifest(None, None, &self.hashed_pod(&Work::Backup));
+        manifest(Some(hash_annotation(&hashed)), Some(self.job_annotations()), &self.pod(&Work::Backup))
+    }
+
+    /// The Deployment of the follower. It has no Pod while no changes are to be stored.
+    pub fn deployment(self, schedule: &Schedule) -> Value {
+        let manifest = |annotations, pod: &PodManifest| {
+            json!({
+                "apiVersion": "apps/v1",
+                "kind": "Deployment",
+                "metadata": self.metadata(&follower_name(self.task), annotations),
+                "spec": {
+                    // Two Pods at the same time do no harm, so the default strategy stays.
+                    "replicas": i32::from(schedule.continuous && !schedule.paused),
+                    "selector": {"matchLabels": {names::BACKUP_UID: self.task.uid, COMPONENT: Work::Changes.component()}},
+                    "template": pod,
+                },
+            })
+        };
+        let hashed = manifest(None, &self.hashed_pod(&Work::Changes));
+        manifest(Some(hash_annotation(&hashed)), &self.pod(&Work::Changes))
+    }
+
+    /// A hash of the spec of a schedule's Jobs.
+    pub(super) fn template_hash(self) -> String {
+        digest(&job_spec(&self.hashed_pod(&Work::Backup), None).to_string())
+    }
+
+    fn job_manifest(self, name: &str, annotations: &Annotations, ttl_seconds: Option<u32>) -> Value {
+        json!({
+            "apiVersion": "batch/v1",
+            "kind": "Job",
+            "metadata": self.metadata(name, non_empty(annotations)),
+            "spec": job_spec(&self.pod(&Work::Backup), ttl_seconds),
+        })
+    }
+
+    /// Records in a schedule's Job which store and which spec the Job has.
+    fn job_annotations(self) -> Annotations {
+        if self.task.schedule.is_none() {
+            return Annotations::new();
+        }
+        string_map([
+            (names::TEMPLATE, self.template_hash().as_str()),
+            (names::STORE_ID, self.store.to_string().as_str()),
+        ])
+    }
+
+    fn metadata(self, name: &str, annotations: Option<Annotations>) -> ObjectMeta {
+        ObjectMeta {
+            name: Some(name.to_owned()),
+            namespace: Some(self.task.namespace.clone()),
+            labels: Some(all_labels(self.task)),
+            annotations,
+            owner_references: base::typed_owner_references(self.task.owner.clone()),
+            ..ObjectMeta::default()
+        }
+    }
+
+    /// The part of a Pod's template that the stored hashes cover. A change of it makes an upgrade rewrite every schedule's workloads.
+    fn hashed_pod(self, work: &Work) -> PodManifest {
+        pod_template(self.task, self.cluster, self.installation, work)
+    }
+
+    /// The whole template of a Pod.
+    fn pod(self, work: &Work) -> PodManifest {
+        let mut pod = self.hashed_pod(work);
+        // Otherwise the kubelet changes the group of every file on the store's volume at each start of a Pod.
+        pod.spec.security_context.get_or_insert_default().fs_group_change_policy =
+            Some("OnRootMismatch".to_owned());
+        if self.task.schedule.is_some() {
+            let store = match work {
+                Work::Backup => self.store.to_string(),
+                Work::Changes => self.store.without_keys().to_string(),
+            };
+            pod.annotate(string_map([(names::STORE_ID, store.as_str())]));
+        }
+        pod
+    }
+}
+
+type Annotations = BTreeMap<String, String>;
+
+/// The annotation with the hash of a manifest, by which `is_as_sealed` also finds fields that were removed.
+fn hash_annotation(manifest: &Value) -> Annotations {
+    string_map([(names::TEMPLATE, digest(&manifest.to_string()).as_str())])
 }
 
 fn all_labels(task: &Task) -> BTreeMap<String, String> {
     labels("quorate", (task.label, &task.name), (names::BACKUP_UID, &task.uid))
 }
 
-fn task_metadata(task: &Task, name: &str) -> Value {
-    json!({
-        "name": name,
-        "namespace": task.namespace,
-        "labels": all_labels(task),
-        "ownerReferences": task.owner,
-    })
-}
-
-/// Name of the Deployment that keeps the changes between backups.
-pub fn changes(task: &Task) -> String {
-    format!("{}-changes", task.name)
-}
-
-/// That Deployment. It has no Pod while nothing is to be kept.
-pub fn deployment(
-    task: &Task,
-    schedule: &Schedule,
-    cluster: &EtcdCluster,
-    installation: &Installation,
-) -> Value {
-    let replicas = i32::from(schedule.continuous && !schedule.paused);
-    let mut template = pod_template(task, cluster, installation, &Work::Changes);
-    template.spec.restart_policy = Some("Always".to_owned());
-    if let Some(container) = template.spec.containers.first_mut() {
-        container.readiness_probe =
-            Some(Probe { timeout_seconds: Some(5), ..http_probe("/readyz", PORT, 2, None) });
-        container.ports = Some(vec![container_port("metrics", PORT)]);
-    }
-    sealed(json!({
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": task_metadata(task, &changes(task)),
-        "spec": {
-            "replicas": replicas,
-            // Two at the same time do no harm.
-            "selector": {"matchLabels": {names::BACKUP_UID: task.uid, COMPONENT: Work::Changes.component()}},
-            "template": template,
-        },
-    }))
-}
-
 /// What a Pod does.
 enum Work {
-    /// It makes a backup.
     Backup,
-    /// It keeps the changes between backups.
+    /// The follower, which stores the changes between backups.
     Changes,
 }
 
@@ -197,12 +217,14 @@ impl Work {
     }
 }
 
-fn backup_workload(task: &Task, cluster: &EtcdCluster, installation: &Installation) -> Value {
-    json!({
-        "backoffLimit": MAX_RETRIES,
-        "activeDeadlineSeconds": LONGEST_SECONDS,
-        "template": pod_template(task, cluster, installation, &Work::Backup),
-    })
+fn job_spec(pod: &PodManifest, ttl_seconds: Option<u32>) -> Value {
+    let mut spec = Map::from_iter([
+        ("backoffLimit".to_owned(), json!(MAX_RETRIES)),
+        ("activeDeadlineSeconds".to_owned(), json!(LONGEST_SECONDS)),
+        ("template".to_owned(), json!(pod)),
+    ]);
+    spec.extend(ttl_seconds.map(|seconds| ("ttlSecondsAfterFinished".to_owned(), json!(seconds))));
+    spec.into()
 }
 
 /// Names of the members whose data a dispute has discarded. One that was rebuilt under its name has another ID.
@@ -215,24 +237,24 @@ pub fn discarded(cluster: &EtcdCluster) -> BTreeSet<String> {
     disputed.filter(|member| member.discarded).map(|member| member.name.clone()).collect()
 }
 
-/// The flag that tells `backup save` of a tie. It gets only endpoints, so it cannot read the status.
+/// The flag that informs `backup save` of a tie. That command gets only endpoints, so it cannot read the status.
 pub fn tie_flag(cluster: &EtcdCluster) -> Option<String> {
     cluster.status.as_ref()?.dispute.as_ref()?.is_tie().then(|| "--tie".to_owned())
 }
 
-/// The flags with which such a Pod reaches the members.
+/// The flags with which a backup's or a command's Pod reaches the members.
 pub fn endpoints(task: &Task, cluster: &EtcdCluster) -> Vec<String> {
     let discarded = discarded(cluster);
     if !discarded.is_empty() {
-        // The Service of the peers also leads to those.
+        // The Service of the peers also leads to the discarded members.
         return member_endpoints(task, cluster, |name| !discarded.contains(name));
     }
-    // Without a quorum, only the second one still leads to a member.
+    // Without quorum, only the Service of the peers still leads to a member.
     let services = [task.cluster.clone(), names::peers(&task.cluster)];
     connection_flags(cluster, services.iter().map(|service| format!("{service}.{}.svc", task.namespace)))
 }
 
-/// The same with one endpoint for each wanted member.
+/// The flags with which a Pod reaches the members, with one endpoint for each wanted member.
 pub fn member_endpoints(task: &Task, cluster: &EtcdCluster, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let members =
         cluster.status.iter().flat_map(|status| &status.members).filter(|member| is_wanted(&member.name));
@@ -263,11 +285,11 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     let mut pod: PodManifest = json::parse(template).ok()?;
     pod.metadata.generate_name = Some(format!("{}-command-", task.name));
     pod.metadata.owner_references = base::typed_owner_references(task.owner.clone());
-    // That would take a further RBAC permission on OpenShift.
+    // Blocking the owner's deletion would take a further RBAC permission on OpenShift.
     pod.metadata.owner_references.as_mut()?.first_mut()?.block_owner_deletion = Some(false);
     pod.spec.active_deadline_seconds = Some(LONGEST_SECONDS.into());
     let container = pod.spec.containers.first_mut()?;
-    container.name = "command".to_owned();
+    "command".clone_into(&mut container.name);
     container.args = Some(literal(arguments));
     container.env.get_or_insert_default().push(fetch_report());
     // The certificate goes with the EtcdCluster, and then its backups are needed most.
@@ -277,7 +299,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     Some(json!(pod))
 }
 
-/// The Pod without a name.
+/// Builds a Pod's template, without the fields that [`Workloads::pod`] adds.
 fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation, work: &Work) -> PodManifest {
     let tls = cluster.served_tls() != TlsMode::Disabled;
     let secret = match &cluster.spec.tls.secrets {
@@ -285,9 +307,9 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
         Some(_) | None => names::operator_certificate(&task.cluster),
     };
     let StoreAccess { arguments, mut volumes, mut mounts, mut variables } = access(&task.store, None, true);
-    let (name, verb) = match work {
-        Work::Backup => (CONTAINER, "save"),
-        Work::Changes => (CHANGES, "follow"),
+    let (name, verb, restart_policy) = match work {
+        Work::Backup => (CONTAINER, "save", "Never"),
+        Work::Changes => (CHANGES, "follow", "Always"),
     };
     let mut command: Vec<String> = ["backup", verb].map(str::to_owned).into();
     command.extend(arguments);
@@ -306,7 +328,7 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     variables.extend(common_environment(task, cluster));
     command.extend(endpoints(task, cluster));
     command.push(format!("--name={}", task.cluster));
-    if let (None, Work::Backup) = (&task.schedule, work) {
+    if task.schedule.is_none() && matches!(work, Work::Backup) {
         command.push("--lasting".to_owned());
     }
     // The snapshot is checked here before it goes into a bucket.
@@ -318,23 +340,28 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     }
     let usual =
         || resource_requirements(&[("cpu", "50m"), ("memory", "128Mi")], &[("cpu", "1"), ("memory", "1Gi")]);
-    let container = Container {
+    let mut container = Container {
         args: Some(literal(&command)),
         env: Some(variables),
         resources: Some(task.resources.clone().unwrap_or_else(usual)),
         volume_mounts: Some(mounts),
         ..restricted_container(name, &installation.image)
     };
+    if let Work::Changes = work {
+        container.readiness_probe =
+            Some(Probe { timeout_seconds: Some(5), ..http_probe("/readyz", PORT, 2, None) });
+        container.ports = Some(vec![container_port("metrics", PORT)]);
+    }
     let own = task.store.pod_template.clone().unwrap_or_default();
     let members = base::cluster_pod_spec(installation, &cluster.spec);
     // With the store's own tolerations, the members' nodes may not take the Pod.
     let inherited = if own.tolerations.is_empty() { members.node_selector } else { None };
     let spec = PodSpec {
-        restart_policy: Some("Never".to_owned()),
+        restart_policy: Some(restart_policy.to_owned()),
         containers: vec![container],
         volumes: Some(volumes),
-        node_selector: if_any(&own.node_selector).or(inherited),
-        tolerations: if_any(&own.tolerations).or(members.tolerations),
+        node_selector: non_empty(&own.node_selector).or(inherited),
+        tolerations: non_empty(&own.tolerations).or(members.tolerations),
         priority_class_name: own.priority_class_name,
         ..members
     };
@@ -352,17 +379,18 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     if let Work::Backup = work {
         keep_node(&mut pod);
     }
-    gather(&mut pod, &task.store);
-    identify(&mut pod, &task.store);
+    prefer_node_of_store(&mut pod, &task.store);
+    add_store_identity(&mut pod, &task.store);
     pod
 }
 
-/// What holds for every command in such a Pod, also for those that a plugin starts with arguments of its own.
+/// The variables for every command in a backup's Pod, also for commands that the plugin starts with its own arguments.
 fn common_environment(task: &Task, cluster: &EtcdCluster) -> Vec<EnvVar> {
     let from = cluster.status.as_ref().and_then(|status| status.restored_from.as_ref());
     let restored = from.and_then(|from| {
         let parent = from.parent.as_ref()?;
-        Some(format!("{}:{}:{}", from.cluster_id, parent.cluster_id, parent.revision))
+        let parent = Parent { cluster_id: parent.cluster_id.clone(), revision: parent.revision };
+        Some(Restored { cluster_id: from.cluster_id.clone(), parent }.to_string())
     });
     let all = [
         ("QUORATE_FOR_CLUSTER", Some(task.cluster.clone())),
@@ -381,4 +409,102 @@ pub(super) fn pod_metadata(task: &Task, component: &str) -> ObjectMeta {
     let labels = all_labels(task).into_iter().chain(string_map([(COMPONENT, component)]));
     metadata.labels.get_or_insert_default().extend(labels);
     metadata
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_api::EtcdBackupSchedule;
+
+    use super::*;
+    use crate::backup::task::HasTask as _;
+
+    /// If a hash changes, an upgrade of the operator restarts every follower and rewrites every CronJob.
+    #[test]
+    fn the_workloads_are_those_that_0_4_0_has_made() {
+        let object = |kind: &str, spec: Value, status: Value| {
+            let metadata = json!({"name": "main", "namespace": "default", "uid": kind});
+            json!({"apiVersion": "quorate.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec, "status": status})
+        };
+        let status = json!({"clusterID": "b2", "members": [{"name": "main-0"}]});
+        let cluster: EtcdCluster = json::parse(&object("EtcdCluster", json!({}), status)).unwrap();
+        let store = json!({"claimName": "backups", "secretRef": {"name": "keys"}});
+        let spec =
+            json!({"clusterRef": {"name": "main"}, "store": store, "continuous": true, "keepDaily": 7});
+        let schedule: EtcdBackupSchedule =
+            json::parse(&object("EtcdBackupSchedule", spec, Value::Null)).unwrap();
+        let task = schedule.task();
+        let schedule = task.schedule.as_ref().unwrap();
+        let installation = Installation::of("quorate:1");
+        let store = StoreId::parse("a-b-c").unwrap();
+        let workloads =
+            Workloads { task: &task, cluster: &cluster, installation: &installation, store: &store };
+        let once = Task { schedule: None, ..task.clone() };
+        let all = [
+            workloads.cron_job(schedule),
+            workloads.deployment(schedule),
+            workloads.job("main-first"),
+            workloads.extra_job("main-extra"),
+            workloads.hibernation_job("request"),
+            Workloads { task: &once, ..workloads }.job("main"),
+        ];
+        //TEMP
+        {
+            use crate::manifests::common::sealed;
+            let (cluster, installation) = (&cluster, &installation);
+            let task_metadata = |task: &Task, name: &str| json!({"name": name, "namespace": task.namespace, "labels": all_labels(task), "ownerReferences": task.owner});
+            let workload = |task: &Task| json!({"backoffLimit": MAX_RETRIES, "activeDeadlineSeconds": LONGEST_SECONDS, "template": pod_template(task, cluster, installation, &Work::Backup)});
+            let job = |task: &Task, name: &str| json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": task_metadata(task, name), "spec": workload(task)});
+            let job_path =
+                |m: &Value| if m.pointer("/spec/jobTemplate").is_some() { "/spec/jobTemplate" } else { "" };
+            let set = |m: &mut Value, path: &str, name: &str, value: &str| {
+                m.pointer_mut(&format!("{path}/metadata")).unwrap()["annotations"][name] = value.into()
+            };
+            let lazy = |mut m: Value| {
+                let path = format!("{}/spec/template/spec/securityContext", job_path(&m));
+                m.pointer_mut(&path).unwrap()["fsGroupChangePolicy"] = "OnRootMismatch".into();
+                m
+            };
+            let complete = |m: Value| {
+                let mut m = lazy(m);
+                let job = job_path(&m);
+                set(&mut m, job, names::TEMPLATE, &digest(&workload(&task).to_string()));
+                set(&mut m, job, names::STORE_ID, &store.to_string());
+                set(&mut m, &format!("{job}/spec/template"), names::STORE_ID, &store.to_string());
+                m
+            };
+            let cron = sealed(
+                json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": task_metadata(&task, &task.name), "spec": {
+                "schedule": schedule.cron, "timeZone": schedule.time_zone, "suspend": schedule.paused, "concurrencyPolicy": "Forbid", "startingDeadlineSeconds": 600,
+                "successfulJobsHistoryLimit": 1, "failedJobsHistoryLimit": 1, "jobTemplate": {"metadata": {"labels": all_labels(&task)}, "spec": workload(&task)}}}),
+            );
+            let mut template = pod_template(&task, cluster, installation, &Work::Changes);
+            template.spec.restart_policy = Some("Always".to_owned());
+            template.spec.containers[0].readiness_probe =
+                Some(Probe { timeout_seconds: Some(5), ..http_probe("/readyz", PORT, 2, None) });
+            template.spec.containers[0].ports = Some(vec![container_port("metrics", PORT)]);
+            let mut deployment = lazy(sealed(
+                json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": task_metadata(&task, "main-changes"), "spec": {"replicas": 1,
+                "selector": {"matchLabels": {names::BACKUP_UID: task.uid, COMPONENT: Work::Changes.component()}}, "template": template}}),
+            ));
+            set(&mut deployment, "/spec/template", names::STORE_ID, &store.without_keys().to_string());
+            let mut extra = job(&task, "main-extra");
+            extra["spec"]["ttlSecondsAfterFinished"] = 3600.into();
+            let mut asleep = complete(job(&task, "main-hibernate"));
+            set(&mut asleep, "", names::BEFORE_HIBERNATION, "request");
+            let old = [
+                complete(cron),
+                deployment,
+                complete(job(&task, "main-first")),
+                complete(extra),
+                asleep,
+                lazy(job(&once, "main")),
+            ];
+            for (old, new) in old.iter().zip(&all) {
+                assert_eq!(old.to_string(), new.to_string());
+            }
+        }
+        //ENDTEMP
+        let hashes = all.map(|manifest| digest(&manifest.to_string()));
+        assert_eq!((workloads.template_hash().as_str(), hashes.join(" ").as_str()), ("PIN1", "PIN2"));
+    }
 }

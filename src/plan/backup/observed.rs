@@ -1,4 +1,4 @@
-//! What Kubernetes says about a backup.
+//! What Kubernetes reports about the Jobs and Pods of a backup or a schedule.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
@@ -12,13 +12,15 @@ use quorate_report::backup::manifest::{Manifest, SaveReport};
 use quorate_report::backup::name;
 use serde_json::Value;
 
+use super::jobs::ScheduleJob;
 use super::manifests::{CHANGES, CONTAINER};
+use super::store::PresentStore;
 use crate::json;
 use crate::manifests::backup_store::words;
 use crate::manifests::restore;
 use crate::observed::member_pod::{MemberPod, STARTING, may_wait, waits_since};
 
-/// A follower may be unready for so long.
+/// How long a follower may be unready before that is reported.
 pub(super) const FOLLOWER_PATIENCE: SignedDuration = SignedDuration::from_mins(2);
 
 /// A Job has a Pod within seconds, unless Kubernetes refuses it.
@@ -27,22 +29,25 @@ const POD_CREATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 /// Everything that a decision depends on.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
-    /// The EtcdCluster.
     pub cluster: Option<EtcdCluster>,
     /// The Job of an EtcdBackup, or the CronJob of an EtcdBackupSchedule.
     pub job: Option<Value>,
     /// The Job for the first backup of an EtcdBackupSchedule.
-    pub first: Option<Value>,
-    /// The Deployment that keeps the changes between backups.
-    pub changes: Option<Value>,
-    /// The Pods that make backups, oldest first.
+    pub first_job: Option<Value>,
+    /// The Jobs that the operator or the CronJob of a schedule has created.
+    pub jobs: Vec<ScheduleJob>,
+    /// The Pods that make backups in the present store, oldest first.
     pub runs: Vec<Run>,
-    /// Why the changes between them are not kept.
+    pub store: PresentStore,
+    /// How many backups the store's volume can keep, as the newest Pod reports.
+    pub fitting_backups: Option<u64>,
+    /// The Deployment of the follower, which stores the changes between backups.
+    pub follower: Option<Value>,
+    /// Why the follower stores no changes.
     pub stuck: Option<String>,
-    /// Whether a Pod for that has not had the time to start yet.
+    /// Whether a Pod of the follower has not had the time to start yet.
     pub follower_starts: bool,
-    /// The Pod in which a backup is restored as a test.
-    pub drill: Option<RestoreTestPod>,
+    pub restore_test: Option<RestoreTestPod>,
 }
 
 /// The Pod in which a backup is restored as a test.
@@ -50,16 +55,15 @@ pub struct Observed {
 pub struct RestoreTestPod {
     /// The Pod as Kubernetes has it.
     pub found: Value,
-    /// What is known of its containers.
+    /// The state of the Pod and its containers.
     pub pod: MemberPod,
     /// Since when etcd serves the backup.
     pub serves_since: Option<Timestamp>,
-    /// When its last container has ended.
+    /// When the last container of the Pod has ended.
     pub ended: Option<Timestamp>,
 }
 
 impl RestoreTestPod {
-    /// Reads the Pod.
     pub fn of(found: Value, now: Timestamp) -> Option<Self> {
         let pod: Pod = json::parse(&found).ok()?;
         let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -73,7 +77,7 @@ impl RestoreTestPod {
         Some(Self { pod: MemberPod::of(&pod, now), found, serves_since, ended })
     }
 
-    /// Which backup the Pod has fetched. A Pod of v0.1.0 only logs that.
+    /// Which backup the Pod has fetched.
     pub fn fetch_report(&self) -> Option<FetchReport> {
         let containers = self.found.pointer("/status/initContainerStatuses")?.as_array()?;
         let fetch = containers.iter().find(|container| container["name"] == restore::CONTAINER)?;
@@ -107,7 +111,7 @@ pub fn makes_backup(pod: &Pod) -> bool {
     has_container(pod, CONTAINER)
 }
 
-/// Whether Kubernetes has ended a Pod for the sake of its node. Its Job makes another one.
+/// Whether Kubernetes has ended a Pod because of its node, as in a drain. The Job then creates another Pod.
 pub fn was_disrupted(pod: &Pod, now: Timestamp) -> bool {
     let pod = MemberPod::of(pod, now);
     pod.disrupted && pod.phase == "Failed"
@@ -126,7 +130,7 @@ pub fn is_starting(pod: &Pod, now: Timestamp) -> bool {
     }
 }
 
-/// Why such a Pod does not do so: it has ended, and waits for its next start, or it does not start at all.
+/// Why a Pod does not work: its container has failed and waits for its next start, or does not start at all.
 pub fn stuck(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let unscheduled = || {
@@ -135,7 +139,7 @@ pub fn stuck(pod: &Pod) -> Option<String> {
         found?.message.clone()
     };
     let Some(container) = status.container_statuses.iter().flatten().next() else { return unscheduled() };
-    // Also while it runs again and has kept nothing yet, so that the status does not change at each try.
+    // The last error also counts while the container runs again and is not ready, so that the status does not change at each try.
     let last = if container.ready {
         None
     } else {
@@ -151,7 +155,7 @@ pub fn stuck(pod: &Pod) -> Option<String> {
     last.or_else(|| container.state.as_ref()?.waiting.as_ref()?.message.clone())
 }
 
-/// A message about a Pod whose container has not started. Only its events tell why.
+/// A message about a Pod whose container has not started. Only the Pod's events have the cause.
 pub fn never_started(pod: &Pod) -> Option<String> {
     let is_pending = pod.status.as_ref()?.phase.as_deref() == Some("Pending");
     is_pending.then(|| format!("its Pod does not start. kubectl describe pod {} shows why", pod.name_any()))
@@ -186,18 +190,18 @@ impl Observed {
             || conditions.any(|one| Reason::parse(&one.reason) == Some(Reason::Hibernated))
     }
 
-    /// Whether the Deployment for the changes has had no time for a Pod, or wants none before the first backup.
+    /// Whether the follower's Deployment has had no time to start a Pod, or wants none before the first backup.
     pub(super) fn awaits_follower(&self) -> bool {
         let has_no_pod = |changes: &Value| {
             changes.pointer("/spec/replicas").is_some()
                 && changes.pointer("/status/replicas").is_none_or(|pods| *pods == 0)
         };
-        self.follower_starts || self.changes.as_ref().is_none_or(has_no_pod)
+        self.follower_starts || self.follower.as_ref().is_none_or(has_no_pod)
     }
 
-    /// Whether a Pod keeps the changes between backups: it is ready only while it does not lag.
+    /// Whether the follower stores the changes between backups. Its Pod is ready only while it does not lag.
     pub fn follows(&self) -> bool {
-        let count = |path: &str| self.changes.as_ref()?.pointer(path)?.as_i64();
+        let count = |path: &str| self.follower.as_ref()?.pointer(path)?.as_i64();
         // A Pod that is about to be stopped may write to a former store.
         count("/status/availableReplicas") > Some(0) && count("/spec/replicas") != Some(0)
     }
@@ -206,25 +210,22 @@ impl Observed {
 /// A Pod that makes a backup.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Run {
-    /// When it was created.
     pub created: Option<Timestamp>,
-    /// How it has ended.
+    /// `None` while the Pod has not ended.
     pub end: Option<End>,
-    /// Why it does not run yet.
+    /// Why the Pod does not run yet.
     pub waits: Option<String>,
 }
 
 /// How a Pod has ended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct End {
-    /// When.
     pub at: Timestamp,
-    /// What it has made, or why nothing.
+    /// The manifest of the backup, or why none was made.
     pub result: Result<Manifest, String>,
 }
 
 impl Run {
-    /// Reads a Pod.
     pub fn of(pod: &Pod) -> Self {
         let status = pod.status.clone().unwrap_or_default();
         let containers = status.container_statuses.iter().flatten();
@@ -246,7 +247,7 @@ impl Run {
         });
         // A Pod that exceeds its deadline, or is evicted, has no state of a container.
         let failed = status.phase.as_deref() == Some("Failed") && end.is_none();
-        let given_up = failed.then(|| End {
+        let failure = failed.then(|| End {
             at: pod.creation_timestamp().map(|at| at.0).unwrap_or_default(),
             result: Err(status
                 .message
@@ -265,7 +266,7 @@ impl Run {
             .find(|one| one.type_ == "PodScheduled" && one.status == "False");
         Self {
             created: pod.creation_timestamp().map(|at| at.0),
-            end: end.or(given_up),
+            end: end.or(failure),
             waits: unscheduled.and_then(|one| one.message.clone()).or(waiting),
         }
     }
@@ -297,7 +298,7 @@ impl Observed {
     /// When the Job was created that makes the first backup, if it has not ended.
     fn first_job_created_at(&self) -> Option<Timestamp> {
         let is_job = |job: &&Value| job.pointer("/spec/schedule").is_none();
-        let job = self.first.as_ref().or(self.job.as_ref()).filter(is_job)?;
+        let job = self.first_job.as_ref().or(self.job.as_ref()).filter(is_job)?;
         let runs = job.pointer("/status/conditions").is_none();
         if !runs {
             return None;
@@ -305,7 +306,7 @@ impl Observed {
         job.pointer("/metadata/creationTimestamp")?.as_str()?.parse().ok()
     }
 
-    /// The newest end.
+    /// The result of the Pod that has ended last.
     pub fn last_end(&self) -> Option<&End> {
         self.runs.iter().filter_map(|run| run.end.as_ref()).max_by_key(|end| end.at)
     }
@@ -328,16 +329,16 @@ mod tests {
     #[test]
     fn a_job_without_a_pod_is_reported_after_a_minute() {
         let at = |second: i64| Timestamp::from_second(1_790_000_000 + second).unwrap();
-        let told = |job: Value, second| {
+        let is_reported = |job: Value, second| {
             let observed = Observed { job: Some(job), ..Observed::default() };
             observed.overdue(None, at(second)).is_some()
         };
         let job = json!({"metadata": {"creationTimestamp": at(0)}, "spec": {}, "status": {}});
-        assert_eq!([told(job.clone(), 60), told(job.clone(), 61)], [false, true]);
+        assert_eq!([is_reported(job.clone(), 60), is_reported(job.clone(), 61)], [false, true]);
         let mut ended = job.clone();
         ended["status"] = json!({"conditions": [{"type": "Complete"}]});
         let mut regular = job;
         regular["spec"] = json!({"schedule": "17 3 * * *"});
-        assert_eq!([told(ended, 61), told(regular, 61)], [false, false]);
+        assert_eq!([is_reported(ended, 61), is_reported(regular, 61)], [false, false]);
     }
 }

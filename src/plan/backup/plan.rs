@@ -7,17 +7,12 @@ use serde_json::Value;
 
 use super::hibernation;
 use super::jobs::{JobState, ScheduleJob, find_missed_run};
-use super::manifests::{
-    cron_job, deployment, extra_job, first, job, set_annotation, template_hash, with_lazy_fs_group,
-    with_store_id,
-};
+use super::manifests::{Workloads, first_job_name};
 use super::observed::{Observed, is_of};
-use super::store::PresentStore;
 use super::task::{Schedule, Task};
 use crate::installation::Installation;
 use crate::kind::ObjectKind;
 use crate::manifests::common::{digest, is_as_sealed, is_controlled_by};
-use crate::names;
 
 pub fn has_formed(cluster: &EtcdCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
@@ -30,33 +25,30 @@ pub struct Inputs<'a> {
     pub task: &'a Task,
     pub observed: &'a Observed,
     pub cluster: &'a EtcdCluster,
-    pub store: &'a PresentStore,
-    pub jobs: &'a [ScheduleJob],
-    /// It has the backups that have just ended, too.
+    /// The status, including the backups that have just ended.
     pub status: &'a BackupStatus,
     pub now: Timestamp,
 }
 
 impl<'a> Inputs<'a> {
-    /// The objects that should exist, with those that do.
+    /// The objects that should exist: the kind, the manifest, and the object that was found.
     pub fn wanted(self) -> Vec<(ObjectKind, Value, Option<&'a Value>)> {
-        let Self { installation, task, observed, cluster, .. } = self;
+        let Self { task, observed, .. } = self;
+        let workloads = self.workloads();
         let Some(schedule) = &task.schedule else {
-            let job = with_lazy_fs_group(job(task, cluster, installation, &task.name));
-            return self.one_time_job(job, observed.job.as_ref()).into_iter().collect();
+            return self.one_time_job(workloads.job(&task.name), observed.job.as_ref()).into_iter().collect();
         };
-        let regular =
-            cron_job(task, &paused_schedule(schedule, observed.is_stopped()), cluster, installation);
-        let mut wanted = vec![(ObjectKind::CronJob, self.complete_manifest(regular), observed.job.as_ref())];
+        let cron_job = workloads.cron_job(&paused_if(schedule, observed.is_stopped()));
+        let mut wanted = vec![(ObjectKind::CronJob, cron_job, observed.job.as_ref())];
         if self.may_begin_job() {
-            let job = self.complete_manifest(job(task, cluster, installation, &first(task)));
-            wanted.extend(self.one_time_job(job, observed.first.as_ref()));
+            wanted
+                .extend(self.one_time_job(workloads.job(&first_job_name(task)), observed.first_job.as_ref()));
         }
-        if schedule.continuous || observed.changes.is_some() {
+        if schedule.continuous || observed.follower.is_some() {
             wanted.push((
                 ObjectKind::Deployment,
                 self.follower_deployment(schedule),
-                observed.changes.as_ref(),
+                observed.follower.as_ref(),
             ));
         }
         wanted
@@ -64,33 +56,34 @@ impl<'a> Inputs<'a> {
 
     /// The Job for a backup that cannot wait for the next run, unless a Job of its name exists.
     pub fn extra_job(self) -> Option<Value> {
-        let Self { installation, task, cluster, .. } = self;
+        let Self { task, cluster, .. } = self;
         if !self.may_begin_job() || !self.serves() || self.observed.is_stopped() {
             return None;
         }
         // Once that Job has ended, an upgrade for which the hibernation waits may still need a backup.
         if let Some(request) = hibernation::request_of(cluster)
-            && !self.jobs.iter().any(|job| job.hibernation.as_ref() == Some(&request) && !job.is_unfinished())
+            && !self
+                .observed
+                .jobs
+                .iter()
+                .any(|job| job.hibernation.as_ref() == Some(&request) && !job.is_unfinished())
         {
-            let name = hibernation::job_name(&task.name);
-            let mut job = self.complete_manifest(job(task, cluster, installation, &name));
-            set_annotation(&mut job, "", names::BEFORE_HIBERNATION, &request);
-            return Some(job);
+            return Some(self.workloads().hibernation_job(&request));
         }
         let name = format!("{}-{}", task.name, digest(&self.backup_occasion()?).get(..8)?);
-        Some(self.complete_manifest(extra_job(task, cluster, installation, &name)))
+        Some(self.workloads().extra_job(&name))
     }
 
     /// The Jobs that are deleted. If their backups are still needed, they are then created again.
     pub fn outdated_jobs(self) -> Vec<&'a ScheduleJob> {
-        let template = template_hash(self.task, self.cluster, self.installation);
+        let template = self.workloads().template_hash();
         let request = hibernation::request_of(self.cluster);
         let is_outdated = |job: &&ScheduleJob| {
             let is_of_earlier_hibernation =
                 job.hibernation.is_some() && request.is_some() && job.hibernation != request;
-            is_of_earlier_hibernation || job.is_outdated(self.store, &template, self.status)
+            is_of_earlier_hibernation || job.is_outdated(&self.observed.store, &template, self.status)
         };
-        self.jobs.iter().filter(is_outdated).collect()
+        self.observed.jobs.iter().filter(is_outdated).collect()
     }
 
     /// A text that is the same for as long as one backup is needed: the first one of a new cluster ID, the one before a minor upgrade,
@@ -115,7 +108,7 @@ impl<'a> Inputs<'a> {
                     && job.created > last.time.parse().ok()
             };
             if hibernation::request_of(cluster).is_none()
-                && let Some(failed) = self.jobs.iter().find(has_failed_since)
+                && let Some(failed) = self.observed.jobs.iter().find(has_failed_since)
             {
                 return Some(failed.uid.clone());
             }
@@ -123,8 +116,13 @@ impl<'a> Inputs<'a> {
             // The Job for the first backup is still to come.
             return None;
         }
-        let due =
-            find_missed_run(task.schedule.as_ref()?, status, observed.job.as_ref()?, self.jobs, self.now)?;
+        let due = find_missed_run(
+            task.schedule.as_ref()?,
+            status,
+            observed.job.as_ref()?,
+            &observed.jobs,
+            self.now,
+        )?;
         Some(format!("{id} {due}"))
     }
 
@@ -139,51 +137,37 @@ impl<'a> Inputs<'a> {
         (is_missing && !has_ended && !self.observed.is_stopped()).then_some((ObjectKind::Job, job, found))
     }
 
-    /// The Deployment that keeps the changes.
+    /// The Deployment of the follower, which stores the changes between backups.
     fn follower_deployment(self, schedule: &Schedule) -> Value {
-        let Self { installation, task, observed, cluster, store, status, .. } = self;
-        let manifest = |waits: bool| {
-            let mut manifest = with_lazy_fs_group(deployment(
-                task,
-                &paused_schedule(schedule, waits),
-                cluster,
-                installation,
-            ));
-            set_annotation(
-                &mut manifest,
-                "/spec/template",
-                names::STORE_ID,
-                &store.id.without_keys().to_string(),
-            );
-            manifest
-        };
+        let Self { observed, cluster, status, .. } = self;
+        let manifest = |waits: bool| self.workloads().deployment(&paused_if(schedule, waits));
         let running = manifest(false);
         // A follower that starts without a backup in the store makes one of its own, beside the first one.
         let has_base = status.last.as_ref().is_some_and(|last| is_of(last, cluster.cluster_id()));
         let has_failed =
             observed.last_end().is_some_and(|end| !end.result.as_ref().is_ok_and(|made| made.proven));
-        let runs_already = observed.changes.as_ref().is_some_and(|found| is_as_sealed(&running, found));
-        // It gets the last changes of members that stop.
+        let runs_already = observed.follower.as_ref().is_some_and(|found| is_as_sealed(&running, found));
+        // The follower keeps running while the members stop, to get their last changes.
         let has_stopped = observed.is_stopped() && !self.serves();
         if has_stopped || !(has_base || has_failed || runs_already) { manifest(true) } else { running }
     }
 
     fn may_begin_job(self) -> bool {
         let runs = self.task.schedule.as_ref().is_some_and(|schedule| !schedule.paused);
-        runs && !self.store.has_changed && self.store.missing.is_empty()
+        runs && !self.observed.store.has_changed && self.observed.store.missing.is_empty()
     }
 
     fn serves(self) -> bool {
         self.cluster.status.as_ref().is_some_and(|status| status.ready_replicas > 0)
     }
 
-    /// A Job or a CronJob of the schedule, with what the exported manifests lack.
-    fn complete_manifest(self, manifest: Value) -> Value {
-        let hash = template_hash(self.task, self.cluster, self.installation);
-        with_store_id(with_lazy_fs_group(manifest), &self.store.id, &hash)
+    fn workloads(self) -> Workloads<'a> {
+        let Self { installation, task, cluster, observed, .. } = self;
+        Workloads { task, cluster, installation, store: &observed.store.id }
     }
 }
 
-fn paused_schedule(schedule: &Schedule, also: bool) -> Schedule {
-    Schedule { paused: schedule.paused || also, ..schedule.clone() }
+/// The schedule, which is also paused if the condition holds.
+fn paused_if(schedule: &Schedule, condition: bool) -> Schedule {
+    Schedule { paused: schedule.paused || condition, ..schedule.clone() }
 }

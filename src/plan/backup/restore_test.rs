@@ -1,11 +1,11 @@
-//! Regular tests whether a backup can be restored: the state that a restore would choose is checked as for a restore. Where changes
-//! are kept that is `latest`, and those before its backup must lead to that.
+//! Regular tests whether a backup can be restored: the state that a restore would choose is checked as for a restore. With a
+//! continuous schedule that state is `latest`, and the changes before its backup must also lead to that backup.
 //!
 //! | the Pod | the status | next |
 //! |---|---|---|
-//! | none | tells of no test in the last days | it is created |
-//! | etcd serves the backup, or cannot | does not say so | it says so |
-//! | the same | says so | it is deleted |
+//! | none | reports no test in the last days | the Pod is created |
+//! | etcd serves the backup, or cannot | lacks that result | the status gets the result |
+//! | etcd serves the backup, or cannot | has that result | the Pod is deleted |
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -19,7 +19,7 @@ use super::task::Task;
 use crate::desired::Desired;
 use crate::facts::canary::failure;
 use crate::installation::Installation;
-use crate::manifests::backup_store::{gather, identify, mark};
+use crate::manifests::backup_store::{add_store_identity, mark, prefer_node_of_store};
 use crate::manifests::base::typed_owner_references;
 use crate::manifests::canary::{canary_pod, with_resources_of_member};
 use crate::manifests::common::{is_controlled_by, string_map};
@@ -38,29 +38,26 @@ pub(crate) const CHANGE_STORAGE_DELAY: SignedDuration = SignedDuration::from_sec
 pub enum RestoreTestStep {
     /// The Pod is created: with few requests, or with a member's where Kubernetes refuses less.
     Begin([Value; 2]),
-    /// The Pod is deleted.
-    End {
-        /// Its UID.
-        uid: String,
-    },
+    /// The Pod with this UID is deleted.
+    End { uid: String },
 }
 
-/// Name of the Pod.
+/// Name of the Pod of a schedule's restore test.
 pub fn name(task: &Task) -> String {
     format!("{}-drill", task.name)
 }
 
-/// The schedule's own Pod.
+/// The Pod of the restore test, if the schedule controls it.
 fn own_test_pod<'a>(task: &Task, observed: &'a Observed) -> Option<&'a RestoreTestPod> {
-    observed.drill.as_ref().filter(|test| is_controlled_by(&task.uid, &test.found))
+    observed.restore_test.as_ref().filter(|test| is_controlled_by(&task.uid, &test.found))
 }
 
-/// What the test has shown.
+/// The result of the schedule's restore test, once there is one.
 pub fn result(task: &Task, observed: &Observed, now: Timestamp) -> Option<Drill> {
     test_result(own_test_pod(task, observed)?, now)
 }
 
-/// What the Pod of a test has shown.
+/// The result that the Pod of a restore test shows, once there is one.
 pub(crate) fn test_result(test: &RestoreTestPod, now: Timestamp) -> Option<Drill> {
     let RestoreTestPod { pod, serves_since, ended, .. } = test;
     let created = pod.created?;
@@ -82,7 +79,7 @@ pub(crate) fn test_result(test: &RestoreTestPod, now: Timestamp) -> Option<Drill
     why.map(|why| Drill { time, seconds: None, problem: Some(why) })
 }
 
-/// The next step.
+/// The next step of the schedule's restore test, if one is due.
 pub fn next(
     task: &Task,
     observed: &Observed,
@@ -91,7 +88,7 @@ pub fn next(
     now: Timestamp,
 ) -> Option<RestoreTestStep> {
     let schedule = task.schedule.as_ref()?;
-    let days = if schedule.paused { None } else { schedule.drill_every_days };
+    let days = if schedule.paused { None } else { schedule.restore_test_days };
     if let Some(RestoreTestPod { pod, .. }) = own_test_pod(task, observed) {
         let is_reported = before.drill.is_some() && before.drill == result(task, observed, now);
         // Without a last backup, the Pod tests a former store.
@@ -125,7 +122,7 @@ pub fn next(
     test_pod_manifests(task, &name(task), cluster, installation, &from).map(RestoreTestStep::Begin)
 }
 
-/// A file in a store, or the newest one.
+/// Names a file in a store, or the newest backup, as the data to start from.
 pub fn backup(store: BackupStore, file: Option<String>) -> StartFrom {
     StartFrom { store: Some(store), file, ..StartFrom::default() }
 }
@@ -156,8 +153,8 @@ pub fn test_pod_manifests(
     pod.annotate(members.annotations);
     pod.annotate(string_map([(names::START_FROM, mark(from).as_str())]));
     keep_node(&mut pod);
-    gather(&mut pod, from.store.as_ref()?);
-    identify(&mut pod, from.store.as_ref()?);
+    prefer_node_of_store(&mut pod, from.store.as_ref()?);
+    add_store_identity(&mut pod, from.store.as_ref()?);
     if task.schedule.is_some() {
         let fetch =
             pod.spec.init_containers.as_mut()?.iter_mut().find(|one| one.name == restore::CONTAINER)?;
@@ -174,6 +171,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::backup::manifests::Workloads;
+    use crate::backup::store::StoreId;
     use crate::backup::task::HasTask as _;
     use crate::manifests::canary::canary_manifest;
     use crate::manifests::pod as member;
@@ -197,7 +196,7 @@ mod tests {
             "status": status,
         });
         let test = (!status.is_null()).then(|| RestoreTestPod::of(pod, at(minute)).unwrap());
-        Observed { cluster: Some(cluster), drill: test, ..Observed::default() }
+        Observed { cluster: Some(cluster), restore_test: test, ..Observed::default() }
     }
 
     fn task(days: Option<i32>) -> Task {
@@ -247,7 +246,9 @@ mod tests {
         let cluster = restore_test_pod(&Value::Null, 0).cluster.unwrap();
         let desired = Desired::of(&cluster, &installation).unwrap();
         let from = backup(task.store.clone(), None);
-        let job = crate::backup::manifests::job(&task, &cluster, &installation, "first");
+        let store = &StoreId::default();
+        let job =
+            Workloads { task: &task, cluster: &cluster, installation: &installation, store }.job("first");
         let saves = job["spec"]["template"].clone();
         let label = saves["metadata"]["labels"][names::STORE].as_str().unwrap().to_owned();
         let [check, _] = test_pod_manifests(&task, "check", &cluster, &installation, &from).unwrap();

@@ -10,7 +10,7 @@ use quorate_report::counted;
 use super::cron::next_run;
 use super::task::{Schedule, Task};
 
-/// The interval of a schedule is the mean of so many.
+/// The interval of a schedule is the mean of this many intervals.
 const SAMPLED_RUNS: i64 = 8;
 const DAY_SECONDS: i64 = 86_400;
 
@@ -63,9 +63,9 @@ fn count_kept(schedule: &Schedule, now: Timestamp) -> u64 {
     (recent + in_tiers).unsigned_abs()
 }
 
-/// In seconds. The sample begins with the year, so that the result does not change from one reconcile to the next.
+/// The mean time between two runs, in seconds. The sample begins with the year, so that the result is the same in each reconcile.
 fn mean_interval(schedule: &Schedule, now: Timestamp) -> Option<i64> {
-    let next = |after| next_run(&schedule.schedule, &schedule.time_zone, after).time();
+    let next = |after| next_run(&schedule.cron, &schedule.time_zone, after).time();
     let year = 365 * DAY_SECONDS;
     let first = next(Timestamp::from_second(now.as_second() / year * year).ok()?)?;
     let last = (0..SAMPLED_RUNS).try_fold(first, |after, _| next(after))?;

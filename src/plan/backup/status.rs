@@ -11,14 +11,14 @@ use quorate_api::{EtcdCluster, condition};
 use quorate_report::backup::manifest::Window;
 
 use super::cron::{NextRun, next_run};
-use super::manifests::changes;
+use super::manifests::follower_name;
 use super::observed::{End, FOLLOWER_PATIENCE, Observed, cluster_id_in};
 use super::restore_test;
 use super::store::describe_missing;
 use super::task::{Schedule, Task};
 use crate::observed::next_pod::Missing;
 
-/// A backup may end so long after it was due.
+/// A backup that is not made this long after it was due counts as failed.
 const MAX_LATENESS: SignedDuration = SignedDuration::from_hours(1);
 
 /// A missing object stalls a backup only after this time. It may be applied a little later, and Flux gives up at once on anything that is
@@ -54,7 +54,7 @@ pub fn status(
         });
         after.windows = made.windows.iter().map(window_status).collect();
     }
-    if task.schedule.as_ref().is_none_or(|schedule| schedule.drill_every_days.is_none()) {
+    if task.schedule.as_ref().is_none_or(|schedule| schedule.restore_test_days.is_none()) {
         after.drill = None;
     } else if after.last.is_some() {
         after.drill = restore_test::result(task, observed, now).or(after.drill);
@@ -64,7 +64,7 @@ pub fn status(
         .and_then(|schedule| next_due_time(before, &after, task, schedule, now))
         .map(|due| due.to_string());
     let finding = finding.cloned().unwrap_or_else(|| current_finding(&after, task, observed, now));
-    let changes = running.filter(|schedule| schedule.continuous).map(|_| changes_kept(&after, observed));
+    let changes = running.is_some_and(|schedule| schedule.continuous).then(|| changes_kept(&after, observed));
     set_conditions(&mut after, before, task, finding, changes, now);
     after
 }
@@ -73,7 +73,7 @@ fn last_time(status: &BackupStatus) -> Option<Timestamp> {
     status.last.as_ref()?.time.parse().ok()
 }
 
-/// When the backup after the last one is due. Only a backup or a pause lets a time go that is over.
+/// When the backup after the last one is due. A time that has passed stays until a backup is made or the schedule is paused.
 fn next_due_time(
     before: &BackupStatus,
     after: &BackupStatus,
@@ -81,11 +81,11 @@ fn next_due_time(
     schedule: &Schedule,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let run_after = |time| next_run(&schedule.schedule, &schedule.time_zone, time).time();
+    let run_after = |time| next_run(&schedule.cron, &schedule.time_zone, time).time();
     let is_edited = before.observed_generation != Some(task.generation);
     match before.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) {
         Some(due) if last_time(before) == last_time(after) && (due <= now || !is_edited) => Some(due),
-        // A run that has fallen into a pause or a hibernation is due now. The time is cut like that of a Job.
+        // A run that was missed during a pause or a hibernation is due now, cut to the second like the creation time of a Job.
         None if last_time(after).and_then(run_after).is_some_and(|missed| missed <= now) => {
             Timestamp::from_second(now.as_second()).ok()
         }
@@ -112,9 +112,9 @@ pub fn missing_references(
     before: &BackupStatus,
     task: &Task,
     observed: &Observed,
-    missing: &[Missing],
     now: Timestamp,
 ) -> Option<BackupFinding> {
+    let missing = &observed.store.missing;
     let (is_wanted, correction) = match &task.schedule {
         Some(schedule) => (!schedule.paused, "correct spec.store"),
         None => (before.last.is_none() && observed.last_end().is_none(), "create another EtcdBackup"),
@@ -150,13 +150,13 @@ fn follower_problem(
     let silent = |since| {
         format!(
             "none has reached the store since {since}. kubectl logs deployment/{} says why",
-            changes(task)
+            follower_name(task)
         )
     };
     observed.stuck.clone().or_else(|| since.map(silent))
 }
 
-/// Why the schedule does not keep its times, whatever its Pods say.
+/// Why the schedule does not keep its times, whatever its Pods report.
 fn find_lateness(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<BackupFinding> {
     let schedule = task.schedule.as_ref()?;
     let Some(due) = status.due.as_ref().and_then(|due| due.parse::<Timestamp>().ok()) else {
@@ -166,7 +166,7 @@ fn find_lateness(status: &BackupStatus, task: &Task, now: Timestamp) -> Option<B
                 "spec.schedule names a day that does not exist, so it never runs. Correct it.".to_owned(),
             )
         };
-        return (next_run(&schedule.schedule, &schedule.time_zone, now) == NextRun::Never).then(never);
+        return (next_run(&schedule.cron, &schedule.time_zone, now) == NextRun::Never).then(never);
     };
     let message = || {
         format!(
@@ -190,7 +190,7 @@ fn is_continuous(task: &Task) -> bool {
 
 /// The state that the newest Pod shows.
 fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp) -> BackupFinding {
-    let again = if task.schedule.is_some() {
+    let next_step = if task.schedule.is_some() {
         "The next one is made as scheduled"
     } else {
         "Create another EtcdBackup"
@@ -210,11 +210,11 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
     }
     match observed.last_end().filter(|end| last_time(status).is_none_or(|last| end.at >= last)) {
         Some(End { result: Err(why), .. }) => {
-            (Reason::BackupFailed, format!("No backup could be made: {why}. {again}."))
+            (Reason::BackupFailed, format!("No backup could be made: {why}. {next_step}."))
         }
         Some(End { result: Ok(made), .. }) if !made.proven => (
             Reason::BackupUnproven,
-            format!("{} may lack the last writes. {} {again}.", made.file, made.proof),
+            format!("{} may lack the last writes. {} {next_step}.", made.file, made.proof),
         ),
         Some(_) | None if let Some(finding) = find_lateness(status, task, now) => finding,
         Some(_) | None if task.schedule.is_some() && is_of_another_cluster(status, observed) => (
@@ -347,11 +347,9 @@ fn set_conditions(
         vec![statement(what, true), statement(READY, false)]
     };
     statements.extend(after.drill.as_ref().map(restore_test_condition).into_iter().chain(changes));
-    let worst = statements.first();
-    (after.reason, after.summary) = {
-        let (reason, summary) = headline(worst);
-        (Some(reason), Some(summary))
-    };
+    let (headline_reason, summary) = headline(statements.first());
+    after.reason = Some(headline_reason);
+    after.summary = Some(summary);
     after.observed_generation = Some(task.generation);
     after.conditions = condition::set(&before.conditions, &statements, task.generation, now);
 }

@@ -30,7 +30,7 @@ pub fn list_references(store: &BackupStore) -> Vec<(NeededKind, &str)> {
     all.into_iter().filter_map(|(kind, name)| Some((kind, name.filter(|name| !name.is_empty())?))).collect()
 }
 
-/// What was found of those objects.
+/// What was read of the objects in [`list_references`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct References {
     pub missing: Vec<Missing>,
@@ -92,7 +92,7 @@ impl StoreId {
         Some(Self { spec, secret: SecretHashes { address, encryption_keys } })
     }
 
-    /// The same without the keys for encryption, which a follower reads again while it runs.
+    /// The ID without the keys for encryption, which a follower reads again while it runs.
     pub(super) fn without_keys(&self) -> Self {
         let secret = SecretHashes { address: self.secret.address.clone(), encryption_keys: String::new() };
         Self { spec: self.spec.clone(), secret }
@@ -130,13 +130,14 @@ impl PresentStore {
         let has_changed = match recorded {
             _ if task.schedule.is_none() => false,
             Some(recorded) => recorded != id,
-            // The CronJob was deleted, or is of a release that recorded no ID.
+            // The CronJob was deleted, or was created by a release before 0.4.0, which recorded no ID.
             None => before.observed_generation != Some(task.generation),
         };
         Self { id, has_changed, missing }
     }
 
-    /// Whether a Job or Pod with this ID writes to this store. Those of earlier releases have none, and count until the store changes.
+    /// Whether a Job or Pod with this ID writes to this store. Jobs and Pods from before 0.4.0 have no ID, and count until the
+    /// store changes.
     pub fn is_used_by(&self, id: Option<&StoreId>, before: &BackupStatus) -> bool {
         match id {
             Some(id) => *id == self.id,
@@ -145,12 +146,12 @@ impl PresentStore {
     }
 }
 
-/// The status without all that it says about a former store.
+/// The status without its fields about the backups in a former store.
 pub fn without_backups(status: &BackupStatus) -> BackupStatus {
     BackupStatus { last: None, windows: Vec::new(), drill: None, ..status.clone() }
 }
 
-/// A message about missing objects, without a stop at the end.
+/// A message about missing objects, without a full stop at the end.
 pub fn describe_missing(missing: &[Missing]) -> String {
     missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", and ")
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::manifests::common;
 use crate::names;
 
-/// The common part of both kinds.
+/// The part of the spec and metadata that EtcdBackup and EtcdBackupSchedule share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Task {
     /// Namespace of the object.
@@ -22,11 +22,11 @@ pub struct Task {
     pub generation: i64,
     /// Whether the object is being deleted.
     pub deleting: bool,
-    /// Label of its Jobs and Pods, with its name.
+    /// The label that has the object's name on its Jobs and Pods.
     pub label: &'static str,
-    /// The owner reference of its Jobs.
+    /// The owner references of the object's Jobs.
     pub owner: Value,
-    /// The EtcdCluster.
+    /// Name of the EtcdCluster.
     pub cluster: String,
     /// Where the backups are kept.
     pub store: BackupStore,
@@ -34,32 +34,32 @@ pub struct Task {
     pub resources: Option<ResourceRequirements>,
     /// Whether files are compressed.
     pub compress: bool,
-    /// When they are made; `None` for once.
+    /// When backups are made; `None` for a single backup.
     pub schedule: Option<Schedule>,
 }
 
 /// Regular backups.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schedule {
-    /// As in a CronJob.
-    pub schedule: String,
+    /// The cron line, as in a CronJob.
+    pub cron: String,
     /// Name of the time zone.
     pub time_zone: String,
     /// Number of backups that are kept.
     pub keep: i32,
     /// Further rules that keep backups: the end of a flag `--keep-…`, and its value.
     pub keep_also: Vec<(&'static str, i32)>,
-    /// Whether the changes between them are kept, too.
+    /// Whether the changes between backups are stored, too.
     pub continuous: bool,
-    /// After so many days one of them is restored as a test.
-    pub drill_every_days: Option<i32>,
-    /// Whether none are made.
+    /// Days between two restore tests.
+    pub restore_test_days: Option<i32>,
+    /// Whether `spec.paused` stops all backups.
     pub paused: bool,
 }
 
 /// A kind that asks for backups.
 pub trait HasTask {
-    /// What it asks for.
+    /// The backups that the object asks for.
     fn task(&self) -> Task;
 }
 
@@ -68,7 +68,7 @@ impl HasTask for EtcdBackup {
         let EtcdBackupSpec { cluster_ref, store, compress, resources } = &self.spec;
         Task {
             compress: *compress,
-            ..build_task(self, names::BACKUP, &cluster_ref.name, (store, resources), None)
+            ..build_task(self, names::BACKUP, &cluster_ref.name, store, resources.as_ref(), None)
         }
     }
 }
@@ -84,28 +84,31 @@ impl HasTask for EtcdBackupSchedule {
         ];
         let schedule = Schedule {
             keep_also: keep_also.into_iter().filter_map(|(flag, count)| Some((flag, count?))).collect(),
-            schedule: spec
-                .schedule
-                .clone()
-                .unwrap_or_else(|| hourly_cron_line(&self.uid().unwrap_or_default())),
+            cron: spec.schedule.clone().unwrap_or_else(|| hourly_cron_line(&self.uid().unwrap_or_default())),
             time_zone: spec.time_zone.clone(),
             keep: spec.keep,
             continuous: spec.continuous,
-            drill_every_days: spec.drill_every_days,
+            restore_test_days: spec.drill_every_days,
             paused: spec.paused,
         };
-        let place = (&spec.store, &spec.resources);
         Task {
             compress: spec.compress,
-            ..build_task(self, names::BACKUP_SCHEDULE, &spec.cluster_ref.name, place, Some(schedule))
+            ..build_task(
+                self,
+                names::BACKUP_SCHEDULE,
+                &spec.cluster_ref.name,
+                &spec.store,
+                spec.resources.as_ref(),
+                Some(schedule),
+            )
         }
     }
 }
 
-/// Only for the Pod of its restore test, which gets the store with the backup.
+/// An EtcdRestore needs a task only for the Pod that checks its backup. That Pod gets the store from the backup, not from the task.
 impl HasTask for EtcdRestore {
     fn task(&self) -> Task {
-        build_task(self, names::RESTORE, &self.spec.cluster_ref.name, (&BackupStore::default(), &None), None)
+        build_task(self, names::RESTORE, &self.spec.cluster_ref.name, &BackupStore::default(), None, None)
     }
 }
 
@@ -113,7 +116,8 @@ fn build_task<K>(
     object: &K,
     label: &'static str,
     cluster: &str,
-    (store, resources): (&BackupStore, &Option<ResourceRequirements>),
+    store: &BackupStore,
+    resources: Option<&ResourceRequirements>,
     schedule: Option<Schedule>,
 ) -> Task
 where
@@ -131,13 +135,13 @@ where
         label,
         cluster: cluster.to_owned(),
         store: store.clone(),
-        resources: resources.clone(),
+        resources: resources.cloned(),
         compress: false,
         schedule,
     }
 }
 
-/// Every hour, at a minute that depends on the object, so that many clusters are not backed up at the same moment.
+/// Every hour, at a minute that depends on the object, so that many clusters are not backed up at the same time.
 fn hourly_cron_line(uid: &str) -> String {
     let sum = uid.bytes().fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
     format!("{} * * * *", sum % 60)

@@ -76,7 +76,7 @@ pub struct Desired {
     /// UID of an earlier EtcdCluster whose volumes this one takes over.
     pub adopt: Option<String>,
     /// Whether the user has decided that the volumes of earlier EtcdClusters stay unused.
-    pub begins_empty: bool,
+    pub ignores_existing_volumes: bool,
     pub lifetimes: CertificateLifetimes,
     /// Value of the annotation that requests new CAs.
     pub rotation_request: Option<String>,
@@ -149,7 +149,10 @@ impl Desired {
                 .filter(|uid| *uid != names::NONE)
                 .or(adopted)
                 .cloned(),
-            begins_empty: object.annotations().get(names::ADOPT).is_some_and(|uid| uid == names::NONE)
+            ignores_existing_volumes: object
+                .annotations()
+                .get(names::ADOPT)
+                .is_some_and(|uid| uid == names::NONE)
                 || spec.storage.existing_volumes == ExistingVolumes::Ignore,
             lifetimes,
             data_choice: object.annotations().get(names::KEEP_DATA_OF).cloned(),
@@ -244,7 +247,7 @@ impl Desired {
     }
 
     /// The names and addresses that members' certificates cover in addition to those of the Services.
-    pub fn further_names(&self) -> Vec<String> {
+    pub fn extra_certificate_names(&self) -> Vec<String> {
         let mut names = self.spec.access.as_ref().map(|access| access.names.clone()).unwrap_or_default();
         for Alias { service, hostnames } in self.aliases() {
             let hosts = hostnames.iter().map(|host| format!("{host}.{service}"));

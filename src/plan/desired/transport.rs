@@ -19,13 +19,13 @@ use crate::names;
 
 impl Desired {
     /// Whether TLS was turned on, and some members may still run without it.
-    pub fn gains_tls(&self) -> bool {
+    pub fn is_enabling_tls(&self) -> bool {
         self.tls() && self.plain_peer_port == Some(PEER_PORT)
     }
 
     /// Whether clients may connect without TLS although TLS is on.
     pub fn plain_clients(&self) -> bool {
-        self.gains_tls() || self.tls() && self.spec.tls.plain.contains(&Plain::Clients)
+        self.is_enabling_tls() || self.tls() && self.spec.tls.plain.contains(&Plain::Clients)
     }
 
     /// `spec.access.gateway`, if the gateway has a port of its own.
@@ -34,7 +34,7 @@ impl Desired {
     }
 
     pub fn peer_ports(&self) -> PeerPorts {
-        if self.gains_tls() {
+        if self.is_enabling_tls() {
             PeerPorts::BothPlain
         } else if self.tls()
             && self.began_by_joining
@@ -53,7 +53,7 @@ impl Desired {
         if !self.tls() {
             return Some(PEER_PORT);
         }
-        (self.gains_tls() || self.spec.tls.plain.contains(&Plain::Peers)).then_some(PLAIN_PEER_PORT)
+        (self.is_enabling_tls() || self.spec.tls.plain.contains(&Plain::Peers)).then_some(PLAIN_PEER_PORT)
     }
 
     /// The peer URL that a member should have.

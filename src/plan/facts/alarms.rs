@@ -13,7 +13,7 @@ use super::roster::Roster;
 /// - NOSPACE of a current member or guest, when all databases are below their quota again.
 ///
 /// Alarms are left alone while none of this cluster's members votes.
-pub(crate) fn outlived_alarm(roster: &Roster) -> Option<(MemberId, Alarm)> {
+pub(crate) fn resolved_alarm(roster: &Roster) -> Option<(MemberId, Alarm)> {
     if roster.voters.is_empty() {
         return None;
     }

@@ -55,7 +55,7 @@ pub(crate) fn wanted_budget(inputs: Inputs, roster: Option<&Roster>) -> Budget {
 ///
 /// True if there is no budget: it is created in the same reconcile, and if its name is taken or the apiserver refuses it, a new voter
 /// is worth more than a budget. Also true while the number of voters is even, because then a voter is missing.
-pub(crate) fn is_in_force(roster: &Roster) -> bool {
+pub(crate) fn is_budget_sufficient(roster: &Roster) -> bool {
     let Inputs { desired, observed } = roster.inputs;
     let wanted = wanted_budget(roster.inputs, Some(roster));
     let one_is_missing = observed.record.voters(&desired.name).is_multiple_of(2);

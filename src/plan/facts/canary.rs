@@ -31,7 +31,7 @@ pub(crate) fn has_passed(Inputs { desired, observed }: Inputs) -> bool {
 /// Hash of the current template for the status, if it has worked in the canary Pod.
 pub(crate) fn verified_template_hash(inputs: Inputs) -> Option<String> {
     let Inputs { desired, observed } = inputs;
-    let passes = |pod: &MemberPod| pod.ready && pod.starts_from.is_none() && tries_spec(desired, pod);
+    let passes = |pod: &MemberPod| pod.ready && pod.starts_from.is_none() && tests_current_spec(desired, pod);
     (has_passed(inputs) || observed.objects.canary_pod.as_ref().is_some_and(passes))
         .then(|| template_hash(desired))
 }
@@ -55,7 +55,7 @@ pub(crate) fn runs_spec(inputs: Inputs, name: &str) -> bool {
 }
 
 /// Whether a Pod may have fewer resources than `wanted`. An amount that cannot be parsed counts as the largest.
-pub(crate) fn has_less(pod: &MemberPod, wanted: &BTreeMap<String, Quantity>) -> bool {
+pub(crate) fn has_fewer_resources(pod: &MemberPod, wanted: &BTreeMap<String, Quantity>) -> bool {
     let amount = |quantity: &Quantity| parse_billionths(&quantity.0).unwrap_or(u128::MAX);
     pod.resizing.is_some()
         || wanted
@@ -65,7 +65,7 @@ pub(crate) fn has_less(pod: &MemberPod, wanted: &BTreeMap<String, Quantity>) -> 
 
 /// Whether a canary Pod tests the current spec. One that is not ready must have the current placement, too. A Pod whose node cannot
 /// mount the guard does not count; the next Pod gets a copy of the guard.
-pub(crate) fn tries_spec(desired: &Desired, pod: &MemberPod) -> bool {
+pub(crate) fn tests_current_spec(desired: &Desired, pod: &MemberPod) -> bool {
     let current = Some(settings::hash(desired));
     let is_current = pod.ready || pod.template.as_deref() == Some(&template_hash(desired));
     pod.settings == current && is_current && !pod.lacks_guard

@@ -41,7 +41,7 @@ fn candidate_uids(inputs: Inputs<'_>) -> BTreeSet<&String> {
 pub(crate) fn uid_to_adopt(inputs: Inputs<'_>) -> Option<&String> {
     let mut uids = candidate_uids(inputs);
     let adopts = inputs.desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
-        && !inputs.desired.begins_empty;
+        && !inputs.desired.ignores_existing_volumes;
     if adopts && uids.len() == 1 { uids.pop_first() } else { None }
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn ask_about_volumes(inputs: Inputs) -> Option<Finding> {
         .filter(|(_, volume)| !will_be_deleted(volume))
         .map(|(name, _)| name.as_str())
         .collect();
-    if !kept.is_empty() && !desired.begins_empty && !is_discarded {
+    if !kept.is_empty() && !desired.ignores_existing_volumes && !is_discarded {
         let uids: Vec<&str> = candidate_uids(inputs).into_iter().map(String::as_str).collect();
         let name = &desired.name;
         let volumes = kept.join(", ");

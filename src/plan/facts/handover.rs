@@ -16,7 +16,7 @@ pub fn has_not_begun(Inputs { desired, observed }: Inputs) -> bool {
 }
 
 /// Whether one more member should join.
-pub(crate) fn wants_another(roster: &Roster) -> bool {
+pub(crate) fn wants_another_member(roster: &Roster) -> bool {
     let desired = roster.inputs.desired;
     let own = roster.voters.len();
     match desired.goal() {

@@ -123,7 +123,7 @@ pub(crate) fn measured_slow_voter(observed: &Observed) -> Option<(&Slow, Illness
 }
 
 /// A second slow member, which is not recorded until the first one's record is ten minutes old (I-17).
-pub(crate) fn second_slow(observed: &Observed) -> Option<(&str, Illness)> {
+pub(crate) fn second_slow_member(observed: &Observed) -> Option<(&str, Illness)> {
     let (slow, cause) = measured_slow_voter(observed)?;
     (SlowMember::recorded(observed)?.name != slow.member).then_some((&slow.member, cause))
 }
@@ -163,7 +163,7 @@ pub(crate) fn avoided_member(inputs: Inputs<'_>) -> Option<&str> {
 }
 
 /// The silence note about a member's running etcd. A note about an earlier container does not count.
-pub(crate) fn own_note(pod: &MemberPod) -> Option<SilenceNote> {
+pub(crate) fn current_silence_note(pod: &MemberPod) -> Option<SilenceNote> {
     pod.silence.filter(|note| pod.running_since.is_some_and(|started| started <= note.since))
 }
 
@@ -178,7 +178,10 @@ pub fn is_examined(observed: &Observed, name: &str) -> bool {
     let runs = |pod: &MemberPod| pod.running && !pod.deleting && pod.has_served() && !pod.has_fallen_silent();
     !observed.serves(name)
         && !observed.record.joining.contains(name)
-        && observed.pods.get(name).is_some_and(|pod| runs(pod) && own_note(pod).is_none_or(is_due))
+        && observed
+            .pods
+            .get(name)
+            .is_some_and(|pod| runs(pod) && current_silence_note(pod).is_none_or(is_due))
 }
 
 /// Why a member has stopped serving, unless it has failed in another way since.
@@ -186,14 +189,14 @@ pub(crate) fn cause_of_silence(observed: &Observed, name: &str) -> Option<Illnes
     let pod = observed.pods.get(name).filter(|pod| !observed.serves(name) && !pod.has_fallen_silent())?;
     let is_disconnected = pod.disconnected_at.is_some() && pod.failure().is_none();
     let silence = if is_disconnected { pod.silence } else { None };
-    let note = own_note(pod).or(silence);
+    let note = current_silence_note(pod).or(silence);
     observed.inquiries.cause_of_silence(name).or(note.map(|note| note.cause))
 }
 
 /// A member's illness: why it is silent, why it is slow, or a lack of memory, in this order.
 pub(crate) fn illness_of(observed: &Observed, name: &str) -> Option<Illness> {
     let slow = SlowMember::current(observed).map(|slow| (slow.name, slow.cause));
-    let slow = slow.into_iter().chain(second_slow(observed)).find(|(slow, _)| *slow == name);
+    let slow = slow.into_iter().chain(second_slow_member(observed)).find(|(slow, _)| *slow == name);
     let is_killed = observed.pods.get(name).is_some_and(|pod| pod.out_of_memory && pod.ended_recently);
     let lacks_memory = is_killed || observed.members.vitals.short_of_memory.contains(name);
     cause_of_silence(observed, name)

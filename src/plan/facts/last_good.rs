@@ -10,9 +10,9 @@ use quorate_api::cluster::{EtcdClusterSpec, ImageSpec, PodTemplateSpec};
 use quorate_etcd::version::Version;
 use serde::{Deserialize, Serialize};
 
-use super::canary::{failure, runs_spec, tries_spec};
+use super::canary::{failure, runs_spec, tests_current_spec};
 use super::maintenance::lacks_slot;
-use super::upgrade_backup::holds_back;
+use super::upgrade_backup::delays_upgrade;
 use crate::desired::{Desired, etcd_image, settings};
 use crate::manifests::pod::template_hash;
 use crate::observed::Inputs;
@@ -60,7 +60,7 @@ pub(crate) fn failed_template_hash(inputs: Inputs) -> Option<String> {
         .objects
         .canary_pod
         .as_ref()
-        .filter(|pod| !pod.deleting && pod.starts_from.is_none() && tries_spec(desired, pod));
+        .filter(|pod| !pod.deleting && pod.starts_from.is_none() && tests_current_spec(desired, pod));
     if canary.is_some_and(|pod| pod.ready) || member_serves_with_spec(inputs) {
         return None;
     }
@@ -75,7 +75,7 @@ pub(crate) fn spec_with_verified_settings(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
     let has_failed = failed_template_hash(inputs).is_some();
-    let awaits_backup = holds_back(inputs);
+    let awaits_backup = delays_upgrade(inputs);
     if record.cluster_id.is_none() || !(has_failed || awaits_backup || lacks_slot(inputs)) {
         return None;
     }

@@ -96,7 +96,7 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
     }
     let entry = match &guests.entry {
         Some(Ok(entry)) => entry,
-        Some(Err(why)) => return vec![Refusal::Unreachable(why.clone())],
+        Some(Err(why)) => return vec![Refusal::Unreachable(why.to_string())],
         None => return vec![Refusal::Unreachable("the operator has no certificate for https".to_owned())],
     };
     if let Some(wrong) = wrong_id(desired, entry.cluster_id) {
@@ -132,8 +132,14 @@ pub(crate) fn of_guests(Inputs { desired, observed }: Inputs, listed: &[ListedMe
 }
 
 /// The error of the first guest that does not answer.
-pub(crate) fn first_silence(inputs: Inputs<'_>) -> Option<&str> {
-    inputs.observed.guests.asked.values().find_map(|guest| guest.answer.as_ref().err()).map(String::as_str)
+pub(crate) fn error_of_first_silent_guest(inputs: Inputs<'_>) -> Option<&str> {
+    inputs
+        .observed
+        .guests
+        .asked
+        .values()
+        .find_map(|guest| guest.answer.as_ref().err())
+        .map(|error| error.message.as_str())
 }
 
 pub(crate) fn refusal_for_differing_keys(keys: &KeyHashes) -> Option<Refusal> {
@@ -187,7 +193,7 @@ fn check_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Res
     let guest = if member.name.is_empty() { &host } else { &member.name };
     let ill = |why: &str| Refusal::Ill { guest: guest.clone(), why: why.to_owned() };
     let asked = guests.asked.get(&member.id).ok_or_else(|| ill("it has not started"))?;
-    let answer = asked.answer.as_ref().map_err(|why| ill(why))?;
+    let answer = asked.answer.as_ref().map_err(|error| ill(&error.message))?;
     let minor: u32 = answer
         .version
         .strip_prefix("3.")

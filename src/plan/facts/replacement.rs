@@ -119,13 +119,13 @@ pub(crate) fn wanted_voters(roster: &Roster) -> usize {
 }
 
 /// The replaced voter, if it can leave now.
-pub(crate) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
+pub(crate) fn replaced_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
     let asked =
         Running::of(observed).and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
     if let Some((How::SameVolume | How::NewVolume, member)) = asked {
-        let waits = is_one_of_several(roster);
+        let waits = must_wait_for_other_bad_data(roster);
         let leave = Disruption::Leave { member, list: voters };
         return (!waits && safety::check_disruption(roster, leave).is_ok()).then_some(member);
     }
@@ -137,7 +137,7 @@ pub(crate) fn replaced_now<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>>
 
 /// Whether the running replacement is a repair of bad data that must stop, because another member has bad data, too. The failures may
 /// have a common cause, which only a user can find (`repair`). The repair stops only if its member has not been removed yet.
-pub(crate) fn is_one_of_several(roster: &Roster) -> bool {
+pub(crate) fn must_wait_for_other_bad_data(roster: &Roster) -> bool {
     let observed = roster.inputs.observed;
     let Some(replacement) = Running::of(observed) else { return false };
     // A healthy member that had to move may have lost its data meanwhile. Then it leaves first, too.
@@ -148,11 +148,11 @@ pub(crate) fn is_one_of_several(roster: &Roster) -> bool {
         | ReplacementCause::SharesPlace => replacement.how != How::AddFirst,
         ReplacementCause::Requested | ReplacementCause::Down => false,
     };
-    has_bad_data && replacement.member(roster).is_some_and(|old| is_another_bad(roster, old))
+    has_bad_data && replacement.member(roster).is_some_and(|old| has_other_voter_with_bad_data(roster, old))
 }
 
 /// Whether another voter has bad data.
-pub(crate) fn is_another_bad(roster: &Roster, one: &Member) -> bool {
+pub(crate) fn has_other_voter_with_bad_data(roster: &Roster, one: &Member) -> bool {
     roster.voters.iter().any(|member| member.id != one.id && member.has_bad_data())
 }
 
@@ -235,7 +235,7 @@ pub(crate) fn is_asked_for(observed: &Observed, volume: &Volume) -> bool {
 }
 
 /// Whether the replaced member's volume already records that the member leaves when the new one votes. True if nothing needs recording.
-pub(crate) fn is_marked(roster: &Roster) -> bool {
+pub(crate) fn is_leave_recorded(roster: &Roster) -> bool {
     let observed = roster.inputs.observed;
     let replacement = Running::of(observed).filter(|replacement| replacement.how == How::AddFirst);
     let Some(member) = replacement.as_ref().and_then(|replacement| replacement.member(roster)) else {
@@ -248,7 +248,7 @@ pub(crate) fn is_marked(roster: &Roster) -> bool {
 pub(crate) fn find_named_member<'r>(
     roster: &'r Roster<'r>,
     replacement: &Replacement,
-) -> Result<&'r Member<'r>, NotNamed> {
+) -> Result<&'r Member<'r>, MemberLookupError> {
     let spec = &replacement.spec;
     let found: Vec<&Member> = match (replacement.member_id(), &spec.member, &spec.node) {
         (Some(id), _, _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
@@ -263,14 +263,14 @@ pub(crate) fn find_named_member<'r>(
         [&spec.member, &spec.member_id, &spec.node].into_iter().flatten().next().cloned().unwrap_or_default();
     match found.as_slice() {
         [member] if roster.learners.iter().any(|learner| learner.id == member.id) => {
-            Err(NotNamed::Learner(member.name.clone()))
+            Err(MemberLookupError::Learner(member.name.clone()))
         }
         [member] => Ok(member),
-        [] => Err(NotNamed::NotAMember {
+        [] => Err(MemberLookupError::NotAMember {
             what,
             members: roster.members().map(|member| member.name.clone()).collect(),
         }),
-        several => Err(NotNamed::Ambiguous {
+        several => Err(MemberLookupError::Ambiguous {
             what,
             members: several.iter().map(|member| member.name.clone()).collect(),
         }),
@@ -279,7 +279,7 @@ pub(crate) fn find_named_member<'r>(
 
 /// Why a replacement does not name exactly one voter.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NotNamed {
+pub(crate) enum MemberLookupError {
     #[error("{0} is still joining and does not vote yet.")]
     Learner(String),
     #[error("{what} is not a member of this cluster, nor a node that runs one. The members are {}.", .members.join(", "))]

@@ -2,7 +2,7 @@
 
 use quorate_api::backup::StartFrom;
 
-use super::canary::{failure, tries_spec};
+use super::canary::{failure, tests_current_spec};
 use super::owned::owns_pod;
 use crate::desired::Desired;
 use crate::manifests::backup_store::mark;
@@ -35,7 +35,7 @@ pub(crate) fn finds_members_running(Inputs { desired, observed }: Inputs) -> boo
 
 /// Whether the canary Pod tests the wanted backup with the current spec.
 pub(crate) fn is_tested_by(Inputs { desired, observed }: Inputs, pod: &MemberPod) -> bool {
-    pod.starts_from == wanted(desired, observed).map(mark) && tries_spec(desired, pod)
+    pod.starts_from == wanted(desired, observed).map(mark) && tests_current_spec(desired, pod)
 }
 
 /// Why the backup cannot be restored, if its test has shown that.

@@ -129,7 +129,7 @@ impl<'a> Roster<'a> {
     }
 
     /// Number of healthy voters without this member.
-    pub(crate) fn healthy_beside(&self, member: &Member) -> usize {
+    pub(crate) fn healthy_voters_except(&self, member: &Member) -> usize {
         self.voters.iter().filter(|other| other.healthy && other.id != member.id).count()
             + self.healthy_guests()
     }
@@ -188,7 +188,7 @@ impl<'a> Roster<'a> {
 
     /// Whether a learner can be promoted. Its volume must already be marked as that of a voter, with the member's ID.
     /// Then every later start treats it as one, and the guard never starts it without its data (I-4).
-    pub(crate) fn is_level(&self, learner: &Member) -> bool {
+    pub(crate) fn is_promotable(&self, learner: &Member) -> bool {
         let own = Some((self.cluster_id, learner.id));
         let is_volume_marked = learner.volume.is_some_and(|volume| {
             volume.state == VolumeState::Member && volume.started && volume.identity == own
@@ -279,20 +279,22 @@ impl<'a> Member<'a> {
 
     /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
     /// etcd on them.
-    pub(crate) fn why_it_never_votes(&self) -> Option<Unwanted> {
+    pub(crate) fn why_it_never_votes(&self) -> Option<LearnerRemovalCause> {
         if self.discarded {
-            return Some(Unwanted::Discarded);
+            return Some(LearnerRemovalCause::Discarded);
         }
-        let Some(volume) = self.volume else { return Some(Unwanted::VolumeGone) };
+        let Some(volume) = self.volume else { return Some(LearnerRemovalCause::VolumeGone) };
         if volume.deleting {
-            return Some(Unwanted::VolumeDeleting);
+            return Some(LearnerRemovalCause::VolumeDeleting);
         }
         if volume.identity.is_some_and(|(_, id)| id != self.id) {
-            return Some(Unwanted::VolumeOfAnother);
+            return Some(LearnerRemovalCause::VolumeOfAnother);
         }
         // A Pod that is being deleted may still be that of the previous member on the same volume.
         let pod = self.pod.filter(|pod| !pod.deleting)?;
-        pod.fatal_failure().and(pod.last_exit.as_ref()).map(|report| Unwanted::Failed(report.sentence()))
+        pod.fatal_failure()
+            .and(pod.last_exit.as_ref())
+            .map(|report| LearnerRemovalCause::Failed(report.sentence()))
     }
 }
 
@@ -304,7 +306,7 @@ fn agreed_leader(observed: &Observed) -> Option<MemberId> {
 
 /// Why a learner is removed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unwanted {
+pub(crate) enum LearnerRemovalCause {
     #[error("its volume is gone")]
     VolumeGone,
     #[error("its volume is being deleted")]

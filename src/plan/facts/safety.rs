@@ -53,14 +53,13 @@ pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Resul
             require(member.healthy || member.is_down(), DisruptionBlocker::MayVote)?;
             can_do_without(member.healthy, roster.healthy_voter_count(), voters, list)
                 .map_err(DisruptionBlocker::Needed)?;
-            spares_data(roster, member)
+            check_data_expendable(roster, member)
         }
-        Disruption::Absence(member) => {
-            others_have_quorum(roster.healthy_beside(member), voters).map_err(DisruptionBlocker::Needed)
-        }
+        Disruption::Absence(member) => others_have_quorum(roster.healthy_voters_except(member), voters)
+            .map_err(DisruptionBlocker::Needed),
         Disruption::Choice => require(roster.all_healthy(), DisruptionBlocker::NotServing),
         Disruption::OnlyFailure(member) => {
-            require(roster.healthy_beside(member) + 1 == voters, DisruptionBlocker::OtherSilent)
+            require(roster.healthy_voters_except(member) + 1 == voters, DisruptionBlocker::OtherSilent)
         }
         Disruption::Removal(leaving) => check_removal(roster, leaving),
         Disruption::Restart => check_restart(roster, None, |_| true),
@@ -70,7 +69,7 @@ pub(crate) fn check_disruption(roster: &Roster, disruption: Disruption) -> Resul
 }
 
 /// Checks whether the cluster can do without a voter's data.
-pub(crate) fn spares_data(roster: &Roster, member: &Member) -> Result<(), DisruptionBlocker> {
+pub(crate) fn check_data_expendable(roster: &Roster, member: &Member) -> Result<(), DisruptionBlocker> {
     let record = &roster.inputs.observed.record;
 
     // It must always be possible to cancel a handover.
@@ -185,7 +184,10 @@ pub(crate) fn may_stop_starting(Inputs { desired, observed }: Inputs, name: &str
 
 /// Checks that no Pod was deleted since the observation. Answers do not show that: an etcd whose Pod was just deleted
 /// answers for up to a second.
-pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Result<(), DisruptionBlocker> {
+pub fn check_same_pods(
+    observed: &Observed,
+    now: &BTreeMap<String, MemberPod>,
+) -> Result<(), DisruptionBlocker> {
     let stays = |(name, pod): (&String, &MemberPod)| {
         now.get(name).is_some_and(|now| now.uid == pod.uid && !now.deleting)
     };
@@ -194,7 +196,7 @@ pub fn same_pods(observed: &Observed, now: &BTreeMap<String, MemberPod>) -> Resu
 
 /// Checks that members answer as in the observation, learners included, because a change of the member list depends on each of them.
 /// Members with quorum must name the same leader, or else the step may hit the new leader (I-8).
-pub fn same_answers(observed: &Observed, now: &Survey) -> Result<(), DisruptionBlocker> {
+pub fn check_same_answers(observed: &Observed, now: &Survey) -> Result<(), DisruptionBlocker> {
     let identity_and_leader =
         |answer: &Answer| (answer.member_id, answer.quorum.is_some().then_some(answer.leader));
     let same = now.iter().all(|(name, answer)| {

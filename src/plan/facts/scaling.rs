@@ -6,9 +6,10 @@ use quorate_etcd::version::Minor;
 
 use super::owned::is_ours;
 use super::replacement::{
-    How, Running, find_named_member, is_asked_for, is_given_up, is_left_over, replaced_now, wanted_voters,
+    How, Running, find_named_member, is_asked_for, is_given_up, is_left_over, replaced_voter_to_remove,
+    wanted_voters,
 };
-use super::roster::{Member, Roster, Unwanted};
+use super::roster::{LearnerRemovalCause, Member, Roster};
 use super::safety::Disruption;
 use super::witnesses::removal::Removal;
 use super::{handover, safety, witnesses};
@@ -35,7 +36,7 @@ pub(crate) struct Joiners<'a> {
     /// How many more members must be created.
     pub(crate) lacking: usize,
     /// Learners that are not needed, with the reason.
-    pub(crate) unwanted: Vec<(&'a Member<'a>, Unwanted)>,
+    pub(crate) unwanted: Vec<(&'a Member<'a>, LearnerRemovalCause)>,
 }
 
 impl<'a> Joiners<'a> {
@@ -45,7 +46,7 @@ impl<'a> Joiners<'a> {
         let wanted_joiners = if roster.guests.is_empty() {
             next_size(voters, wanted_voters(roster)).saturating_sub(voters)
         } else {
-            usize::from(handover::wants_another(roster))
+            usize::from(handover::wants_another_member(roster))
         };
         let replaced_for_good = replaced_for_good(observed);
         let is_replaced = |name: &str| replaced_for_good == Some(name);
@@ -55,15 +56,15 @@ impl<'a> Joiners<'a> {
             match learner.why_it_never_votes() {
                 Some(why) => unwanted.push((learner, why)),
                 None if is_replaced(&learner.name) => {
-                    unwanted.push((learner, Unwanted::TooSlow));
+                    unwanted.push((learner, LearnerRemovalCause::TooSlow));
                 }
                 None if learner.volume.is_some_and(|volume| is_left_over(observed, volume)) => {
-                    unwanted.push((learner, Unwanted::ReplacementOver));
+                    unwanted.push((learner, LearnerRemovalCause::ReplacementOver));
                 }
                 None if names.len() < wanted_joiners => names.push(learner.name.clone()),
                 // The member that this learner replaces has failed meanwhile, and leaves first.
                 None if learner.volume.is_some_and(|volume| is_asked_for(observed, volume)) => {}
-                None => unwanted.push((learner, Unwanted::NotNeeded)),
+                None => unwanted.push((learner, LearnerRemovalCause::NotNeeded)),
             }
         }
         let mut waiting: Vec<(i32, &String)> = observed
@@ -136,7 +137,7 @@ pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
     }
     let promotable = |name: &String| {
         let learner = roster.learners.iter().find(|member| member.name == *name)?;
-        roster.is_level(learner).then_some(learner.id)
+        roster.is_promotable(learner).then_some(learner.id)
     };
     let settled = |name: &String| {
         let on_a_node = observed.pods.get(name).is_some_and(|pod| pod.node.is_some() && !pod.deleting);
@@ -189,7 +190,9 @@ pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<
     if !roster.guests.is_empty() {
         return handover::next_leaving_voter(roster).into_iter().collect();
     }
-    if let Some(member) = replaced_now(roster).or_else(|| witnesses::discarded_voter_to_remove(roster)) {
+    if let Some(member) =
+        replaced_voter_to_remove(roster).or_else(|| witnesses::discarded_voter_to_remove(roster))
+    {
         return vec![member];
     }
     let voters = roster.voters.len();
@@ -199,7 +202,7 @@ pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<
     }
     let newest_first = || roster.voters.iter().rev();
     if let Some(down) = newest_first().find(|member| member.is_down()) {
-        return Vec::from_iter(safety::spares_data(roster, down).is_ok().then_some(down));
+        return Vec::from_iter(safety::check_data_expendable(roster, down).is_ok().then_some(down));
     }
     if safety::check_disruption(roster, Disruption::Choice).is_err() || !observed.record.is_removal_checked()
     {

@@ -35,7 +35,7 @@ pub(crate) fn awaited_backup(inputs: Inputs) -> Option<AwaitedBackup> {
 
 /// Whether new Pods must keep the current version. Otherwise a Pod that is recreated after a drain, a repair or a hibernation would
 /// begin the upgrade.
-pub(crate) fn holds_back(inputs: Inputs) -> bool {
+pub(crate) fn delays_upgrade(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let Some(schedules) = &observed.inquiries.schedules else {
         return is_pending(desired, &observed.record);

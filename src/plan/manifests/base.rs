@@ -95,14 +95,14 @@ pub fn restricted(user: Option<i64>) -> PodSpec {
 /// A Pod with the user and the pull secrets of the installation.
 pub(crate) fn of_installation(installation: &Installation) -> PodSpec {
     let secrets = installation.pull_secrets.iter().map(|name| LocalObjectReference { name: name.clone() });
-    PodSpec { image_pull_secrets: if_any(&secrets.collect::<Vec<_>>()), ..restricted(installation.user) }
+    PodSpec { image_pull_secrets: non_empty(&secrets.collect::<Vec<_>>()), ..restricted(installation.user) }
 }
 
 /// The spec of a Pod that runs for a cluster, with the members' pull secrets, node selector, tolerations, user and SELinux level.
 /// The user must be the same: on a volume that ignores `fsGroup`, members can read only the files of their own user.
 pub(crate) fn cluster_pod_spec(installation: &Installation, cluster: &EtcdClusterSpec) -> PodSpec {
     let user = cluster.pod_template.as_ref().and_then(|template| template.run_as_user);
-    let own = cluster.image.as_ref().and_then(|image| if_any(&image.pull_secrets));
+    let own = cluster.image.as_ref().and_then(|image| non_empty(&image.pull_secrets));
     let mut spec = restricted(user.or(installation.user));
     if let Some(security) = &mut spec.security_context {
         let level = cluster.pod_template.as_ref().and_then(|template| template.se_linux_level.clone());
@@ -111,8 +111,8 @@ pub(crate) fn cluster_pod_spec(installation: &Installation, cluster: &EtcdCluste
     }
     PodSpec {
         image_pull_secrets: own.or(of_installation(installation).image_pull_secrets),
-        node_selector: if_any(&cluster.placement.node_selector),
-        tolerations: if_any(&cluster.placement.tolerations),
+        node_selector: non_empty(&cluster.placement.node_selector),
+        tolerations: non_empty(&cluster.placement.tolerations),
         ..spec
     }
 }
@@ -147,7 +147,7 @@ pub(crate) fn typed_owner_references(references: Value) -> Option<Vec<OwnerRefer
 }
 
 /// A list or map, unless it is empty.
-pub(crate) fn if_any<T: Clone + Default + PartialEq>(items: &T) -> Option<T> {
+pub(crate) fn non_empty<T: Clone + Default + PartialEq>(items: &T) -> Option<T> {
     (*items != T::default()).then(|| items.clone())
 }
 
@@ -197,14 +197,14 @@ pub(crate) fn http_probe(path: &str, port: u16, period: i32, failures: Option<i3
 }
 
 /// Requests that fit on a full node, for a container that holds little data.
-pub(crate) const SMALL: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
+pub(crate) const SMALL_REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
 
 pub(crate) fn resource_requirements(
     requests: &[(&str, &str)],
     limits: &[(&str, &str)],
 ) -> ResourceRequirements {
     let amounts = |all: &[(&str, &str)]| {
-        if_any(&all.iter().map(|&(name, amount)| (name.to_owned(), Quantity(amount.to_owned()))).collect())
+        non_empty(&all.iter().map(|&(name, amount)| (name.to_owned(), Quantity(amount.to_owned()))).collect())
     };
     ResourceRequirements { requests: amounts(requests), limits: amounts(limits), claims: None }
 }

@@ -7,9 +7,10 @@ use quorate_api::backup::StartFrom;
 use quorate_etcd::flags::{CLIENT_PORT, METRICS_PORT, alone, url};
 use serde_json::Value;
 
-use super::backup_store::gather;
+use super::backup_store::prefer_node_of_store;
 use super::base::{
-    COMPONENT, PodManifest, SMALL, empty_dir, read_only_mount, resource_requirements, secret_volume, variable,
+    COMPONENT, PodManifest, SMALL_REQUESTS, empty_dir, read_only_mount, resource_requirements, secret_volume,
+    variable,
 };
 use super::common::string_map;
 use super::guard;
@@ -62,7 +63,7 @@ pub(crate) fn canary_pod(desired: &Desired, member: &str, from: Option<&StartFro
     }
     spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()).for_each(lower_requests);
     if let Some(store) = from.and_then(|from| from.store.as_ref()) {
-        gather(&mut pod, store);
+        prefer_node_of_store(&mut pod, store);
         add_check(&mut pod, desired);
     }
     if from.is_some() {
@@ -125,7 +126,7 @@ fn lower_requests(container: &mut Container) {
     if let Some(own) = container.resources.as_mut().filter(|own| **own != ResourceRequirements::default()) {
         own.requests
             .get_or_insert_default()
-            .extend(resource_requirements(&SMALL, &[]).requests.into_iter().flatten());
+            .extend(resource_requirements(&SMALL_REQUESTS, &[]).requests.into_iter().flatten());
     }
 }
 

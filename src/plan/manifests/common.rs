@@ -98,14 +98,14 @@ pub fn with_resource_version(mut manifest: Value, found: Option<&Value>) -> Valu
 
 /// Whether `observed` has all values of `wanted`. Other fields, such as defaults and those of other tools, do not
 /// count. Lists are compared item by item.
-pub fn says_all(wanted: &Value, observed: &Value) -> bool {
+pub fn contains_all_values(wanted: &Value, observed: &Value) -> bool {
     match (wanted, observed) {
-        (Value::Object(wanted), Value::Object(observed)) => {
-            wanted.iter().all(|(key, value)| observed.get(key).is_some_and(|found| says_all(value, found)))
-        }
+        (Value::Object(wanted), Value::Object(observed)) => wanted
+            .iter()
+            .all(|(key, value)| observed.get(key).is_some_and(|found| contains_all_values(value, found))),
         (Value::Array(wanted), Value::Array(observed)) => {
             wanted.len() == observed.len()
-                && wanted.iter().zip(observed).all(|(left, right)| says_all(left, right))
+                && wanted.iter().zip(observed).all(|(left, right)| contains_all_values(left, right))
         }
         (wanted, observed) => wanted == observed,
     }
@@ -126,7 +126,7 @@ pub fn is_as_sealed(wanted: &Value, found: &Value) -> bool {
             *resources = json!({});
         }
     }
-    says_all(&wanted, found)
+    contains_all_values(&wanted, found)
 }
 
 #[cfg(test)]
@@ -136,13 +136,13 @@ mod tests {
     #[test]
     fn defaults_of_the_apiserver_are_no_difference_but_a_changed_value_is() {
         let wanted = json!({"spec": {"ports": [{"port": 1}]}});
-        assert!(says_all(
+        assert!(contains_all_values(
             &wanted,
             &json!({"spec": {"ports": [{"port": 1, "protocol": "TCP"}], "type": "ClusterIP"}})
         ));
-        assert!(!says_all(&wanted, &json!({"spec": {"ports": [{"port": 2}]}})));
-        assert!(!says_all(&wanted, &json!({"spec": {"ports": [{"port": 1}, {"port": 2}]}})));
-        assert!(!says_all(&wanted, &json!({})));
+        assert!(!contains_all_values(&wanted, &json!({"spec": {"ports": [{"port": 2}]}})));
+        assert!(!contains_all_values(&wanted, &json!({"spec": {"ports": [{"port": 1}, {"port": 2}]}})));
+        assert!(!contains_all_values(&wanted, &json!({})));
     }
 
     #[test]

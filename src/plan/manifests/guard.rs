@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{
 use serde_json::Value;
 
 use super::base::{
-    self, PodManifest, empty_dir, if_any, read_only_mount, resource_requirements, restricted_container,
+    self, PodManifest, empty_dir, non_empty, read_only_mount, resource_requirements, restricted_container,
 };
 use crate::desired::Desired;
 
@@ -18,7 +18,7 @@ const VOLUME: &str = "guard";
 /// Mount path of [`VOLUME`] in the etcd container.
 const STATE_DIR: &str = "/quorate";
 /// Mount path of Quorate's image in the etcd container.
-pub(crate) const IMAGE_FOLDER: &str = "/guard";
+pub(crate) const IMAGE_DIR: &str = "/guard";
 /// Name of the volume with Quorate's image.
 pub(crate) const IMAGE_VOLUME: &str = "guard-image";
 /// Path of the guard in Quorate's image.
@@ -51,7 +51,7 @@ pub(super) fn copy_container(desired: &Desired) -> Container {
 /// Gives the init containers the resources of the etcd container, so that every quota or LimitRange that allows the etcd container
 /// allows them, too. The Pod needs no more resources for that, because the containers never run at the same time.
 pub(super) fn share_resources_of_etcd(spec: &mut PodSpec) {
-    let Some(etcd) = spec.containers.first().and_then(|etcd| if_any(etcd.resources.as_ref()?)) else {
+    let Some(etcd) = spec.containers.first().and_then(|etcd| non_empty(etcd.resources.as_ref()?)) else {
         return;
     };
     for container in spec.init_containers.iter_mut().flatten() {
@@ -75,9 +75,9 @@ pub fn mounted(pod: &Value) -> Value {
         spec.volumes
             .get_or_insert_default()
             .push(Volume { image, ..base::volume_without_source(IMAGE_VOLUME) });
-        etcd.volume_mounts.get_or_insert_default().push(read_only_mount(IMAGE_VOLUME, IMAGE_FOLDER));
+        etcd.volume_mounts.get_or_insert_default().push(read_only_mount(IMAGE_VOLUME, IMAGE_DIR));
         if let Some(program) = etcd.command.iter_mut().flatten().next() {
-            *program = format!("{IMAGE_FOLDER}{PROGRAM}");
+            *program = format!("{IMAGE_DIR}{PROGRAM}");
         }
         // A Pod without requests is the first that the kubelet evicts when memory runs out.
         if let Some(resources) =

@@ -18,7 +18,7 @@ use quorate_api::EtcdCluster;
 use serde_json::{Value, json};
 
 use crate::desired::Desired;
-pub use crate::manifests::common::says_all;
+pub use crate::manifests::common::contains_all_values;
 use crate::names;
 
 /// Labels of all objects.

@@ -77,7 +77,7 @@ pub(crate) fn selected_uid(object: &Value) -> Option<&str> {
 }
 
 /// Whether the Services and the PodDisruptionBudget select Pods with this EtcdCluster's UID.
-pub(crate) fn would_select(Inputs { desired, observed }: Inputs) -> bool {
+pub(crate) fn selectors_match_own_uid(Inputs { desired, observed }: Inputs) -> bool {
     observed.objects.children.values().filter_map(selected_uid).all(|uid| uid == desired.uid)
 }
 
@@ -137,7 +137,7 @@ pub(crate) fn address_name(desired: &Desired, service: &str, hostname: &str) -> 
 
 /// The Service that provides the address of an alias's hostname. No Pod has the target of its peer port, so a former peer is refused
 /// at once.
-pub(crate) fn addressed_service(inputs: Inputs, service: &str, hostname: &str) -> Value {
+pub(crate) fn alias_address_service(inputs: Inputs, service: &str, hostname: &str) -> Value {
     let port = |name: &str, port: u16, target: Value| json!({"name": name, "port": port, "targetPort": target, "protocol": "TCP"});
     let mut metadata = metadata(inputs.desired, &address_name(inputs.desired, service, hostname));
     if let Some(labels) = metadata.get_mut("labels").and_then(Value::as_object_mut) {
@@ -221,7 +221,7 @@ fn disruption_budget(inputs: Inputs, budget: &Budget) -> Value {
 }
 
 fn connection_config_map(Inputs { desired, observed }: Inputs, authority: Option<&str>) -> Value {
-    let tls = desired.tls() && !desired.gains_tls();
+    let tls = desired.tls() && !desired.is_enabling_tls();
     let service = format!("{}.{}.svc", desired.name, desired.namespace);
     let endpoint = url(tls, &service, CLIENT_PORT);
     let mut data = serde_json::Map::new();
@@ -279,6 +279,9 @@ mod tests {
             ["LoadBalancer", "a/b"]
         );
         assert_eq!(outside["metadata"]["annotations"]["zone"], "a");
-        assert!(!crate::manifests::says_all(&plain, &outside), "the annotation would stay for ever");
+        assert!(
+            !crate::manifests::contains_all_values(&plain, &outside),
+            "the annotation would stay for ever"
+        );
     }
 }

@@ -20,7 +20,7 @@ use quorate_etcd::{ClusterId, MemberId};
 use serde_json::{Value, json};
 
 use super::base::{
-    self, COMPONENT, PodManifest, SECRET_MODE, claim_volume, container_port, http_probe, if_any,
+    self, COMPONENT, PodManifest, SECRET_MODE, claim_volume, container_port, http_probe, non_empty,
     read_only_mount, restricted_container, secret_volume, variable, volume_mount, volume_without_source,
 };
 use super::common::{digest, string_map};
@@ -245,7 +245,7 @@ fn pod_spec(desired: &Desired, member: &PodIdentity) -> PodSpec {
         containers: std::iter::once(etcd_container(desired, member)).chain(template.sidecars).collect(),
         volumes: Some(pod_volumes(desired, member).into_iter().chain(template.volumes).collect()),
         affinity: Some(affinity::member_affinity(desired, scheduling)),
-        topology_spread_constraints: if_any(&affinity::spread_constraints(desired, scheduling)),
+        topology_spread_constraints: non_empty(&affinity::spread_constraints(desired, scheduling)),
         priority_class_name: template.priority_class_name,
         service_account_name: template.service_account_name,
         ..spec

@@ -8,9 +8,9 @@ use quorate_api::quantity::parse_bytes;
 use quorate_report::backup::fetched::{AWAIT_REVISION_VARIABLE, REPORT_VARIABLE};
 use serde_json::Value;
 
-use super::backup_store::{StoreAccess, access, gather, identify, mark};
+use super::backup_store::{StoreAccess, access, add_store_identity, mark, prefer_node_of_store};
 use super::base::{
-    PodManifest, SMALL, claim_volume, if_any, literal, read_only_mount, resource_requirements,
+    PodManifest, SMALL_REQUESTS, claim_volume, literal, non_empty, read_only_mount, resource_requirements,
     restricted_container, variable, volume_mount,
 };
 use super::common::string_map;
@@ -47,8 +47,8 @@ pub(crate) fn awaiting_revision(pod: &Value, revision: i64) -> Value {
 pub(super) fn add_backup_to_pod(pod: &mut PodManifest, desired: &Desired, from: &StartFrom) {
     if let Some(store) = &from.store {
         add_fetch_container(pod, desired, from, store);
-        gather(pod, store);
-        identify(pod, store);
+        prefer_node_of_store(pod, store);
+        add_store_identity(pod, store);
     } else {
         // Without any source Kubernetes refuses the Pod, so no member starts empty.
         let (volume, mount) = read_only(from.survivor.as_deref().unwrap_or_default());
@@ -106,7 +106,7 @@ fn add_fetch_container(pod: &mut PodManifest, desired: &Desired, from: &StartFro
         args: Some(literal(&command)),
         env: Some(variables),
         resources: Some(
-            if_any(&desired.spec.resources).unwrap_or_else(|| resource_requirements(&SMALL, &[])),
+            non_empty(&desired.spec.resources).unwrap_or_else(|| resource_requirements(&SMALL_REQUESTS, &[])),
         ),
         volume_mounts: Some([volume_mount("data", "/var/lib/etcd")].into_iter().chain(mounts).collect()),
         ..restricted_container(CONTAINER, &desired.installation.image)

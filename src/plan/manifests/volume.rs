@@ -18,7 +18,7 @@ use crate::observed::own_keys::{Section, removal_patch};
 
 /// The properties that a replacement chooses for a new volume.
 #[derive(Default)]
-pub struct Special<'a> {
+pub struct VolumeOverrides<'a> {
     /// ID of the member that the volume's member replaces.
     pub replaces: Option<MemberId>,
     /// Storage class and size, if they differ from the cluster's.
@@ -29,7 +29,7 @@ pub struct Special<'a> {
 
 /// The manifest of a new volume. The operator only creates it and never applies it, because an existing volume of that name may
 /// contain data.
-pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &Special) -> Value {
+pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &VolumeOverrides) -> Value {
     let storage = &desired.spec.storage;
     let mut labels = labels(desired);
     labels.insert(names::MEMBER.to_owned(), member.into());

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::desired::Desired;
 use super::observed::Fields;
 use crate::manifests::base::{
-    self, COMPONENT, PodManifest, container_port, http_probe, if_any, read_only_mount, secret_volume,
+    self, COMPONENT, PodManifest, container_port, http_probe, non_empty, read_only_mount, secret_volume,
     volume_without_source,
 };
 use crate::manifests::common::{self, controller, sealed, string_map};
@@ -70,15 +70,15 @@ fn agent_pod(desired: &Desired, mounts: &[Mount]) -> PodManifest {
         containers: vec![agent_container(desired, mounts)],
         volumes: Some(std::iter::once(file).chain(secrets).collect()),
         node_selector: Some(template.node_selector),
-        tolerations: if_any(&template.tolerations),
-        image_pull_secrets: if_any(&template.image_pull_secrets).or(general.image_pull_secrets),
+        tolerations: non_empty(&template.tolerations),
+        image_pull_secrets: non_empty(&template.image_pull_secrets).or(general.image_pull_secrets),
         priority_class_name: template.priority_class_name,
         ..general
     };
     let user = template.metadata.unwrap_or_default();
     let metadata = ObjectMeta {
         labels: Some(user.labels),
-        annotations: if_any(&user.annotations),
+        annotations: non_empty(&user.annotations),
         ..ObjectMeta::default()
     };
     let mut pod = PodManifest { metadata, spec: base::add_unhashed_fields(&desired.installation, spec) };

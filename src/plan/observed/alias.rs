@@ -10,14 +10,14 @@ use quorate_etcd::flags::CLIENT_PORT;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AliasState {
-    /// Names of the Service's ports for clients; `None` if it does not exist.
+    /// Names of the Service's ports for clients; `None` if the Service does not exist.
     pub ports: Option<Vec<String>>,
     pub is_headless: bool,
-    /// The endpoints in the slices of others.
+    /// The endpoints in EndpointSlices that this cluster does not own.
     pub others: Vec<OtherEndpoint>,
-    /// The StatefulSets whose Pods it would select, whether or not they have any.
+    /// The StatefulSets whose Pods the Service would select, whether or not they have any.
     pub stateful_sets: Vec<String>,
-    /// The hostnames in this cluster's slice for which DNS has that address. Only asked while there are guests.
+    /// The hostnames in this cluster's slice that DNS resolves to the slice's address. Only asked while there are guests.
     pub resolved: BTreeSet<String>,
 }
 

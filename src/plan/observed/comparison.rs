@@ -5,8 +5,8 @@
 //! one member is asked at a time, the leader last, and only while all voters serve and no earlier request can still be
 //! running. After each round without a result the pause is longer.
 //!
-//! That is done only with small databases, and while etcd reports corruption and refuses writes anyway. Otherwise the operator reads
-//! all keys of all members at the same time, and they go on serving.
+//! etcd's hash is requested only for small databases, and while etcd reports corruption and refuses writes anyway. Otherwise the
+//! operator reads all keys of all members at the same time, and the members go on serving.
 //!
 //! etcd's hash differs between minor versions. So one round begins at once when the spec asks for another one. No
 //! member restarts during that round; a round without a result holds up nothing.
@@ -17,7 +17,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::MemberId;
 use quorate_etcd::hash::{Comparison, Hashes, KeyHash, compare};
 
-/// Interval of the comparisons, for each GiB of data that has been begun.
+/// Interval of the comparisons, for each GiB of data, rounded up.
 const INTERVAL_PER_GIB: SignedDuration = SignedDuration::from_hours(1);
 /// The first pause while etcd reports that data differ, or after a voter was restarted. A voter that was just restarted
 /// is not asked for this time either, because a user who restarts the members one after another continues with the next
@@ -34,9 +34,9 @@ pub type Starts = BTreeMap<MemberId, Option<Timestamp>>;
 /// The voters in one observation.
 #[derive(Clone, Debug, Default)]
 pub struct Voters {
-    /// Since when each has been running.
+    /// Since when each voter has been running.
     pub starts: Starts,
-    /// How they can be asked; `None` if not all of them serve.
+    /// The parameters for a comparison; `None` unless all voters serve.
     pub at: Option<HashParameters>,
     /// Whether an action waits for the result.
     pub urgent: bool,
@@ -61,8 +61,7 @@ pub struct Comparisons {
     last: Option<(Hashes, Starts)>,
     /// When the last round ended.
     ended: Option<Timestamp>,
-    /// The processes that the current series of rounds compares, and whether an action waits for the result.
-    about: (Starts, bool),
+    series: Series,
     /// Number of rounds in this series.
     rounds: u32,
     /// Number of rounds without a result since the last one with one.
@@ -71,7 +70,7 @@ pub struct Comparisons {
     round: Option<(i64, Hashes)>,
     /// The member that is computing its hash.
     asked: Option<Asked>,
-    /// Whether these processes have had their round for the change of the minor version.
+    /// Whether the current processes have had their round for the change of the minor version.
     asked_for_minor: bool,
     /// Whether the last round ended with a member that may still be reading its database.
     late: bool,
@@ -81,6 +80,15 @@ pub struct Comparisons {
     equal_at: Option<Timestamp>,
     /// Whether the next round begins without a pause.
     is_requested: bool,
+}
+
+/// What consecutive rounds have in common. The pause between them grows until one of these changes.
+#[derive(Debug, Default)]
+struct Series {
+    /// The processes that are compared.
+    starts: Starts,
+    /// Whether an action waits for the result.
+    is_urgent: bool,
 }
 
 /// A member that was asked and has not answered yet.
@@ -162,34 +170,34 @@ impl Comparisons {
         self.asked.map(|asked| asked.id)
     }
 
-    /// Whether the request is to be dropped: the asked process has ended, so that its answer will never come. Keys are read from all
-    /// voters, so that ends as soon as any of them restarts, joins or leaves.
-    pub fn is_in_vain(&mut self, voters: &Voters, reads_keys: bool) -> bool {
-        let is_outdated = reads_keys && self.about.0 != voters.starts;
+    /// Drops the running request if the asked process has ended, because its answer will never come, and returns whether it did.
+    /// Keys are read from all voters, so that request is dropped as soon as any voter restarts, joins or leaves.
+    pub fn drop_obsolete_request(&mut self, voters: &Voters, reads_keys: bool) -> bool {
+        let is_outdated = reads_keys && self.series.starts != voters.starts;
         self.asked
             .take_if(|asked| is_outdated || voters.starts.get(&asked.id) != Some(&asked.start))
             .is_some()
     }
 
-    /// The member to ask now, and the revision. It counts as asked from now on.
+    /// The member to ask now, and the revision. The member counts as asked from now on.
     pub fn next(&mut self, voters: &Voters, now: Timestamp) -> Option<(MemberId, i64)> {
-        if self.about.0 != voters.starts {
+        if self.series.starts != voters.starts {
             self.round = None;
             self.asked_for_minor = false;
         }
         // The member that has left may have been the cause. A restart is different: reading a damaged page can end etcd each time.
-        if self.about.0.keys().any(|id| !voters.starts.contains_key(id)) {
+        if self.series.starts.keys().any(|id| !voters.starts.contains_key(id)) {
             self.failures = 0;
         }
         self.asked_for_minor &= voters.changes_minor;
-        if (&self.about.0, self.about.1) != (&voters.starts, voters.urgent) {
-            self.about = (voters.starts.clone(), voters.urgent);
+        if self.series.starts != voters.starts || self.series.is_urgent != voters.urgent {
+            self.series = Series { starts: voters.starts.clone(), is_urgent: voters.urgent };
             self.rounds = 0;
         }
         if self.asked.is_some() {
             return None;
         }
-        let place = voters.at?;
+        let parameters = voters.at?;
         if self.round.is_none() && !self.is_due(voters, now) {
             return None;
         }
@@ -197,9 +205,9 @@ impl Comparisons {
             self.is_requested = false;
             self.equal_at = None;
         }
-        let (revision, found) = self.round.get_or_insert_with(|| (place.revision, Hashes::new()));
+        let (revision, found) = self.round.get_or_insert_with(|| (parameters.revision, Hashes::new()));
         let missing = voters.starts.iter().filter(|(id, _)| !found.contains_key(id));
-        let (id, start) = missing.min_by_key(|(id, _)| Some(**id) == place.leader)?;
+        let (id, start) = missing.min_by_key(|(id, _)| Some(**id) == parameters.leader)?;
         self.asked = Some(Asked { id: *id, start: *start, at: now });
         Some((*id, *revision))
     }
@@ -235,7 +243,8 @@ impl Comparisons {
         self.answered(voters, None, now);
     }
 
-    /// The same if a member's Pod was deleted meanwhile. That does not count as a failure, or every roll-out could report three.
+    /// Records that reading all members has ended because a member's Pod was deleted. That is not counted as a failure, or every
+    /// roll-out could report three.
     pub fn interrupted(&mut self, voters: &Voters, now: Timestamp) {
         let failures = self.failures;
         self.failed_together(voters, now);
@@ -262,8 +271,8 @@ impl Comparisons {
             return true;
         }
         let is_over = |since: &Timestamp, pause| now.duration_since(*since).abs() >= pause;
-        let of_today = self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()));
-        let restarted = of_today.is_some_and(|(_, starts)| *starts != voters.starts);
+        let of_these_voters = self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()));
+        let restarted = of_these_voters.is_some_and(|(_, starts)| *starts != voters.starts);
         let rested = || voters.starts.values().flatten().all(|start| is_over(start, SHORT_PAUSE));
         if restarted && !voters.urgent && !rested() {
             return false;
@@ -272,7 +281,7 @@ impl Comparisons {
             SHORT_PAUSE.saturating_mul(1 << rounds.saturating_sub(1).min(MAX_ROUNDS)).min(INTERVAL_PER_GIB)
         };
         let interval = self.interval(voters);
-        let is_routine = of_today.is_some() && !restarted && !voters.urgent;
+        let is_routine = of_these_voters.is_some() && !restarted && !voters.urgent;
         if is_routine && self.equal_at.is_some_and(|at| !is_over(&at, interval)) {
             return false;
         }
@@ -281,7 +290,7 @@ impl Comparisons {
                 back_off(self.failures)
             }
             _ if is_routine => interval,
-            0 if of_today.is_none() => SignedDuration::ZERO,
+            0 if of_these_voters.is_none() => SignedDuration::ZERO,
             rounds => back_off(rounds),
         };
         self.ended.is_none_or(|ended| is_over(&ended, pause))
@@ -333,10 +342,10 @@ mod tests {
         assert_eq!(comparisons.next(&voters, at(1)), None, "a member is still computing its hash");
         comparisons.answered(&voters, EQUAL, at(90));
         // The round continues with its revision, but only while all voters serve.
-        let place = HashParameters { revision: 12, leader: Some(MemberId(1)) };
+        let parameters = HashParameters { revision: 12, leader: Some(MemberId(1)) };
         assert_eq!(comparisons.next(&Voters { at: None, ..voters.clone() }, at(91)), None);
         assert_eq!(
-            comparisons.next(&Voters { at: Some(place), ..voters.clone() }, at(92)),
+            comparisons.next(&Voters { at: Some(parameters), ..voters.clone() }, at(92)),
             Some((MemberId(3), 9))
         );
         comparisons.answered(&voters, EQUAL, at(93));
@@ -433,13 +442,13 @@ mod tests {
         let mut comparisons = Comparisons::default();
         let mut voters = voters();
         assert!(comparisons.next(&voters, at(0)).is_some());
-        assert!(!comparisons.is_in_vain(&voters, false));
+        assert!(!comparisons.drop_obsolete_request(&voters, false));
         comparisons.answered(&voters, None, at(600));
         assert_eq!(watch(&mut comparisons, &voters, 600..4200, |_| EQUAL), []);
         assert_eq!(comparisons.next(&voters, at(4200)), Some((MemberId(2), 9)));
         // Its process has ended, so no answer is expected.
         voters.starts.insert(MemberId(2), Some(at(4300)));
-        assert!(comparisons.is_in_vain(&voters, false) && comparisons.reader().is_none());
+        assert!(comparisons.drop_obsolete_request(&voters, false) && comparisons.reader().is_none());
         assert!(!watch(&mut comparisons, &voters, 4301..4330, |_| EQUAL).is_empty());
     }
 
@@ -483,10 +492,10 @@ mod tests {
         let mut comparisons = Comparisons::default();
         let mut voters = voters();
         assert_eq!(comparisons.next(&voters, at(0)), Some((MemberId(2), 9)));
-        assert!(!comparisons.is_in_vain(&voters, true));
+        assert!(!comparisons.drop_obsolete_request(&voters, true));
         voters.starts.insert(MemberId(4), Some(at(1)));
-        assert!(!comparisons.is_in_vain(&voters, false), "etcd computes its own hash to the end");
-        assert!(comparisons.is_in_vain(&voters, true));
+        assert!(!comparisons.drop_obsolete_request(&voters, false), "etcd computes its own hash to the end");
+        assert!(comparisons.drop_obsolete_request(&voters, true));
         assert!(comparisons.next(&voters, at(1)).is_some());
     }
 }

@@ -1,9 +1,7 @@
 //! How a running member differs from one that would be started now.
 //!
-//! **Invariant:** an upgrade of Quorate restarts no member. A Pod of a release without planned restarts is first marked with
-//! the settings that it has ([`mark`]).
-
-use std::sync::OnceLock;
+//! **Invariant:** an upgrade of Quorate restarts no member. A Pod that 0.1.0 created (format 1) has no hash of its settings, so it is
+//! first annotated with one ([`mark`]).
 
 use quorate_api::quantity::parse_billionths;
 use serde_json::{Value, json};
@@ -14,8 +12,8 @@ use crate::desired::settings::hash;
 use crate::manifests::pod::template_hash;
 use crate::names;
 
-/// Begins the mark of a Pod that runs older settings than those whose hash follows. Its member is restarted when a user
-/// requests it, or edits the spec again.
+/// The prefix of the settings annotation on a Pod that runs older settings than those whose hash follows. The Pod's member is
+/// restarted when a user requests that, or edits the spec again.
 const BEFORE: &str = "before-";
 
 /// How a running member differs from one that would be started now.
@@ -27,14 +25,14 @@ pub enum Drift {
     Edited,
     /// Only `spec.resources` was edited, which Kubernetes can change while the member runs.
     Resources,
-    /// The spec was edited before Quorate was upgraded from a release that restarted no member for it.
+    /// The spec was edited before Quorate was upgraded from 0.1.0, which restarted no member for an edit.
     EditedBefore,
-    /// Another release of Quorate has created the Pod, or `spec.placement` was edited. No restart is made for it.
+    /// Another release of Quorate has created the Pod, or `spec.placement` was edited. Neither causes a restart.
     AtNextRestart,
 }
 
 impl Drift {
-    /// Of a member with this Pod; `None` if there is no difference.
+    /// The drift of the member with this Pod; `None` if there is no difference.
     pub fn of(desired: &Desired, pod: &MemberPod) -> Option<Self> {
         if pod.restart_requested {
             return Some(Self::Requested);
@@ -75,13 +73,13 @@ fn keeps_more(desired: &Desired, pod: &MemberPod) -> bool {
 
 /// The current spec, but with the resources that the Pod has.
 fn with_its_resources(desired: &Desired, pod: &MemberPod) -> Option<Desired> {
-    let mut then = Desired { template: OnceLock::new(), settings: OnceLock::new(), ..desired.clone() };
+    let mut then = desired.clone().without_cached_hashes();
     then.spec.resources = pod.resources.clone()?;
     Some(then)
 }
 
-/// Annotations of a Pod that has got the resources of the current spec. Its template may differ for another reason, and
-/// does so still.
+/// The annotations for a Pod that was resized to the resources of the current spec. A template that differed for another reason
+/// still differs afterwards.
 pub fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
     let then = with_its_resources(desired, pod).map(|then| template_hash(&then));
     let template = if then == pod.template { Some(template_hash(desired)) } else { pod.template.clone() };
@@ -101,7 +99,7 @@ pub fn mark(desired: &Desired, pod: &MemberPod) -> String {
 
 /// Whether the Pod's template is that of the current spec, apart from the guard's image.
 pub(crate) fn was_made_from(desired: &Desired, pod: &MemberPod) -> bool {
-    let mut then = Desired { template: OnceLock::new(), ..desired.clone() };
+    let mut then = desired.clone().without_cached_hashes();
     then.installation.image = pod.guard_image.clone().unwrap_or_default();
     pod.template.as_deref() == Some(&template_hash(&then))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Node, NodeSystemInfo};
 use kube::ResourceExt;
 
-use super::ZONE;
+use super::node::ZONE;
 
 /// The first Kubernetes version whose kubelets mount images by default.
 const FIRST_KUBELET_WITH_IMAGE_VOLUMES: (u32, u32) = (1, 35);
@@ -22,7 +22,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Starts without nodes; [`Self::add`] adds them.
+    /// A fleet without nodes; [`Self::add`] adds them.
     pub fn new() -> Self {
         Self { zones: BTreeMap::new(), mounts_images: true }
     }

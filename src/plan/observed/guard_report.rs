@@ -1,7 +1,7 @@
 //! How the etcd container has ended, by the guard's termination message.
 
 use k8s_openapi::api::core::v1::ContainerStateTerminated;
-use quorate_etcd::failure::telling;
+use quorate_etcd::failure::explaining_line;
 use serde::Deserialize;
 
 /// The kubelet's reason for a container that ran out of memory.
@@ -25,16 +25,16 @@ pub struct GuardReport {
     pub term: Option<u64>,
     /// Index of the last entry in the log.
     pub index: Option<u64>,
-    /// The member whose log that is.
+    /// The member to which the log belongs.
     #[serde(rename = "memberID")]
     pub member_id: Option<String>,
     /// Whether the guard has stopped etcd by the operator's order.
     pub disconnected: bool,
-    /// The stamp on the volume, if the guard has refused it as that of another EtcdCluster.
+    /// The volume's identity file, if the guard has refused the volume because it belongs to another EtcdCluster.
     pub stamp: Option<Stamp>,
 }
 
-/// Whose data a volume has (`src/guard/stamp.rs`).
+/// The identity file of a volume, which names the owner of its data (`src/guard/stamp.rs`).
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Stamp {
     #[serde(rename = "clusterUID")]
@@ -77,7 +77,7 @@ impl GuardReport {
             (None, Some(code)) => format!("etcd ended with exit code {code}"),
             (None, None) => "etcd ended".to_owned(),
         };
-        match telling(&self.lines) {
+        match explaining_line(&self.lines) {
             Some(line) => format!("{how}: {line}"),
             None => how,
         }

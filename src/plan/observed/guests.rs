@@ -5,6 +5,7 @@ use std::fmt;
 
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login, own_client_url};
+use quorate_etcd::error::MemberError;
 use quorate_etcd::flags::CLIENT_PORT;
 use quorate_etcd::hash::{Participant, WithCredentials};
 use quorate_etcd::read_limits::ReadLimits;
@@ -15,15 +16,17 @@ pub struct Guests {
     /// The guests that were asked, by their IDs in the member list.
     pub asked: BTreeMap<MemberId, AskedGuest>,
     /// The best answer of `spec.handover.endpoints`, if they were asked.
-    pub entry: Option<Result<Answer, NoAnswer>>,
+    pub entry: Option<Result<Answer, MemberError>>,
     /// Why a Secret of the handover cannot be used.
     pub bad_secret: Option<String>,
-    /// Only before the cluster is recorded.
+    /// The checks of the guests' etcd. Only made before the cluster is recorded.
     pub inspection: Option<Result<Inspection, NoAnswer>>,
     /// Why the members' peer certificates and the guests' do not match. Only before the cluster is recorded.
     pub distrust: Option<String>,
     /// The last comparison of the keys of all members and guests that answer now.
     pub keys: Option<KeyHashes>,
+    /// The members that answer the leader's heartbeats. Only asked while a guest is silent, and one of Quorate's members leads.
+    pub keys_error: Option<String>,
     /// The members that answer the leader's heartbeats. Only asked while a guest is silent, and one of the cluster's own leads.
     pub heard: Option<BTreeSet<MemberId>>,
     /// The only member's own list. Only asked while it does not read with quorum, as after the addition of a voter.
@@ -37,9 +40,9 @@ pub type KeyHashes = BTreeMap<MemberId, Option<u32>>;
 #[derive(Clone, Debug)]
 pub struct AskedGuest {
     pub url: String,
-    pub answer: Result<Answer, NoAnswer>,
+    pub answer: Result<Answer, MemberError>,
     pub metrics: Result<GuestMetrics, NoAnswer>,
-    /// Its Pod, if it does not answer, gets clients or has a short name, and its URL names a Pod that exists.
+    /// The Pod that the guest's URL names, if that exists. Only read if the guest does not answer, gets clients or has a short name.
     pub pod: Option<GuestPod>,
 }
 
@@ -48,7 +51,7 @@ pub struct GuestPod {
     pub ip: Option<String>,
 }
 
-/// How the operator is let in by guests.
+/// The credentials and host names with which the operator reaches guests.
 #[derive(Clone, Default)]
 pub struct Access {
     pub identity: Option<ClientIdentity>,
@@ -60,7 +63,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// `None` also if TLS is needed and there is no certificate: the password is not sent in plain text then.
+    /// The route to a client URL. `None` also if TLS is needed and there is no certificate: the password is not sent in plain text then.
     pub fn route(&self, url: &str) -> Option<Route> {
         let identity =
             if self.prefers_tls || url.starts_with("https://") { Some(self.identity.clone()?) } else { None };

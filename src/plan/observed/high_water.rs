@@ -18,7 +18,7 @@ use super::record::Record;
 /// Term and index of a log entry.
 pub type Mark = (u64, u64);
 
-/// The mark that an answer proves. The status in it was requested before the linearizable read.
+/// The high-water mark that an answer proves. The answer's status was requested before its linearizable read.
 fn durable_mark(answer: &Answer) -> Option<Mark> {
     answer.quorum.as_ref().map(|_| (answer.raft_term, answer.applied_index))
 }
@@ -67,6 +67,7 @@ mod tests {
     use std::cell::Cell;
 
     use quorate_etcd::ClusterId;
+    use quorate_etcd::error::MemberError;
     use quorate_etcd::survey::QuorumAnswer;
 
     use super::*;
@@ -96,7 +97,7 @@ mod tests {
         let name = "main-0".to_owned();
         let memory = Cell::new(Mark::default());
         let raised = |stored: Option<Mark>,
-                      answer: Result<Answer, String>,
+                      answer: Result<Answer, MemberError>,
                       exit_report: Option<GuardReport>| {
             let mut record = Record { members: [(name.clone(), MemberId(1))].into(), ..Record::default() };
             record.high_water.extend(stored.map(|mark| (name.clone(), mark)));
@@ -107,7 +108,7 @@ mod tests {
             });
             record.high_water.get(&name).copied()
         };
-        let silence = || Err("no answer within 3s".to_owned());
+        let silence = || Err(MemberError::other("no answer within 3s"));
         // The disk hangs: the member has applied entries that are not synced, and answers no linearizable read.
         assert_eq!(raised(None, Ok(answer(155, false)), None), None);
         assert_eq!(raised(None, Ok(answer(100, true)), None), Some((2, 100)));

@@ -9,10 +9,12 @@ use quorate_api::backup::RestoredFrom;
 use quorate_etcd::MemberId;
 use quorate_etcd::failure::{Exit, Failure, Remedy};
 use quorate_etcd::flags::PeerPorts;
+use quorate_etcd::vitals::PodLimits;
 
 use super::guard_report::GuardReport;
 use super::silence::SilenceNote;
 use crate::names;
+use crate::tls::loaded_files::LoadedFiles;
 
 /// Time in which any Pod gets a node, and then its volumes and images. An autoscaler needs some minutes, and a volume that comes from a
 /// dead node takes six.
@@ -54,8 +56,8 @@ pub struct MemberPod {
     pub last_called_ready: bool,
     /// Hash of the template that the Pod was created from.
     pub template: Option<String>,
-    /// Hash of the settings with which its member was started ([`names::SETTINGS`]); `None` if a release of Quorate
-    /// without planned restarts created it.
+    /// Hash of the settings with which its member was started ([`names::SETTINGS`]); `None` if 0.1.0 created
+    /// the Pod (format 1).
     pub settings: Option<String>,
     /// The `spec.resources` that the Pod has ([`names::RESOURCES`]), if they can be changed without a restart.
     pub resources: Option<ResourceRequirements>,
@@ -71,13 +73,13 @@ pub struct MemberPod {
     pub awaits_sidecar: bool,
     /// Whether etcd has run for [`READY`], and the Pod has not become ready.
     pub is_late: bool,
-    /// Whether its guard delays etcd's end until the Pod has left the Services. Those of earlier releases do not.
+    /// Whether its guard delays etcd's end until the Pod has left the Services. Pods that 0.1.0 created (formats 1 and 2) do not.
     pub drains: bool,
-    /// Whether its guard stops etcd when the operator orders it. Those of earlier releases do not.
+    /// Whether its guard stops etcd when the operator orders it. Pods from before 0.3.0 (formats 1 to 3) do not.
     pub takes_orders: bool,
     /// The annotation [`names::DISCONNECT`].
     pub silence: Option<SilenceNote>,
-    /// When the etcd container last ended, if that was by such an order.
+    /// When the etcd container last ended, if the guard stopped it by the operator's order.
     pub disconnected_at: Option<jiff::Timestamp>,
     /// How many log entries its etcd keeps for a member that lags, if it has a flag for that.
     pub catch_up_entries: Option<u64>,
@@ -97,7 +99,7 @@ pub struct MemberPod {
     pub certificates: Option<String>,
     /// Whether etcd refuses the certificates in the revocation list.
     pub checks_revocations: bool,
-    /// Hash of the list of which its kubelet was last notified.
+    /// Hash of the revocation list of which its kubelet was last notified.
     pub revoked: Option<String>,
     /// Whether etcd compares its data with the other members' when it starts.
     pub checked: bool,
@@ -105,6 +107,12 @@ pub struct MemberPod {
     pub defragments: bool,
     /// The quota of its database in bytes.
     pub quota: Option<u64>,
+    /// The limits of its etcd container. The spec may differ: a LimitRange sets limits, and an edit takes time.
+    pub limits: PodLimits,
+    /// etcd's `--max-request-bytes`, if it has that flag.
+    pub largest_request_bytes: Option<u64>,
+    /// The CAs and the token key that etcd has loaded ([`names::LOADED_FILES`]), if that annotation can be read.
+    pub loaded_files: Option<LoadedFiles>,
     pub peer_ports: PeerPorts,
     /// The peer URLs in etcd's `--initial-cluster`.
     pub initial: BTreeSet<String>,
@@ -140,9 +148,9 @@ pub struct MemberPod {
     pub ended_recently: bool,
     /// Hash of the backup from which its member starts ([`names::START_FROM`]).
     pub starts_from: Option<String>,
-    /// Why that backup could not be brought to the volume.
+    /// Why the backup to start from could not be brought to the volume.
     pub lacks_backup: Option<String>,
-    /// What was brought there.
+    /// The backup that was brought to the volume.
     pub restored_from: Option<RestoredFrom>,
     /// The guard's termination message, or else the kubelet's report about the container's end.
     pub last_exit: Option<GuardReport>,
@@ -225,7 +233,7 @@ impl MemberPod {
         })
     }
 
-    /// The same, if it proves that the member can never start on its data again.
+    /// etcd's last failure, if it proves that the member can never start on its data again.
     pub fn fatal_failure(&self) -> Option<Failure> {
         self.failure().filter(|failure| matches!(failure.remedy(), Remedy::Wipe | Remedy::Replace))
     }
@@ -249,7 +257,7 @@ pub(crate) fn is_image_trouble(waiting: &str) -> bool {
         || ["InvalidImageName", "ErrImageNeverPull"].iter().any(|reason| waiting.starts_with(reason))
 }
 
-/// Whether the kubelet's next try may succeed.
+/// Whether the kubelet's next attempt to pull the image may succeed.
 pub(crate) fn may_be_pulled(waiting: &str) -> bool {
     ["ErrImagePull", "ImagePullBackOff", "ImageInspectError", "RegistryUnavailable"]
         .iter()
@@ -269,7 +277,7 @@ pub(crate) fn may_wait(since: Option<jiff::Timestamp>, now: jiff::Timestamp) -> 
     since.is_some_and(|since| now.duration_since(since) <= STARTING)
 }
 
-/// Marks the Pods whose restart is requested on another one.
+/// Marks the Pods whose UIDs are listed in the restart annotation of any Pod.
 pub fn spread_restart_requests(pods: &mut BTreeMap<String, MemberPod>, objects: &[Pod]) {
     let requests = objects.iter().filter_map(|pod| pod.annotations().get(names::RESTART));
     let uids: BTreeSet<&str> = requests.flat_map(|uids| uids.split(' ')).collect();

@@ -36,7 +36,7 @@ pub struct Volume {
     pub resize_pending: Option<jiff::Timestamp>,
     /// Hash of the user's labels and annotations that it has.
     pub metadata: Option<String>,
-    /// How it can be used, such as ReadWriteOnce.
+    /// The first access mode, such as ReadWriteOnce.
     pub access_mode: Option<String>,
     /// Whether the volume's member joins, votes, or has left.
     pub state: VolumeState,
@@ -50,14 +50,21 @@ pub struct Volume {
     pub intent: Option<Intent>,
     /// ID of the member that the volume's member replaces.
     pub replaces: Option<MemberId>,
-    /// What the spec asked of it, as in [`asked_of`]; `None` on volumes of v0.1.0, until they are seen.
+    /// The storage class and access mode that the spec requested, as in [`asked_of`].
+    /// `None` on a volume of 0.1.0 (format 1), until the operator has annotated it.
     pub asked: Option<String>,
-    /// Whether it has a size of its own, so that `spec.storage.size` does not apply.
+    /// Whether a replacement has chosen the volume's size, so that `spec.storage.size` does not apply.
     pub own_size: bool,
     /// Additional labels that the member's node must have.
     pub node_selector: BTreeMap<String, String>,
     /// When the volume is deleted, if its member was replaced.
     pub delete_after: Option<jiff::Timestamp>,
+    /// The labels and annotations that the volume has from `spec.storage.metadata`, and the annotation with their hash.
+    pub keys_from_spec: OwnKeys,
+    /// The value of [`names::NEXT_SERIAL`].
+    pub next_serial: Option<i32>,
+    /// The size in bytes to which the storage driver has finally refused to expand the volume.
+    pub refused_bytes: Option<u64>,
 }
 
 /// A planned change of a volume's member. It contains the member's ID, so it does not apply to the next member on the
@@ -140,6 +147,9 @@ impl Volume {
                 .and_then(|text| serde_json::from_str(text).ok())
                 .unwrap_or_default(),
             delete_after: annotation(names::DELETE_AFTER).and_then(|text| text.parse().ok()),
+            keys_from_spec: keys_from_spec(claim),
+            next_serial: next_serial(claim),
+            refused_bytes: refused_bytes(claim),
         }
     }
 }
@@ -163,28 +173,11 @@ pub fn volume_after_edits(claim: &PersistentVolumeClaim, desired: &Desired) -> V
     volume
 }
 
-/// What is read from a claim besides [`Volume`], which the library exports.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VolumeDetails {
-    /// The labels and annotations that it has from `spec.storage.metadata`, and the annotation with their hash.
-    pub keys_from_spec: OwnKeys,
-    /// The value of [`names::NEXT_SERIAL`].
-    pub next_serial: Option<i32>,
-    /// The size in bytes to which its storage driver has finally refused to expand it.
-    pub refused_bytes: Option<u64>,
-}
-
-impl VolumeDetails {
-    pub fn of(claim: &PersistentVolumeClaim) -> Self {
-        /// Users can edit the annotation, and further members must not overflow the number.
-        const HIGHEST_SERIAL: i32 = 1_000_000_000;
-        let next_serial = claim.annotations().get(names::NEXT_SERIAL).and_then(|number| number.parse().ok());
-        Self {
-            keys_from_spec: keys_from_spec(claim),
-            next_serial: next_serial.filter(|number| *number <= HIGHEST_SERIAL),
-            refused_bytes: refused_bytes(claim),
-        }
-    }
+fn next_serial(claim: &PersistentVolumeClaim) -> Option<i32> {
+    /// Users can edit the annotation, and further members must not overflow the number.
+    const HIGHEST_SERIAL: i32 = 1_000_000_000;
+    let number = claim.annotations().get(names::NEXT_SERIAL)?.parse().ok()?;
+    (number <= HIGHEST_SERIAL).then_some(number)
 }
 
 fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
@@ -304,7 +297,7 @@ impl Volume {
         other_class || mode != old_mode && Some(mode) != self.access_mode.as_deref()
     }
 
-    /// Whether the volume is proven to contain no other data: it was never bound, it was provisioned for this claim, or
+    /// Whether the volume is verified to contain no other data: it was never bound, it was provisioned for this claim, or
     /// the guard has checked it and started etcd on it.
     pub fn is_known_to_be_ours(&self) -> bool {
         !self.preexisting || self.started

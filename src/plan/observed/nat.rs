@@ -26,8 +26,8 @@ pub struct Translated {
 
 const MISMATCH: &str = " does not match any of DNSNames ";
 
-/// The newest such refusal in the log of `by`. An address of one of the members' Pods is no translation: then the names
-/// do not resolve yet.
+/// The newest refusal of a translated address in the log of the member `by`. The address of a member's Pod is no translation:
+/// etcd refuses that while the members' names do not resolve yet.
 pub fn translated(by: &str, log: &str, pods: &BTreeMap<String, MemberPod>) -> Option<Translated> {
     log.lines().rev().filter(|line| line.contains(MISMATCH)).find_map(|line| {
         let line: Value = serde_json::from_str(line).ok()?;

@@ -16,7 +16,7 @@ use crate::names;
 pub const KINDS: [ObjectKind; 3] =
     [ObjectKind::Service, ObjectKind::ConfigMap, ObjectKind::PersistentVolumeClaim];
 
-/// A map in an object.
+/// A part of an object that maps keys to strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Section {
     Labels,
@@ -27,7 +27,7 @@ pub enum Section {
 impl Section {
     const ALL: [Self; 3] = [Self::Labels, Self::Annotations, Self::Data];
 
-    /// Its JSON pointer in the object.
+    /// The section's JSON pointer in the object.
     pub(crate) fn pointer(self) -> &'static str {
         match self {
             Self::Labels => "/metadata/labels",
@@ -36,7 +36,7 @@ impl Section {
         }
     }
 
-    /// Its fields in an entry of `managedFields`.
+    /// The section's fields in an entry of `managedFields`.
     fn fields(self, entry: &ManagedFieldsEntry) -> Option<&Map<String, Value>> {
         entry.fields_v1.as_ref()?.0.pointer(&self.pointer().replace('/', "/f:"))?.as_object()
     }
@@ -44,7 +44,7 @@ impl Section {
 
 pub type OwnKeys = BTreeSet<(Section, String)>;
 
-/// Inherited keys are not among them, because [`crate::inheritance`] removes those.
+/// The keys that only the operator manages. Inherited keys are left out, because [`crate::inheritance`] removes those.
 pub fn own_keys(object: &ObjectMeta) -> OwnKeys {
     let inherited = Inherited::recorded_on(object);
     let mut others: OwnKeys = inherited.labels.into_keys().map(|key| (Section::Labels, key)).collect();
@@ -87,11 +87,6 @@ pub(crate) fn removal_patch(name: &str, resource_version: &str, keys: &OwnKeys) 
     patch.insert("metadata".to_owned(), metadata.into());
     patch.extend(nulls(Section::Data).map(|data| ("data".to_owned(), data.into())));
     (!keys.is_empty()).then(|| patch.into())
-}
-
-/// Whether a write is a merge patch such as this one, and not an apply. If it is refused, the object still has all that a member needs.
-pub fn is_metadata_patch(kind: ObjectKind, manifest: &Value) -> bool {
-    KINDS.contains(&kind) && manifest.get("kind").is_none()
 }
 
 #[cfg(test)]

@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{
-    Container, ContainerStateTerminated, ContainerStatus, Pod, ResourceRequirements,
-};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use quorate_api::backup::RestoredFrom;
 
-use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, kept_entries, quota};
+use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, kept_entries, largest_request, quota};
 use quorate_etcd::version::Version;
 
+use super::container::{etcd_command, etcd_of};
 use super::guard_report::{GuardReport, OUT_OF_MEMORY};
 use super::member_pod::{MemberPod, READY, STARTING, may_wait, waits_since};
+use super::read_limits::pod_limits;
 use crate::manifests::backup_store::words;
-use crate::manifests::guard::{IMAGE_FOLDER, IMAGE_VOLUME};
+use crate::manifests::guard::{IMAGE_DIR, IMAGE_VOLUME};
 use crate::manifests::pod::{DRAIN, ORDER_FILE};
 use crate::manifests::restore::CONTAINER;
 use crate::names;
@@ -116,6 +116,12 @@ impl MemberPod {
             revoked: pod.annotations().get(names::REVOKED).cloned(),
             checked: is_checked(&etcd_command(pod)),
             defragments: is_defragmented(&etcd_command(pod)),
+            limits: pod_limits(pod),
+            largest_request_bytes: largest_request(&etcd_command(pod)),
+            loaded_files: pod
+                .annotations()
+                .get(names::LOADED_FILES)
+                .and_then(|note| serde_json::from_str(note).ok()),
             quota: quota(&etcd_command(pod)),
             initial: initial_cluster(pod),
             peer_ports: PeerPorts::of(&etcd_command(pod)),
@@ -160,10 +166,6 @@ fn disconnected_at(etcd: &ContainerStatus) -> Option<jiff::Timestamp> {
     Some(last_end(etcd).filter(|end| GuardReport::of(end).disconnected)?.finished_at.as_ref()?.0)
 }
 
-pub(super) fn etcd_of(pod: &Pod) -> Option<&Container> {
-    pod.spec.as_ref()?.containers.iter().find(|container| container.name == "etcd")
-}
-
 /// The image that is mounted for the guard, or whose container copies it.
 fn guard_image(pod: &Pod) -> Option<String> {
     let spec = pod.spec.as_ref()?;
@@ -184,7 +186,7 @@ fn guard_image(pod: &Pod) -> Option<String> {
 /// Whether the Pod runs the guard from an image that it does not mount. An apiserver without the feature gate ImageVolume drops such
 /// a volume silently (`dropImageVolumes` in pkg/api/pod/util.go).
 fn has_lost_guard(pod: &Pod) -> bool {
-    etcd_command(pod).first().is_some_and(|program| program.starts_with(IMAGE_FOLDER))
+    etcd_command(pod).first().is_some_and(|program| program.starts_with(IMAGE_DIR))
         && guard_image(pod).is_none()
 }
 
@@ -199,11 +201,6 @@ fn init_requests(pod: &Pod) -> BTreeMap<String, Quantity> {
     let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
     let mut own = containers.filter(|container| ["guard", CONTAINER].contains(&container.name.as_str()));
     own.find_map(|container| container.resources.as_ref()?.requests.clone()).unwrap_or_default()
-}
-
-/// Command line of the etcd container.
-pub(super) fn etcd_command(pod: &Pod) -> Vec<String> {
-    etcd_of(pod).and_then(|etcd| etcd.command.clone()).unwrap_or_default()
 }
 
 /// The etcd version in the image's tag: `3.6.16` for `registry.example/etcd:v3.6.16`; `None` if the image is given by
@@ -285,7 +282,7 @@ fn lacks_guard(pod: &Pod, container: &ContainerStatus) -> bool {
     let mounts = etcd_of(pod).into_iter().flat_map(|etcd| etcd.volume_mounts.iter().flatten());
     let folder =
         mounts.into_iter().find(|mount| mount.name == *volume).map(|mount| mount.mount_path.as_str());
-    let is_about_it = |words: &str| {
+    let concerns_guard_image = |words: &str| {
         [Some(NOT_MOUNTED), Some(image), folder].into_iter().flatten().any(|word| words.contains(word))
     };
     // The message of a container that has run is the program's own, and not the runtime's.
@@ -294,7 +291,7 @@ fn lacks_guard(pod: &Pod, container: &ContainerStatus) -> bool {
     };
     let waits = container.state.as_ref().and_then(|state| state.waiting.as_ref()?.message.as_deref());
     let ended = last_end(container).filter(never_ran).and_then(|end| end.message.as_deref());
-    waits.is_some_and(is_about_it) || ended.is_some_and(is_about_it)
+    waits.is_some_and(concerns_guard_image) || ended.is_some_and(concerns_guard_image)
 }
 
 /// The latest end of a container: that of the current state if the container has just ended, otherwise that of the

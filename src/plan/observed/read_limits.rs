@@ -1,14 +1,12 @@
 //! The limits of members, and those for reading their keys, from their Pods. The spec may differ: a LimitRange sets limits, and an edit takes time.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 use quorate_api::quantity::parse_billionths;
 use quorate_etcd::flags::largest_request;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_etcd::vitals::PodLimits;
 
-use super::pod_reader::{etcd_command, etcd_of};
+use super::container::{etcd_command, etcd_of};
 
 pub fn read_limits<'a>(members: impl IntoIterator<Item = &'a Pod>) -> ReadLimits {
     members.into_iter().fold(ReadLimits::default(), |limits, pod| {
@@ -16,14 +14,9 @@ pub fn read_limits<'a>(members: impl IntoIterator<Item = &'a Pod>) -> ReadLimits
     })
 }
 
-/// The limits by which each member is judged, by its name.
-pub fn pod_limits<'a>(members: impl IntoIterator<Item = &'a Pod>) -> BTreeMap<String, PodLimits> {
-    let entry = |pod: &Pod| {
-        let limits =
-            PodLimits { millicores: limit_in_thousandths(pod, "cpu"), memory_bytes: memory_limit(pod) };
-        Some((pod.metadata.name.clone()?, limits))
-    };
-    members.into_iter().filter_map(entry).collect()
+/// The limits by which a member's speed and memory are judged.
+pub(super) fn pod_limits(pod: &Pod) -> PodLimits {
+    PodLimits { millicores: limit_in_thousandths(pod, "cpu"), memory_bytes: memory_limit(pod) }
 }
 
 /// The limit of etcd's container in bytes.
@@ -58,7 +51,7 @@ mod tests {
                 "status": {"containerStatuses": [status]},
             });
             let pod: Pod = serde_json::from_value(pod).unwrap();
-            let limits = pod_limits([&pod])["main-0"];
+            let limits = pod_limits(&pod);
             (limits.millicores, limits.memory_bytes)
         };
         assert_eq!(of(json!({}), json!({})), (None, None));

@@ -12,8 +12,8 @@ use quorate_etcd::{ClusterId, MemberId};
 
 use crate::names;
 
-/// Maximum number of bootstraps. If six have failed, another one would fail, too. Those from a backup in the place of other data
-/// are counted from a multiple of it.
+/// Maximum number of bootstraps. If six have failed, another one would fail, too. When a backup replaces the cluster's data, the
+/// bootstraps are counted from the next multiple of this number.
 pub const INCARNATIONS: i32 = 6;
 
 /// The part of the status that the planner's decisions depend on. The rest only informs users.
@@ -52,7 +52,7 @@ pub struct Record {
     pub defragmented: BTreeMap<String, jiff::Timestamp>,
     /// The guests in etcd's member list, with their client URLs.
     pub guests: BTreeMap<MemberId, Option<String>>,
-    /// The other members of the list, so that they can be named when no list can be read.
+    /// The members of etcd's list that are neither Quorate's nor guests, so that they can be named when no list can be read.
     pub foreign: Vec<ForeignMember>,
     /// The member whose removal beside guests was decided last.
     pub leaving: Option<MemberId>,
@@ -166,7 +166,7 @@ impl Record {
         self.removal_state().is_some_and(|state| state != RemovalCheckState::Waiting)
     }
 
-    /// Whether the cluster restarts from a backup, in the place of data that a user has given up.
+    /// Whether the cluster restarts from a backup, in place of data that a user has chosen to discard.
     pub fn gives_data_up(&self) -> bool {
         self.cluster_id.is_none()
             && self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS)

@@ -20,7 +20,7 @@ pub struct Replacement {
     pub created: jiff::Timestamp,
     pub deleting: bool,
     pub cause: ReplacementCause,
-    /// The operator's reason in words.
+    /// The operator's explanation for users.
     pub why: Option<String>,
     /// Set if the operator has created it for a member that has failed.
     pub repair: Option<Repair>,
@@ -33,16 +33,16 @@ pub struct Replacement {
 pub enum ReplacementCause {
     /// A user requested it.
     Requested,
-    /// Its data are proven to be lost, damaged or rolled back, or its volume is gone.
+    /// The member's data are verified to be lost, damaged or rolled back, or its volume is gone.
     BadData,
-    /// It has been down for longer than the spec allows. This counts for `spec.repair.maxPerHour`.
+    /// The member has been down for longer than the spec allows. This counts for `spec.repair.maxPerHour`.
     Down,
-    /// It is healthy, but its volume is being deleted, it must leave its node, or it stays slow.
+    /// The member is healthy, but its volume is being deleted, it must leave its node, or it stays slow.
     Moves,
-    /// It is healthy, but `spec.storage` asks for another kind of volume. That matters only until the
+    /// The member is healthy, but `spec.storage` asks for another kind of volume. This cause matters only until the
     /// EtcdMemberReplacement is created, which is then read as [`Self::Moves`].
     StorageEdited,
-    /// It is healthy, but the failure of the node or zone that it shares with others would stop writes.
+    /// The member is healthy, but the failure of the node or zone that it shares with others would stop writes.
     SharesPlace,
 }
 
@@ -52,7 +52,7 @@ impl ReplacementCause {
         self != Self::Requested
     }
 
-    /// The order that the operator asks for. A healthy member leaves last.
+    /// Whether the new member joins before the old one leaves. A healthy member leaves last.
     pub fn strategy(self) -> ReplacementStrategy {
         match self {
             Self::Requested => ReplacementStrategy::Auto,
@@ -98,17 +98,17 @@ impl Replacement {
         self.status.phase.unwrap_or_default()
     }
 
-    /// Whether it was accepted at some time, and so may have changed something. It may be pending again since.
+    /// Whether the replacement was accepted at some time, and so may have changed something. It may be pending again since.
     pub(crate) fn has_started(&self) -> bool {
         self.status.started_at.is_some()
     }
 
-    /// Whether it has failed in one of its steps, and not while it waited for another replacement.
+    /// Whether the replacement has failed in one of its steps, and not while it waited for another replacement.
     pub(crate) fn has_failed_by_itself(&self) -> bool {
         self.phase() == Phase::Failed && self.status.step.as_deref() != Some(WAITING)
     }
 
-    /// The ID of its member: the requested one, or that of the member which had the name or node when the operator first looked.
+    /// The ID of the member to replace: the requested one, or that of the member which had the name or node at the first observation.
     pub(crate) fn member_id(&self) -> Option<&str> {
         self.spec.member_id.as_deref().or(self.status.member_id.as_deref())
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase")]
 pub struct SilenceNote {
     pub cause: Illness,
-    /// When the operator found it. A guard that has started later ignores the order.
+    /// When the operator found the cause. A guard that has started later ignores the order.
     #[serde(with = "seconds")]
     pub since: Timestamp,
     /// When the order expires. Without an order that is `since`.

@@ -41,7 +41,8 @@ pub fn shared<'a>(observed: &'a Observed, healthy: &[&'a str], voters: usize) ->
     most_crowded(observed, healthy, voters, several_zones)
 }
 
-/// Like [`shared`], but if the spec requires zones, a single one counts, too: the node pools of the others may be empty.
+/// The node or zone whose failure would stop writes. Unlike in [`shared`], a single zone counts if the spec requires zones:
+/// the node pools of the other zones may be empty.
 pub(crate) fn single_point_of_failure<'a>(
     inputs: Inputs<'a>,
     healthy: &[&'a str],

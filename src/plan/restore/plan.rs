@@ -9,10 +9,10 @@ use quorate_api::reason::Reason;
 use quorate_api::restore::{CheckedBackup, EtcdRestoreSpec, RestoreFrom, RestorePhase as Phase};
 use quorate_api::{EtcdBackup, EtcdBackupSchedule, EtcdCluster, EtcdRestore};
 use quorate_etcd::quorum::quorum;
-use quorate_report::backup::fetched::{FetchReport, Fetched};
+use quorate_report::backup::fetched::FetchReport;
 use serde_json::Value;
 
-use crate::actions::finding::WAITS;
+use crate::actions::reason::PENDING_POD;
 use crate::backup::observed::RestoreTestPod;
 use crate::backup::restore_test;
 use crate::backup::store::describe_missing;
@@ -26,11 +26,11 @@ use crate::names;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::next_pod::Missing;
 
-/// The members may take so long to stop.
+/// How long the members may take to stop.
 const STOP_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// A Pod that has a node and has not started after this time waits for something.
-const POD_START: SignedDuration = SignedDuration::from_secs(20);
+const POD_START_GRACE: SignedDuration = SignedDuration::from_secs(20);
 
 /// Everything that a decision depends on.
 #[derive(Debug, Default)]
@@ -52,16 +52,14 @@ pub struct Observed {
     pub schedule: Option<EtcdBackupSchedule>,
     /// The Pod with the name of the one that checks the backup.
     pub check: Option<RestoreTestPod>,
-    /// While that Pod is pending: the objects of the store that are missing.
+    /// While the Pod of the check is pending: the objects of the store that are missing.
     pub missing: Vec<Missing>,
-    /// Once etcd serves there, unless the Pod has a report: the log of the container that has fetched the backup, or why it cannot be read.
-    pub log: Option<Result<String, String>>,
 }
 
 /// What the kubelets report of the members.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PodCount {
-    /// Those in which etcd runs.
+    /// Pods in which etcd runs.
     pub running: usize,
     pub ready: usize,
 }
@@ -71,7 +69,7 @@ pub struct PodCount {
 pub enum Next {
     /// Creates the Pod that checks the backup, in one of two sizes.
     Check([Value; 2]),
-    /// Deletes that Pod, which has this UID.
+    /// Deletes the Pod of the check, which has this UID.
     EndCheck(String),
     /// Stores which backup has passed the check.
     Pin(CheckedBackup),
@@ -134,9 +132,9 @@ pub fn is_checked(restore: &EtcdRestore) -> bool {
 /// What has passed the check.
 struct Source {
     from: StartFrom,
-    /// Its name in messages.
+    /// How messages name the backup or the volume.
     name: String,
-    /// What it holds.
+    /// A sentence about the data.
     contents: String,
     /// From this time on the members have [`STOP_TIMEOUT`].
     since: Option<Timestamp>,
@@ -171,8 +169,8 @@ fn is_ready(cluster: &EtcdCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| is_true(&status.conditions, READY))
 }
 
-/// Whether the status would refuse a recovery by a claim that the Pods contradict. It is not overruled, because it is also what stops
-/// a recovery if the cluster regains quorum.
+/// Whether the cluster's status would refuse a recovery by a claim that the Pods contradict. The check then waits instead of
+/// overruling the status, because the status is also what stops a recovery if the cluster regains quorum.
 fn awaits_status(restore: &EtcdRestore, observed: &Observed, now: Timestamp) -> bool {
     let status = observed.cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
     let (Some(status), Some(pods)) = (status, observed.pods) else { return false };
@@ -258,7 +256,7 @@ fn check_survivor(
     Ok(Next::Report(Phase::Stopping, format!("{name} has no quorum, and restarts from the volume {member}.")))
 }
 
-/// A store, with what the spec says about the data.
+/// The data to start from: a store, with the options of the spec.
 fn in_store(store: BackupStore, spec: &EtcdRestoreSpec) -> StartFrom {
     StartFrom {
         drop_leases: spec.from.drop_leases,
@@ -327,7 +325,7 @@ fn describe_wait(pod: &MemberPod, name: &str, missing: &[Missing], now: Timestam
         return Some(format!("The Pod {what}."));
     }
     let is_creating = pod.phase == "Pending" && pod.waiting.is_some() && pod.ip.is_none();
-    let is_late = pod.created.is_some_and(|created| now.duration_since(created) > POD_START);
+    let is_late = pod.created.is_some_and(|created| now.duration_since(created) > POD_START_GRACE);
     (is_creating && is_late)
         .then(|| format!("The Pod waits for its volumes or images; kubectl describe pod {name} shows which."))
 }
@@ -336,7 +334,7 @@ fn is_point_in_time(from: &RestoreFrom) -> bool {
     from.revision.is_some() || from.time.is_some()
 }
 
-/// Until the backup has passed the check.
+/// The next step while the backup or the survivor has not passed the check. An error rejects the EtcdRestore.
 fn check_backup(
     restore: &EtcdRestore,
     observed: &Observed,
@@ -386,7 +384,7 @@ fn check_backup(
         }));
     };
     let waits = describe_wait(&own.pod, &pod, &observed.missing, now);
-    let tries = Next::Report(
+    let checking = Next::Report(
         Phase::Checking,
         match waits {
             // The summary has only the first sentence.
@@ -395,13 +393,13 @@ fn check_backup(
         },
     );
     if own.pod.deleting {
-        return Ok(tries);
+        return Ok(checking);
     }
     // The store of a schedule can be edited. A Pod that a drain has ended has shown nothing.
     if own.pod.starts_from != Some(mark(&from)) || (own.pod.disrupted && own.pod.ended()) {
         return Ok(Next::EndCheck(own.pod.uid.clone()));
     }
-    let Some(shown) = restore_test::test_result(own, now) else { return Ok(tries) };
+    let Some(shown) = restore_test::test_result(own, now) else { return Ok(checking) };
     if let Some(why) = shown.problem {
         let why = match observed.missing.as_slice() {
             [] => why,
@@ -409,23 +407,13 @@ fn check_backup(
         };
         return Err(describe_unusable_backup(&from, &why));
     }
-    if let Some(report) = own.fetch_report() {
-        return Ok(Next::Pin(checked_backup(report, store, now)));
-    }
-    let unknown = format!("The log of the Pod {pod} does not say which backup was checked");
-    match &observed.log {
-        None => Ok(tries),
-        Some(Err(why)) => {
-            Ok(Next::Stall(Reason::ReconcileError, format!("{unknown}: {why}. It is read again.")))
-        }
-        Some(Ok(log)) => {
-            let fetched = Fetched::read(log, is_point_in_time(asked)).ok_or(unknown)?;
-            Ok(Next::Pin(checked_backup(fetched.into(), store, now)))
-        }
-    }
+    let report = own
+        .fetch_report()
+        .ok_or_else(|| format!("The Pod {pod} does not report which backup was checked"))?;
+    Ok(Next::Pin(checked_backup(report, store, now)))
 }
 
-/// What a backup holds, without a stop at the end.
+/// What a backup holds, without a full stop at the end.
 fn describe_backup(backup: &CheckedBackup) -> String {
     let sentences = [&backup.contents].into_iter().chain(&backup.notes);
     sentences.map(|sentence| sentence.trim_end_matches('.')).collect::<Vec<_>>().join(". ")
@@ -443,7 +431,7 @@ fn checked_backup(report: FetchReport, store: BackupStore, now: Timestamp) -> Ch
     CheckedBackup { store, file, revision, contents, notes, checked: format!("{now:.0}") }
 }
 
-/// After the check.
+/// The next step after the check. An error makes the EtcdRestore fail.
 fn carry_out(
     restore: &EtcdRestore,
     observed: &Observed,
@@ -506,17 +494,19 @@ fn carry_out(
     }
 }
 
-/// What a user has to solve in a cluster that has begun anew.
+/// What a user has to solve in a cluster that has restarted from the source.
 fn find_stall(cluster: &EtcdCluster, source: &Source) -> Option<Next> {
     let stalled = cluster.status.as_ref()?.conditions.iter().find(|one| one.type_ == STALLED)?;
     let message = format!("{} does not start from {}. {}", cluster.name_any(), source.name, stalled.message);
     Some(Next::Stall(Reason::parse(&stalled.reason)?, message))
 }
 
-/// Reports the phase, and what holds the cluster up. That is not `Stalled`, since it may be the very trouble that the restore ends.
+/// Reports the phase, and what holds the cluster up. The EtcdRestore is not `Stalled` then, since the restore may end that very
+/// trouble.
 fn report_progress(cluster: &EtcdCluster, phase: Phase, mut message: String) -> Next {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let waits = |reason: Reason| reason == Reason::ReconcileError || WAITS.contains(&reason);
+    let waits =
+        |reason: Reason| reason == Reason::ReconcileError || PENDING_POD.map(Reason::from).contains(&reason);
     let obstacle = conditions.find(|one| {
         one.type_ == STALLED
             || Reason::parse(&one.reason).is_some_and(waits)

@@ -8,12 +8,14 @@ use quorate_api::EtcdCluster;
 use quorate_api::backup::BackupStore;
 
 use crate::backup::manifests::LONGEST_SECONDS;
-use crate::manifests::backup_store::{StoreAccess, access, gather};
-use crate::manifests::base::{self, PodManifest, SMALL, resource_requirements, restricted_container};
+use crate::manifests::backup_store::{StoreAccess, access, prefer_node_of_store};
+use crate::manifests::base::{
+    self, PodManifest, SMALL_REQUESTS, resource_requirements, restricted_container,
+};
 use crate::manifests::guard::PROGRAM;
 use crate::manifests::restore::{SURVIVOR, read_only};
 
-/// What these Pods are made from.
+/// What the Pods of a command are derived from.
 pub struct Model<'a> {
     pub cluster: &'a EtcdCluster,
     /// The spec of a member's Pod.
@@ -28,25 +30,27 @@ impl Model<'_> {
     pub fn inspection_pod(&self, member: &str, node: Option<&str>, seconds: i64) -> [Pod; 2] {
         let own = self.resources();
         let limits = own.as_ref().and_then(|own| own.limits.clone());
-        [Some(ResourceRequirements { limits, ..resource_requirements(&SMALL, &[]) }), own].map(|resources| {
-            let (volume, mount) = read_only(member);
-            let container = Container {
-                command: Some([PROGRAM, "inspect", SURVIVOR].map(str::to_owned).into()),
-                resources,
-                volume_mounts: Some(vec![mount]),
-                ..restricted_container("inspect", &self.image)
-            };
-            let mut pod = self.pod(format!("{member}-inspect-"), seconds, container, vec![volume]);
-            pod.spec.node_name = node.map(str::to_owned);
-            // A kubelet refuses a Pod whose selector does not match, and the member may run where an earlier spec has put it.
-            pod.spec.node_selector =
-                node.is_none().then(|| self.cluster.spec.placement.node_selector.clone());
-            pod.spec = base::on_linux(pod.spec);
-            pod.into_pod()
-        })
+        [Some(ResourceRequirements { limits, ..resource_requirements(&SMALL_REQUESTS, &[]) }), own].map(
+            |resources| {
+                let (volume, mount) = read_only(member);
+                let container = Container {
+                    command: Some([PROGRAM, "inspect", SURVIVOR].map(str::to_owned).into()),
+                    resources,
+                    volume_mounts: Some(vec![mount]),
+                    ..restricted_container("inspect", &self.image)
+                };
+                let mut pod = self.pod(format!("{member}-inspect-"), seconds, container, vec![volume]);
+                pod.spec.node_name = node.map(str::to_owned);
+                // A kubelet refuses a Pod whose selector does not match, and the member may run where an earlier spec has put it.
+                pod.spec.node_selector =
+                    node.is_none().then(|| self.cluster.spec.placement.node_selector.clone());
+                pod.spec = base::on_linux(pod.spec);
+                pod.into_pod()
+            },
+        )
     }
 
-    /// The Pod that receives a file of so many bytes, and stores it on the volume `claim`.
+    /// The Pod that receives a file of `bytes` bytes, and stores it on the volume `claim`.
     pub fn receiver_pod(&self, claim: &str, bytes: u64) -> Pod {
         let store = BackupStore { claim_name: Some(claim.to_owned()), ..BackupStore::default() };
         let StoreAccess { arguments, volumes, mounts, .. } = access(&store, None, true);
@@ -63,7 +67,7 @@ impl Model<'_> {
         pod.spec.node_selector.clone_from(&self.member.node_selector);
         let node_affinity = self.member.affinity.clone().and_then(|all| all.node_affinity);
         pod.spec.affinity = Some(Affinity { node_affinity, ..Affinity::default() });
-        gather(&mut pod, &store);
+        prefer_node_of_store(&mut pod, &store);
         pod.into_pod()
     }
 
@@ -71,7 +75,7 @@ impl Model<'_> {
         self.member.containers.first()?.resources.clone()
     }
 
-    /// A Pod that runs one container for at most so many seconds. Its name begins with `name`.
+    /// A Pod that runs one container for at most `seconds`. The Pod's name begins with `name`.
     fn pod(&self, name: String, seconds: i64, container: Container, volumes: Vec<Volume>) -> PodManifest {
         let member = self.member.clone();
         let security_context = member.containers.into_iter().next().and_then(|etcd| etcd.security_context);

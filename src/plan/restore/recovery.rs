@@ -8,7 +8,8 @@
 //! | its volume is sound | alive |
 //! | any other | lost, if the user says so |
 //!
-//! **Invariant:** there is no plan while those that are alive make a majority. It may acknowledge writes behind a cut.
+//! **Invariant:** there is no plan while the voters that are alive make a majority, which may acknowledge writes behind a network
+//! partition.
 
 use jiff::Timestamp;
 use quorate_api::backup::BackupMade;
@@ -19,11 +20,11 @@ use serde::Deserialize;
 
 use crate::observed::member_pod::MemberPod;
 
-/// A Pod on a dead node looks like one behind a cut, and Kubernetes never ends it.
+/// A Pod on a dead node looks like one behind a network partition, and Kubernetes never ends it.
 const DEAD_NODES: &str = "If a node is dead, make sure that it is switched off, and let Kubernetes end its Pods: \
     `kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`. Then run this command again.";
 
-/// The guard's answer.
+/// What the guard's `inspect` has found on a volume.
 #[derive(Deserialize, Debug)]
 pub struct Data {
     #[serde(rename = "clusterID")]
@@ -37,11 +38,11 @@ pub struct Data {
 
 #[derive(Debug)]
 pub enum VolumeEvidence {
-    /// It has a database of this cluster.
+    /// The volume has a database of this cluster.
     Read(Data),
-    /// Why nothing can come from it.
+    /// Why no data can be taken from the volume.
     Useless(&'static str),
-    /// Why nothing is known of it.
+    /// Why the volume could not be read.
     Unread(String),
 }
 
@@ -49,7 +50,7 @@ pub enum VolumeEvidence {
 #[derive(Debug)]
 pub struct Voter {
     pub status: MemberStatus,
-    /// The default if it has none.
+    /// The default value if the voter has no Pod.
     pub pod: MemberPod,
     pub volume: VolumeEvidence,
 }
@@ -57,7 +58,7 @@ pub struct Voter {
 #[derive(Debug)]
 pub struct RecoveryPlan<'a> {
     pub source: &'a Voter,
-    /// Those that cannot vote again. A source with a damaged log is among them.
+    /// The voters that cannot vote again. A source with a damaged log is among them.
     pub lost: Vec<&'a str>,
     all: &'a [Voter],
 }
@@ -101,8 +102,8 @@ impl Voter {
         }
     }
 
-    /// The term comes first: a former leader may have many entries that the majority has replaced. Without a whole log, the
-    /// database has about what the operator last saw applied.
+    /// How new the voter's data are: the Raft term and index. The term comes first, because a former leader may have many entries
+    /// that the majority has replaced. Without a whole log, the database has about what the operator last saw applied.
     fn position(&self) -> (i64, i64) {
         let read = self.data().map(|data| (data.term, data.index)).unwrap_or_default();
         let seen = self.status.raft_term.zip(self.status.raft_index).unwrap_or_default();

@@ -7,7 +7,7 @@ use quorate_etcd::membership::Call;
 use quorate_etcd::version::Minor;
 
 use crate::actions::{MemberChange, Plan, Step};
-use crate::facts::roster::{Member, Roster, Unwanted};
+use crate::facts::roster::{LearnerRemovalCause, Member, Roster};
 
 /// Makes these calls the step of the plan, unless the plan has a step already or no member can be asked.
 pub(crate) fn plan_membership_change(roster: &Roster, plan: &mut Plan, calls: Vec<Call>, why: impl Display) {
@@ -45,7 +45,7 @@ pub(crate) enum ChangeCause<'a> {
     #[error("{} {}", .0.join(" and "), if .0.len() == 1 { "has the data and becomes a voter" } else { "have the data and become voters" })]
     Promote(&'a [&'a str]),
     #[error("the learner {name} is removed: {why}")]
-    LearnerRemoved { name: &'a str, why: &'a Unwanted },
+    LearnerRemoved { name: &'a str, why: &'a LearnerRemovalCause },
     #[error("{name} gets the peer URL {url}")]
     PeerUrl { name: &'a str, url: &'a str },
     #[error("the guest {0} is removed: it was stopped")]

@@ -20,7 +20,7 @@ pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
         let name = names::member(&desired.name, serial);
         let special = replacement
             .take()
-            .map_or_else(volumes::Special::default, |replacement| volume_overrides(&replacement));
+            .map_or_else(volumes::VolumeOverrides::default, |replacement| volume_overrides(&replacement));
         plan.ensure.push(Ensure::Create {
             kind: ObjectKind::PersistentVolumeClaim,
             manifest: volumes::volume(desired, &name, 0, &special),
@@ -28,9 +28,9 @@ pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     }
 }
 
-fn volume_overrides<'a>(replacement: &Running<'a>) -> volumes::Special<'a> {
+fn volume_overrides<'a>(replacement: &Running<'a>) -> volumes::VolumeOverrides<'a> {
     let spec = &replacement.object.spec;
-    volumes::Special {
+    volumes::VolumeOverrides {
         replaces: Some(replacement.id),
         storage: spec.storage.as_ref(),
         node_selector: spec

@@ -69,7 +69,7 @@ fn next_removal_step(roster: &Roster, leaving: &[&Member], why: Departure) -> Re
     }
     // The budget must protect enough of the remaining voters before the list gets shorter. If the leaving member is
     // down, the number of available voters does not change.
-    if leaving.iter().any(|member| member.healthy) && !budget::is_in_force(roster) {
+    if leaving.iter().any(|member| member.healthy) && !budget::is_budget_sufficient(roster) {
         return Err(RemovalWait::Budget);
     }
     if leaving_leader.is_some() {

@@ -6,7 +6,7 @@ use crate::actions::finding::Finding;
 use crate::actions::{Ensure, Plan};
 use crate::kind::ObjectKind;
 use crate::manifests::common::fingerprint;
-use crate::manifests::{network, says_all};
+use crate::manifests::{contains_all_values, network};
 use crate::observed::{Inputs, Observed};
 
 /// A finding for each name that the cluster needs and that belongs to another owner.
@@ -26,7 +26,9 @@ pub(crate) fn ensure_object(observed: &Observed, kind: ObjectKind, mut manifest:
         plan.ensure.push(Ensure::Create { kind, manifest });
         return;
     };
-    if says_all(&manifest, found) && network::selected_uid(&manifest) == network::selected_uid(found) {
+    if contains_all_values(&manifest, found)
+        && network::selected_uid(&manifest) == network::selected_uid(found)
+    {
         return;
     }
     // Only the observed object is changed. Another one may have taken its name since.

@@ -29,7 +29,7 @@ impl Release {
     pub fn status(&self, observed: &Observed) -> VersionStatus {
         // etcd's own state counts, even if another client has requested the downgrade, or an earlier status was lost.
         // etcd 3.5 does not report downgrades; if only such members answer, the downgrade is over.
-        let ongoing_downgrade = going_down(observed).unwrap_or_else(|| {
+        let ongoing_downgrade = reported_downgrade(observed).unwrap_or_else(|| {
             if running_versions(observed).next().is_none() { self.downgrade } else { None }
         });
         let (now, downgrade) = match &self.next {
@@ -76,7 +76,7 @@ impl Release {
 ///
 /// etcd 3.5 refuses a second learner even when it replays a log of 3.6 that had two, and then lacks that member in its list
 /// (`ValidateConfigurationChange` in server/etcdserver/api/membership/cluster.go).
-pub fn of_joiner(inputs: Inputs) -> Option<Desired> {
+pub fn desired_for_joiner(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let voters = observed.known_answers().filter(|(_, answer)| !answer.learner);
     let versions = voters.filter_map(|(name, answer)| Some((answer.version.parse::<Version>().ok()?, name)));
@@ -108,7 +108,7 @@ pub fn can_go_down(observed: &Observed) -> bool {
 }
 
 /// The target of the downgrade that etcd reports: `Some(None)` if there is no downgrade, `None` if no member can report one.
-pub fn going_down(observed: &Observed) -> Option<Option<Minor>> {
+pub fn reported_downgrade(observed: &Observed) -> Option<Option<Minor>> {
     let reports_downgrade = |version: &str| Minor::of(version) > Some(Minor::V3_5);
     let answers = observed.known_answers().filter(|(_, answer)| reports_downgrade(&answer.version));
     let mut answers = answers.map(|(_, answer)| answer.downgrade).peekable();
@@ -132,7 +132,7 @@ pub fn can_open(observed: &Observed, minor: Minor) -> bool {
             && !running_versions(observed).any(|(.., member)| member == name)
     };
     let mut down = observed.record.versions.iter().filter(|(name, _)| is_down(name));
-    let is_prepared = going_down(observed) == Some(Some(minor))
+    let is_prepared = reported_downgrade(observed) == Some(Some(minor))
         && running_versions(observed).count() == observed.record.members.len();
     lowest <= minor || (is_in_format && (is_prepared || down.any(|(_, ran)| ran.minor <= minor)))
 }

@@ -1,10 +1,13 @@
-//! What a snapshot holds, in a small file beside it, so that a list needs no look into the snapshots.
+//! What a snapshot holds, in a small file beside it, so that a listing does not have to open the snapshots.
+
+use std::fmt;
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use super::name::COMPRESSED;
 
-/// The content of the file.
+/// The content of the file beside a snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
@@ -18,12 +21,12 @@ pub struct Manifest {
     pub bytes: u64,
     /// How the snapshot was compared with another member, or why not.
     pub proof: String,
-    /// Whether it was compared, or there was no other member.
+    /// Whether the snapshot is verified: it was compared, or there was no other member.
     pub proven: bool,
-    /// Whether the snapshot is encrypted. Not known for those of v0.1.0.
+    /// Whether the snapshot is encrypted. Manifests that 0.1.0 has written lack the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
-    /// Whether etcd had raised the alarm CORRUPT. Not known for those of earlier releases.
+    /// Whether etcd had raised the alarm CORRUPT. Manifests of earlier releases lack the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub corrupt_alarm: Option<bool>,
     /// Whether the members' data differed, and it was not decided whose were right.
@@ -69,11 +72,11 @@ pub struct SaveReport {
 /// Revisions without a gap, each of which can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
-    /// The first one.
+    /// The first revision.
     pub first: i64,
-    /// The last one.
+    /// The last revision.
     pub last: i64,
-    /// When the first one was current, in milliseconds since 1970.
+    /// When the first revision was current, in milliseconds since 1970.
     pub since: i64,
     /// The time until which all changes are kept, in milliseconds since 1970.
     pub at: i64,
@@ -87,10 +90,54 @@ pub struct Parent {
     pub revision: i64,
 }
 
-/// Ends the name of such a file.
+/// The last restore of a cluster. The operator passes it to backup Pods, also to those of a neighbouring release, as
+/// `CLUSTER_ID:PARENT_ID:PARENT_REVISION`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restored {
+    /// The cluster ID that the restore has created.
+    pub cluster_id: String,
+    pub parent: Parent,
+}
+
+impl fmt::Display for Restored {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}:{}", self.cluster_id, self.parent.cluster_id, self.parent.revision)
+    }
+}
+
+impl FromStr for Restored {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const REMEDY: &str = "give two cluster IDs and a revision, with colons between them";
+        let [cluster_id, parent_id, revision] =
+            text.split(':').collect::<Vec<_>>().try_into().map_err(|_| REMEDY)?;
+        let parent =
+            Parent { cluster_id: parent_id.to_owned(), revision: revision.parse().map_err(|_| REMEDY)? };
+        Ok(Self { cluster_id: cluster_id.to_owned(), parent })
+    }
+}
+
+/// Ends the name of a manifest.
 pub const END: &str = ".json";
 
 /// The name of the file beside a snapshot.
 pub fn beside(snapshot: &str) -> String {
     format!("{}{END}", snapshot.trim_end_matches(COMPRESSED).trim_end_matches(super::name::END))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_is_passed_with_colons() {
+        let restored = Restored {
+            cluster_id: "b2".to_owned(),
+            parent: Parent { cluster_id: "a1".to_owned(), revision: 7 },
+        };
+        assert_eq!(restored.to_string(), "b2:a1:7");
+        assert_eq!("b2:a1:7".parse(), Ok(restored));
+        assert!(["", "b2:a1", "b2:a1:x", "b2:a1:7:8"].iter().all(|text| text.parse::<Restored>().is_err()));
+    }
 }

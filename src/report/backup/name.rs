@@ -6,8 +6,9 @@ use jiff::Timestamp;
 
 /// Ends the name of a snapshot.
 pub const END: &str = ".db";
-/// Stands before that if no other member has compared the snapshot, and if it stays when older ones are deleted.
+/// Marks a snapshot that no other member has compared.
 pub const UNPROVEN: &str = ".unproven";
+/// Marks a snapshot that stays when older ones are deleted.
 pub const LASTING: &str = ".lasting";
 /// The time in a name.
 pub const TIME: &str = "%Y%m%dT%H%M%SZ";
@@ -21,18 +22,18 @@ pub const BY: &str = ".by-";
 pub struct Name<'a> {
     /// The cluster's name and ID.
     pub cluster: &'a str,
-    /// When it was made, such as 20261224T021700Z.
+    /// When the snapshot was made, such as 20261224T021700Z.
     pub time: &'a str,
-    /// Whether its data were compared with another member, or there was none.
+    /// Whether the snapshot was compared with another member, or there was none.
     pub proven: bool,
-    /// Whether it stays when older ones are deleted.
+    /// Whether the snapshot stays when older ones are deleted.
     pub lasting: bool,
-    /// The schedule that has written it.
+    /// The schedule that has written the snapshot.
     pub schedule: Option<&'a str>,
 }
 
 impl Name<'_> {
-    /// When it was made, in milliseconds since 1970.
+    /// When the snapshot was made, in milliseconds since 1970.
     pub fn made(&self) -> Option<i64> {
         moment(self.time)
     }

@@ -27,7 +27,7 @@ impl LeasePolicy {
         match (self, id) {
             (_, 0) => Lease::None,
             (Self::Recreate, id) => Lease::Same(id),
-            (Self::Strip | Self::Skip, _) => Lease::Parking,
+            (Self::Strip | Self::Skip, _) => Lease::Holding,
         }
     }
 
@@ -35,7 +35,7 @@ impl LeasePolicy {
     pub fn fits(self, id: i64, copy: i64, holding: HoldingLeases) -> bool {
         match self.of(id) {
             Lease::None => copy == 0,
-            Lease::Parking => holding.has(copy),
+            Lease::Holding => holding.has(copy),
             Lease::Same(id) => copy == id,
         }
     }
@@ -47,7 +47,7 @@ pub enum Lease {
     /// No lease.
     None,
     /// The mirror's holding lease.
-    Parking,
+    Holding,
     /// The lease with the same ID as in the source.
     Same(i64),
 }

@@ -128,7 +128,10 @@ async fn connect_to_each_member(story: &Story) -> (BTreeSet<String>, usize) {
             Handshake::Accepted(_) => accepted += 1,
             // Its restart has begun meanwhile.
             _ if serving_uid(name).await.as_ref() != Some(&uid) => continue,
-            failure @ (Handshake::UnknownAuthority | Handshake::Failed(_)) => {
+            failure @ (Handshake::UnknownAuthority
+            | Handshake::WrongName(_)
+            | Handshake::InvalidCertificate(_)
+            | Handshake::Failed(_)) => {
                 panic!("a new connection to {name} has failed: {failure:?}")
             }
         }

@@ -157,7 +157,13 @@ async fn only_one_follower_builds_a_page_that_is_too_large() {
     }
     let limits = ReadLimits::default().with_member(Some(128 << 20), None);
     let members = with_pages_of(&etcd, limits.page_keys(33 * VALUE)).await;
-    assert!(!Dialled::default().compare(members.clone(), None, Depth::Keys, Progress::default()).await.unwrap().differs());
+    assert!(
+        !Dialled::default()
+            .compare(members.clone(), None, Depth::Keys, Progress::default())
+            .await
+            .unwrap()
+            .differs()
+    );
     let mut values: Vec<u64> = of_each(&etcd, SENT).await.iter().map(|bytes| bytes / VALUE).collect();
     let leader = members.values().find(|member| member.is_leader).unwrap();
     assert_eq!(values[leader.address.name[1..].parse::<usize>().unwrap()], 33);
@@ -254,7 +260,13 @@ async fn no_layout_of_keys_needs_twice_the_requests() {
             fill(&etcd, count, key).await;
             let (members, before) = (with_pages_of(&etcd, 64).await, metrics(&etcd, 0).await);
             let begun = Instant::now();
-            assert!(!Dialled::default().compare(members, None, Depth::Keys, Progress::default()).await.unwrap().differs());
+            assert!(
+                !Dialled::default()
+                    .compare(members, None, Depth::Keys, Progress::default())
+                    .await
+                    .unwrap()
+                    .differs()
+            );
             let requests = metrics(&etcd, 0).await.since(&before).whole("etcd_mvcc_range_total").unwrap();
             println!("measured: {count} keys, {name}: {requests} requests, {:.1?}", begun.elapsed());
             assert!(requests <= 2 * *of_sequential.get_or_insert(requests));

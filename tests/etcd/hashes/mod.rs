@@ -11,13 +11,13 @@ use futures::StreamExt as _;
 use quorate_client::connect::Dialer;
 use quorate_client::members::Dialled;
 use quorate_client::survey::hashes;
-use quorate_etcd::progress::Progress;
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, Login};
 use quorate_etcd::hash::{
     Comparison, Depth, Hashes, Participant, Participants, Subject, compare, group_by_hash,
 };
 use quorate_etcd::membership::Members as _;
+use quorate_etcd::progress::Progress;
 use quorate_etcd::read_limits::ReadLimits;
 use quorate_real_etcd::etcd::{Etcd, Settings};
 use quorate_real_etcd::programs::until;
@@ -272,7 +272,10 @@ async fn alarms_and_auth_prevent_no_comparison_and_a_failure_names_the_member() 
         let members = participants(&etcd).await;
         etcd.enable_auth().await;
         etcd.serves().await;
-        let refused = Dialled::default().compare(members.clone(), None, Depth::Keys, Progress::default()).await.unwrap_err();
+        let refused = Dialled::default()
+            .compare(members.clone(), None, Depth::Keys, Progress::default())
+            .await
+            .unwrap_err();
         assert!(refused.ends_with("answers \"etcdserver: user name is empty\""), "{refused}");
         let root = Login { user: "root".to_owned(), password: "secret".to_owned() };
         let root = Dialled::default().logged_in(Some(root));
@@ -289,7 +292,10 @@ async fn alarms_and_auth_prevent_no_comparison_and_a_failure_names_the_member() 
         assert_eq!(failure, "m1 has an address that leads to another member");
         etcd.kill(2);
         etcd.serves().await;
-        assert_eq!(root.compare(members, None, Depth::Keys, Progress::default()).await.unwrap_err(), "m2 cannot be reached");
+        assert_eq!(
+            root.compare(members, None, Depth::Keys, Progress::default()).await.unwrap_err(),
+            "m2 cannot be reached"
+        );
     }
 }
 

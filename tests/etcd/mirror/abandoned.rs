@@ -67,7 +67,7 @@ async fn released_copies_expire_and_a_recreated_mirror_brings_them_back() {
     file.change(|config| config.prune = true);
     level(&pair.source, &pair.target).await;
     alike(&pair.source, "", &pair.target, "").await;
-    let holding = MirrorId::new("default").unwrap().parking();
+    let holding = MirrorId::new("default").unwrap().holding_leases();
     assert!(held(&pair.target, "/locks/").await.values().all(|copy| holding.has(copy.lease)));
     until_it_says(&agent, "that it streams", |status| status.phase == AgentPhase::Streaming).await;
     pass(Duration::from_secs(3)).await;

@@ -511,7 +511,7 @@ async fn watches_that_wait_for_the_target_do_not_make_the_source_look_silent() {
         until("the source's revision is known", async || view().head >= head).await;
         assert_eq!(view().stats.watches, watches, "the connection was given up");
     });
-    assert_eq!(run(narrow, shared_report.clone(), checked).await.unwrap(), Ended::Told);
+    assert_eq!(run(narrow, shared_report.clone(), checked).await.unwrap(), Ended::ShutDown);
 }
 
 /// A switch may copy the rest in this way, and its status is made from the report.

@@ -255,8 +255,8 @@ async fn all_leased_keys_expire_after_a_promotion_however_many_there_are() {
     }
     assert_eq!(super::ended(&pair.source, &pair.target, &["--once"]).await.code, Some(0));
     let mut target = pair.target.client().await;
-    let parking = MirrorId::new("default").unwrap().parking();
-    let former = parking.all().last().unwrap();
+    let holding_leases = MirrorId::new("default").unwrap().holding_leases();
+    let former = holding_leases.all().last().unwrap();
     let options = LeaseGrantOptions::new().with_id(former);
     target.lease_grant(9_000_000_000, Some(options)).await.unwrap();
     for first in (0..KEYS).step_by(100) {
@@ -271,5 +271,5 @@ async fn all_leased_keys_expire_after_a_promotion_however_many_there_are() {
     assert!(said.contains("44300 keys that had a lease in the source expire in 60 s"), "{said}");
     let kept = held(&pair.target, "").await;
     assert_eq!(kept.len(), KEYS + 300);
-    assert!(kept.values().all(|held| held.lease != 0 && !parking.has(held.lease)));
+    assert!(kept.values().all(|held| held.lease != 0 && !holding_leases.has(held.lease)));
 }

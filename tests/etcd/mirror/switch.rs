@@ -17,7 +17,7 @@ use quorate_mirror::switchover::lost_writes::Lost;
 use quorate_mirror::switchover::permissions::{FenceError, Writers, fence, give_back, holds};
 use quorate_mirror::switchover::steps::Reversal;
 use quorate_mirror::switchover::{loss, steps};
-use quorate_mirror::verify::{stand, verify, verify_changed};
+use quorate_mirror::verify::{target_state, verify, verify_changed};
 use quorate_real_etcd::programs::until;
 use quorate_real_etcd::{Etcd, Pair, Settings, Side};
 use quorate_support::size::minors;
@@ -233,7 +233,7 @@ async fn a_target_with_five_operations_is_copied_to_and_compared() {
     level(&pair.source, &pair.target).await;
     let (id, keyspace) = (MirrorId::new("default").unwrap(), Config::whole().keyspace().unwrap());
     let target = access(&pair.target);
-    let stands = stand(&target, &id).await.unwrap();
+    let stands = target_state(&target, &id).await.unwrap();
     let changed = changes(&access(&pair.source), &id, &keyspace, 1).await.unwrap().unwrap();
     assert_eq!(verify_changed(&stands, &target, &id, &changed.events).await.unwrap().counts.equal, 50);
 }
@@ -279,8 +279,13 @@ async fn keys_that_had_a_lease_expire_also_if_the_switch_did_not_see_to_it() {
     let sites = steps::BothSides { id: MirrorId::new("default").unwrap(), old, new, back: Config::whole() };
     let compared = verify(&sites.old, &sites.new, &sites.id).await.unwrap();
     let attempt = steps::attempt(&sites).await.unwrap();
-    let term = steps::promote(&sites, &attempt, &compared, "b").await.unwrap();
-    steps::reverse(&sites, term, "b", Scan::new(0)).await.unwrap();
+    let term = steps::promote(&sites, &attempt, &compared, "b", None).await.unwrap();
+    steps::reverse(
+        &sites,
+        steps::Reversal { from: None, term, to: "b", begins: Scan::new(0), sessions: Vec::new() },
+    )
+    .await
+    .unwrap();
     let seconds = async || {
         let lease = held(&pair.target, "/k/lock").await[&b"/k/lock".to_vec()].lease;
         pair.target.client().await.lease_time_to_live(lease, None).await.unwrap().ttl()
@@ -359,12 +364,12 @@ async fn a_promotion_after_its_cancellation_has_no_effect() {
 
     let taken_back = steps::attempt(&sites).await.unwrap();
     assert!(steps::take_back(&sites).await.unwrap());
-    steps::promote(&sites, &taken_back, &compared, "b").await.unwrap_err();
+    steps::promote(&sites, &taken_back, &compared, "b", None).await.unwrap_err();
     let earlier = steps::attempt(&sites).await.unwrap();
     let later = steps::attempt(&sites).await.unwrap();
-    steps::promote(&sites, &earlier, &compared, "b").await.unwrap_err();
+    steps::promote(&sites, &earlier, &compared, "b", None).await.unwrap_err();
     assert_eq!(own(&pair.target, "site").await, before);
-    assert_eq!(steps::promote(&sites, &later, &compared, "b").await.unwrap(), 2);
+    assert_eq!(steps::promote(&sites, &later, &compared, "b", None).await.unwrap(), 2);
     assert!(!steps::take_back(&sites).await.unwrap(), "it was taken back after it was done");
     assert_ne!(own(&pair.target, "site").await, before);
 }
@@ -401,7 +406,7 @@ async fn the_opening_of_a_site_excludes_a_switch_and_ends_with_its_return() {
         assert_eq!(loss::begin_opening(&sites.old, &sites.id).await.unwrap(), opens);
     }
     let reversal = Reversal { from: Some(7), term: 8, to: "b", begins: Scan::new(0), sessions: Vec::new() };
-    steps::reverse_from(&sites, reversal).await.unwrap();
+    steps::reverse(&sites, reversal).await.unwrap();
     assert_eq!(own(&pair.source, "switch").await, None);
 }
 

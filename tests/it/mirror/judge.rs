@@ -21,7 +21,7 @@ mod planted {
         let position = Position::Stream { revision, offset: 0 };
         let policy = InitialSyncPolicy::default();
         let config = Config::whole();
-        let checkpoint = Checkpoint { counter: 1, position, source, config, policy, looked: 0 };
+        let checkpoint = Checkpoint { counter: 1, position, source, config, policy, checked_through: 0 };
         let key = b"/__quorate/mirror/default/checkpoint".to_vec();
         Change { revision: at, key, value: Some(checkpoint.text()) }
     }

@@ -92,7 +92,7 @@ pub(crate) const USER_BUGS: &[UserBug] = &[
 fn assumes_revocation_list(desired: &Desired, observed: &Observed) -> Plan {
     let mut observed = observed.clone();
     let config_map = (ObjectKind::ConfigMap, names::revocations_config_map(&desired.name));
-    observed.children.insert(config_map, json!({"binaryData": {CRL_FILE: ""}}));
+    observed.objects.children.insert(config_map, json!({"binaryData": {CRL_FILE: ""}}));
     let mut plan = plan(desired, &observed);
     plan.ensure.retain(|ensure| !matches!(ensure, Ensure::Revocations(_)));
     plan

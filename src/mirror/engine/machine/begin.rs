@@ -4,7 +4,7 @@ use quorate_etcd::ClusterId;
 
 use super::source::{baseline_of, source_mismatch};
 use super::{
-    Command, CountReason, Link, Machine, Mode, Own, SeenSite, SourceSample, Stage, Stop, TargetRequest,
+    Command, CountReason, Link, Machine, Mode, OwnKeys, SeenSite, SourceSample, Stage, Stop, TargetRequest,
 };
 use crate::config::{Config, claims_key};
 use crate::engine::assembler::Assembler;
@@ -22,7 +22,7 @@ const PLAN_DIGITS: usize = 12;
 
 impl Machine {
     /// Handles the mirror's own keys in the target, which are read first.
-    pub(super) fn accept_own_keys(&mut self, own: Own) {
+    pub(super) fn accept_own_keys(&mut self, own: OwnKeys) {
         match self.checked_own_keys(&own) {
             Ok(checkpoint) => {
                 self.stored = checkpoint;
@@ -32,7 +32,7 @@ impl Machine {
         }
     }
 
-    fn checked_own_keys(&self, own: &Own) -> Result<Option<(Checkpoint, Vec<u8>)>, Box<Stop>> {
+    fn checked_own_keys(&self, own: &OwnKeys) -> Result<Option<(Checkpoint, Vec<u8>)>, Box<Stop>> {
         let owner = self.parsed("owner", own.owner.as_ref(), Owner::parse)?;
         if owner.as_ref().is_some_and(|owner| owner.role == Role::Promoted) {
             return Err(Box::new(Stop::Promoted));
@@ -83,7 +83,7 @@ impl Machine {
             let site = first_site(SiteRole::Active, FIRST_TERM, ClusterId(self.own.cluster), active);
             // Nothing else is requested from the source until this is answered.
             self.link = Link::Up;
-            return self.commands.push(Command::WriteSite(site.text()));
+            return self.commands.push(Command::WriteSiteKey(site.text()));
         }
         let mismatch = stored.and_then(|stored| source_mismatch(baseline_of(stored), &sample));
         self.sample = Some(sample);
@@ -255,7 +255,7 @@ impl Machine {
             // Another agent or mirror was faster.
             self.read_own_keys_again();
             self.own.cluster = 0;
-            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
+            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
         };
         if let Some(claims) = self.own.claims.as_mut().filter(|claims| claims.modified == 0) {
             claims.modified = answer.revision;

@@ -16,7 +16,7 @@ use crate::text::shown;
 impl Machine {
     /// A reason to stop, if keys of the target would return to it.
     pub(super) fn replication_loop(&self, sample: &SourceSample) -> Option<Stop> {
-        find_loop(ClusterId(self.own.cluster), self.origins(sample)).map(Stop::Circle)
+        find_loop(ClusterId(self.own.cluster), self.origins(sample)).map(Stop::ReplicationLoop)
     }
 
     fn origins(&self, sample: &SourceSample) -> Vec<Origin> {
@@ -82,7 +82,7 @@ impl Machine {
         let owner = read.next().flatten();
         let claims = read.next().flatten();
         if owner.is_none_or(|owner| owner.value != self.owner) {
-            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
+            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
         }
         self.own.claims = claims;
         // Another mirror was faster, or an earlier attempt succeeded and its answer was lost. The current claims show

@@ -21,7 +21,7 @@ pub(super) const REPAIR_TICKS: u32 = 600;
 /// Revisions of one check, which limits its memory to some megabytes.
 pub(super) const MAX_CHECK_REVISIONS: i64 = 100_000;
 /// Limit of the changed keys that are named in a message.
-pub const KEYS: usize = 3;
+pub const MAX_NAMED_KEYS: usize = 3;
 
 /// Result of checking a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl UnrepairedWrites {
     pub(super) fn add(&mut self, later: Self) {
         self.writes += later.writes;
         self.keys.extend(later.keys);
-        self.keys.truncate(KEYS);
+        self.keys.truncate(MAX_NAMED_KEYS);
         self.first = self.first.into_iter().chain(later.first).min();
     }
 }

@@ -26,7 +26,7 @@ mod target;
 
 use std::collections::VecDeque;
 
-pub use foreign::{GapCheck, KEYS, UnrepairedWrites};
+pub use foreign::{GapCheck, MAX_NAMED_KEYS, UnrepairedWrites};
 pub use leases::{LeaseAnswer, LeaseRequest};
 use quorate_etcd::ClusterId;
 
@@ -80,11 +80,11 @@ pub enum Mode {
     DryRun,
 }
 
-/// A request of the machine. All except `Watch`, `Progress` and `Stop` are answered by one event.
+/// A request of the machine. All except `Watch`, `RequestProgress` and `Stop` are answered by one event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Read the mirror's own keys in the target: [`Event::Own`].
-    ReadOwn,
+    /// Read the mirror's own keys in the target: [`Event::OwnKeys`].
+    ReadOwnKeys,
     /// Send a transaction to the target: [`Event::Committed`].
     Commit(Transaction),
     /// Read part of the target, linearizably: [`Event::TargetPage`] with this number, or an event that reports a failure.
@@ -93,7 +93,7 @@ pub enum Command {
     /// Count the keys of the mapped part of the target: [`Event::TargetCount`].
     CountTarget,
     /// Find other clients' writes in these target revisions: [`Event::GapChecked`] with this number, or
-    /// [`Event::LookLost`].
+    /// [`Event::GapCheckLost`].
     CheckGap {
         /// Distinguishes the answer from that of an older request.
         number: u64,
@@ -105,13 +105,13 @@ pub enum Command {
     /// Make sure that the holding lease exists: [`Event::HoldingLeaseGranted`].
     GrantHoldingLease,
     /// Make a linearizable read of the source, and then get its status, on the same connection: [`Event::Sample`].
-    Probe {
+    SampleSource {
         /// Whether to use another endpoint and a new connection.
         elsewhere: bool,
     },
     /// Read part of the source, linearizably: [`Event::SourcePage`] with this number.
     ReadSource(u64, Span, usize),
-    /// Watch on the connection of the last sample, and end the previous watch: [`Event::Watched`] with this number.
+    /// Watch on the connection of the last sample, and end the previous watch: [`Event::WatchAnswer`] with this number.
     Watch {
         /// Distinguishes the answers from those of an older watch.
         number: u64,
@@ -121,9 +121,9 @@ pub enum Command {
         watchers: Watchers,
     },
     /// Request the progress of the watch.
-    Progress,
+    RequestProgress,
     /// Write the source's key `site` unless it exists: [`Event::SiteKeyWritten`].
-    WriteSite(Vec<u8>),
+    WriteSiteKey(Vec<u8>),
     /// A request about leases, independent of all other requests: [`Event::Lease`].
     Lease(LeaseRequest),
     /// The run has ended.
@@ -145,13 +145,13 @@ pub enum Watchers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The mirror's own keys in the target.
-    Own(Own),
+    OwnKeys(OwnKeys),
     /// The answer to a transaction.
     Committed(TxnAnswer),
     /// The target refused a request, which had no effect.
     Refused(Refusal),
     /// A request to the target got no answer. The request may have taken effect, or may still do so.
-    TargetSilent,
+    TargetNoAnswer,
     /// A page of the target.
     TargetPage(u64, Page),
     /// A page of the target exceeds the maximal message size.
@@ -163,7 +163,7 @@ pub enum Event {
     /// The result of the [`Command::CheckGap`] with this number.
     GapChecked(u64, GapCheck),
     /// The [`Command::CheckGap`] with this number got no answer.
-    LookLost(u64),
+    GapCheckLost(u64),
     /// The holding lease exists.
     HoldingLeaseGranted,
     /// The current state of the source.
@@ -175,9 +175,9 @@ pub enum Event {
     /// The source now has a key `site`, whether this run or another one has written it.
     SiteKeyWritten,
     /// The connection to the source has failed; all requests on it stay without an answer.
-    SourceSilent,
+    SourceDisconnected,
     /// An answer of a watch.
-    Watched(u64, Response),
+    WatchAnswer(u64, Response),
     /// A watch has ended.
     WatchEnded(u64),
     /// The user's role does not allow this watch.
@@ -201,7 +201,7 @@ pub enum Refusal {
 
 /// The mirror's own keys in the target, read at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Own {
+pub struct OwnKeys {
     /// Cluster ID of the target.
     pub cluster: u64,
     /// Revision of the target at the read.
@@ -354,7 +354,7 @@ pub struct Machine {
     limits: Limits,
     stage: Stage,
     target_request: Option<TargetRequest>,
-    own: Own,
+    own: OwnKeys,
     /// The checkpoint in the target, and its stored value.
     stored: Option<(Checkpoint, Vec<u8>)>,
     /// Position of the target, which can be ahead of `stored` when nothing had to be written.
@@ -515,7 +515,7 @@ impl Machine {
             keyspace,
             stage: Stage::ReadingOwnKeys,
             target_request: None,
-            own: Own::default(),
+            own: OwnKeys::default(),
             stored: None,
             position: Position::Stream { revision: 0, offset: 0 },
             in_flight: None,
@@ -548,7 +548,7 @@ impl Machine {
             commands: Vec::new(),
             stats: Stats::default(),
         };
-        machine.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
+        machine.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
         let commands = std::mem::take(&mut machine.commands);
         (machine, commands)
     }
@@ -635,26 +635,28 @@ impl Machine {
 
     fn dispatch(&mut self, event: Event) {
         match event {
-            Event::Own(own) => self.on_own_keys(own),
+            Event::OwnKeys(own) => self.on_own_keys(own),
             Event::Committed(answer) => self.on_committed(&answer),
             Event::Refused(refusal) => self.on_refused(refusal),
-            Event::TargetSilent => self.on_target_no_answer(),
+            Event::TargetNoAnswer => self.on_target_no_answer(),
             Event::TargetPage(number, page) => self.on_target_page(number, page),
             Event::TargetPageTooLarge(number) => self.on_target_page_too_large(number),
             Event::TargetPageLost(number) => self.on_target_page_lost(number),
             Event::TargetCount(count) => self.on_target_count(count),
             Event::GapChecked(number, gap) => self.on_gap_checked(number, gap),
-            Event::LookLost(number) => self.on_gap_check_lost(number),
+            Event::GapCheckLost(number) => self.on_gap_check_lost(number),
             Event::HoldingLeaseGranted => self.on_holding_lease_granted(),
             Event::Sample(sample) => self.on_sample(sample),
             Event::SourcePage(number, page) => self.on_source_page(number, page),
             Event::SourcePageTooLarge(number) => self.on_source_page_too_large(number),
             Event::SiteKeyWritten => self.on_site_key_written(),
-            Event::SourceSilent => self.drop_source_connection(),
-            Event::Watched(number, response) if number == self.watch_number => self.on_watch_answer(response),
+            Event::SourceDisconnected => self.drop_source_connection(),
+            Event::WatchAnswer(number, response) if number == self.watch_number => {
+                self.on_watch_answer(response);
+            }
             Event::WatchEnded(number) if number == self.watch_number => self.drop_source_connection(),
             Event::WatchDenied(number) if number == self.watch_number => self.on_watch_denied(),
-            Event::Watched(..) | Event::WatchEnded(_) | Event::WatchDenied(_) => {}
+            Event::WatchAnswer(..) | Event::WatchEnded(_) | Event::WatchDenied(_) => {}
             Event::Lease(answer, silent) => self.on_lease_answer(answer, silent),
             Event::Tick => self.on_tick(),
         }

@@ -181,7 +181,7 @@ impl Machine {
             // Requests progress now, and then with every tick.
             let waited = std::mem::replace(&mut self.scan.waits_for_progress, true);
             if !waited && self.link == Link::Watching && self.assembler.ready() {
-                self.commands.push(Command::Progress);
+                self.commands.push(Command::RequestProgress);
             }
             return false;
         }
@@ -243,7 +243,7 @@ impl Machine {
         let upto = page.entries.iter().take_while(|entry| before(entry)).count();
         let source: Vec<PageEntry> = page.entries.drain(..upto).collect();
         let leases = self.settings.config.leases;
-        let holding = self.settings.id.parking();
+        let holding = self.settings.id.holding_leases();
         self.scan.vacant = target.entries.is_empty() && !self.scan.was_occupied;
         let compared = match compare(&self.keyspace, leases, holding, &source, &target.entries) {
             Ok(compared) => compared,

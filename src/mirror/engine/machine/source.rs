@@ -52,7 +52,7 @@ impl Machine {
             .max(self.sample.as_ref().map_or(0, |sample| sample.head));
         let identity = self.sample.as_ref().map(|sample| sample.identity);
         self.pending_sample = Some(Baseline { head: self.highest_source_revision, identity });
-        self.commands.push(Command::Probe { elsewhere });
+        self.commands.push(Command::SampleSource { elsewhere });
     }
 
     pub(super) fn on_sample(&mut self, sample: SourceSample) {
@@ -86,7 +86,7 @@ impl Machine {
             Link::Up => {}
             Link::Watching => {
                 if self.assembler.ready() && self.trusts_progress() {
-                    self.commands.push(Command::Progress);
+                    self.commands.push(Command::RequestProgress);
                 }
                 self.checkpoint_when_quiet = self.has_unmirrored_changes || self.settings.observed;
             }
@@ -161,7 +161,7 @@ impl Machine {
         let version = self.sample.as_ref().map(|sample| sample.version.as_str()).unwrap_or_default();
         if several && !progress_is_exact(version) {
             let release = if version.is_empty() { "which reports its status to root only" } else { version };
-            return self.stop(Stop::Apart(format!("etcd {release}")));
+            return self.stop(Stop::RoleTooNarrow(format!("etcd {release}")));
         }
         if several && !self.watches_each_range {
             self.watches_each_range = true;
@@ -195,7 +195,7 @@ impl Machine {
             self.enqueue(revision);
         }
         if !was_ready && self.assembler.ready() && self.trusts_progress() {
-            self.commands.push(Command::Progress);
+            self.commands.push(Command::RequestProgress);
         }
     }
 
@@ -235,7 +235,7 @@ impl Machine {
         self.keep_leases();
         let idle = self.stage == Stage::Running && self.target_request.is_none() && self.in_flight.is_none();
         if idle && self.ticks.is_multiple_of(CONFIRM_TICKS) {
-            self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
+            self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
         }
         if self.link == Link::Down {
             return;
@@ -251,7 +251,7 @@ impl Machine {
             // etcd does not answer progress requests while watchers catch up, which happens ten times a second.
             let hurries = self.goal.is_some() && self.trusts_progress();
             if (self.scan.waits_for_progress || hurries) && self.assembler.ready() {
-                self.commands.push(Command::Progress);
+                self.commands.push(Command::RequestProgress);
             }
         }
         if self.ticks.is_multiple_of(SAMPLE_TICKS)

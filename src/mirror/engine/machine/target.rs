@@ -5,7 +5,7 @@
 //! before it writes anything else; then it repeats the same transaction, withdraws it (`late`), or sends none.
 
 use super::{
-    Attempt, Command, Effect, InFlightWrite, Machine, Own, Refusal, Resynced, Stage, Stop, TargetRequest,
+    Attempt, Command, Effect, InFlightWrite, Machine, OwnKeys, Refusal, Resynced, Stage, Stop, TargetRequest,
 };
 use crate::config::claims_key;
 use crate::engine::transaction::{Guard, LEAST_LEVEL, Lease, Node, Op, OwnKey, Transaction, TxnAnswer, nest};
@@ -66,7 +66,7 @@ impl Machine {
             return;
         }
         let (Some((stored, previous)), Some(sample)) = (&self.stored, &self.sample) else { return };
-        if !self.has_holding_lease && ops.iter().any(|op| op.lease() == Lease::Parking) {
+        if !self.has_holding_lease && ops.iter().any(|op| op.lease() == Lease::Holding) {
             return self.ask_target(TargetRequest::GrantHoldingLease, Command::GrantHoldingLease);
         }
         let next = Checkpoint {
@@ -147,7 +147,7 @@ impl Machine {
                 self.record_applied(None, stored.modified);
             }
             Some(stored) if Some(&stored.value) == self.withdrawal() => {
-                self.record_withdrawn(stored.modified)
+                self.record_withdrawn(stored.modified);
             }
             // A repetition is safe: whichever of the two attempts comes first takes effect, and the other one finds a
             // new checkpoint.
@@ -280,7 +280,7 @@ impl Machine {
             && flight.withdrawal.is_none()
         {
             flight.attempt = Attempt::Refused;
-            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn);
+            return self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
         }
         let flight = self.in_flight.take();
         match (refusal, request) {
@@ -316,7 +316,7 @@ impl Machine {
         match self.target_request.take() {
             // The mirror's own keys show whether the request took effect.
             Some(TargetRequest::ReadOwnKeys | TargetRequest::TakeOver | TargetRequest::WriteData) => {
-                self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwn)
+                self.ask_target(TargetRequest::ReadOwnKeys, Command::ReadOwnKeys);
             }
             Some(TargetRequest::UpdateClaim) => self.claim_due = true,
             // Requested again when needed.
@@ -324,7 +324,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn on_own_keys(&mut self, own: Own) {
+    pub(super) fn on_own_keys(&mut self, own: OwnKeys) {
         if self.target_request != Some(TargetRequest::ReadOwnKeys) {
             return;
         }

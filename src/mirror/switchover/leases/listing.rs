@@ -50,7 +50,7 @@ impl LeaseInfo {
 
 /// The IDs of all leases except the mirror's holding leases. With auth, the user must be allowed to read all leased keys.
 pub(crate) async fn list_ids(client: &Client, id: &MirrorId) -> Result<Vec<i64>, Error> {
-    let holding = id.parking();
+    let holding = id.holding_leases();
     let listed = with_deadline(client.lease_client().leases()).await?;
     Ok(listed.leases().iter().map(LeaseStatus::id).filter(|lease| !holding.has(*lease)).collect())
 }

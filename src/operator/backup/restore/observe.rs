@@ -1,23 +1,21 @@
 //! Reads Kubernetes for an EtcdRestore. Nothing is written, and nothing comes from a cache.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{ListParams, LogParams};
+use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use quorate_api::restore::RestorePhase;
 use quorate_api::{EtcdCluster, EtcdRestore};
-use quorate_client::error::chain;
 use quorate_plan::backup::observed::RestoreTestPod;
 use quorate_plan::backup::task::Task;
 use quorate_plan::desired::restore_order::RestoreOrder;
 use quorate_plan::kind::ObjectKind;
-use quorate_plan::manifests::restore::CONTAINER;
 use quorate_plan::mirror::observed::using;
 use quorate_plan::names;
 use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::restore::plan::{Observed, PodCount, is_checked, pod_name, store_of};
 
 use crate::backup::references;
-use crate::cluster::restore_order::has_orphan;
+use crate::cluster::restore_order::has_orphaned_order;
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::mirror::observe::mirrors;
@@ -32,8 +30,7 @@ pub(super) async fn observe_restore(
     scope: Option<&str>,
 ) -> Result<Observed, ObserveError> {
     let status = restore.status.clone().unwrap_or_default();
-    let pod = pod_name(task);
-    let check = read_child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod.clone()).await?;
+    let check = read_child::<Pod>(context, &task.namespace, ObjectKind::Pod, pod_name(task)).await?;
     let check = check.and_then(|(.., found)| RestoreTestPod::of(found, context.now()));
     let mut observed = Observed { check, ..Observed::default() };
     if status.phase.is_some_and(RestorePhase::is_over) {
@@ -41,7 +38,7 @@ pub(super) async fn observe_restore(
     }
     observed.cluster = read_by_name::<EtcdCluster>(context, task, &task.cluster).await?;
     if let Some(cluster) = &observed.cluster
-        && !has_orphan(context, cluster).await?
+        && !has_orphaned_order(context, cluster).await?
     {
         observed.order = RestoreOrder::on(cluster);
     }
@@ -57,7 +54,7 @@ pub(super) async fn observe_restore(
             .and_then(EtcdCluster::cluster_id)
             .is_some_and(|id| id != restore.spec.gives_up)
         {
-            // They are only reported, so a failed list does not hold up the end.
+            // The mirrors are only reported, so a failed list does not hold up the end.
             let all = mirrors(context, scope).await.unwrap_or_default();
             observed.mirrors = using(&all, &task.namespace, &task.cluster);
         }
@@ -84,15 +81,6 @@ pub(super) async fn observe_restore(
         && let Some(store) = store_of(restore, &observed)
     {
         observed.missing = references::read_references(context, &task.namespace, &store).await?.missing;
-    }
-    if observed
-        .check
-        .as_ref()
-        .is_some_and(|check| check.serves_since.is_some() && check.fetch_report().is_none())
-    {
-        let end =
-            LogParams { container: Some(CONTAINER.to_owned()), tail_lines: Some(10), ..LogParams::default() };
-        observed.log = Some(read("the log", pods.logs(&pod, &end)).await.map_err(|error| chain(&error)));
     }
     Ok(observed)
 }

@@ -24,14 +24,14 @@ use crate::change::Watches;
 use crate::cluster::restore_order::put_order;
 use crate::context::Context;
 use crate::failure::ReconcileError;
-use crate::reconcile::{Action, Kind, Pass, write_status};
+use crate::reconcile::{Action, Kind, Outcome, write_status};
 use crate::scope::Scope;
 use crate::watch::{children, objects};
 use crate::write::{Notes, delete_canary_pod};
 
-/// Time until the next look at the cluster, which is not watched.
+/// Time until the next observation of the cluster, which is not watched.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while only a user can help.
+/// Time until the next observation while only a user can help.
 const STALLED_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Kind for EtcdRestore {
@@ -39,9 +39,9 @@ impl Kind for EtcdRestore {
     type Status = RestoreStatus;
 
     const LABEL: &str = names::RESTORE;
-    const PASSES: usize = 4;
+    const MAX_RECONCILES_IN_A_ROW: usize = 4;
     const HAS_RECORD: bool = true;
-    const TOLD: &[&str] = &[READY, STALLED];
+    const CONDITIONS_WITH_EVENTS: &[&str] = &[READY, STALLED];
 
     fn smallest_spec() -> Value {
         json!({"clusterRef": {"name": ""}, "from": {}, "givesUp": ""})
@@ -67,9 +67,13 @@ impl Kind for EtcdRestore {
         Notes::new()
     }
 
-    fn measure_invalid(&self, _: &Context, _: &RestoreStatus) {}
+    fn update_metrics_of_invalid(&self, _: &Context, _: &RestoreStatus) {}
 
-    async fn pass(&self, context: &Context, scope: Option<&str>) -> Result<Pass, ReconcileError> {
+    async fn reconcile_once(
+        &self,
+        context: &Context,
+        scope: Option<&str>,
+    ) -> Result<Outcome, ReconcileError> {
         reconcile_once(context, self, scope).await
     }
 
@@ -82,24 +86,24 @@ async fn reconcile_once(
     context: &Context,
     restore: &EtcdRestore,
     scope: Option<&str>,
-) -> Result<Pass, ReconcileError> {
+) -> Result<Outcome, ReconcileError> {
     let task = restore.task();
     if task.deleting {
-        // Kubernetes deletes the Pod, and the pass over the cluster removes the order.
-        return Ok(Pass::Done(Action::AwaitChange));
+        // Kubernetes deletes the Pod, and the reconcile of the cluster removes the order.
+        return Ok(Outcome::Done(Action::AwaitChange));
     }
     let observed = observe_restore(context, restore, &task, scope).await?;
     let now = context.now();
     let done = match next(restore, &observed, &context.installation, now) {
-        Next::Rest => return Ok(Pass::Done(Action::AwaitChange)),
+        Next::Rest => return Ok(Outcome::Done(Action::AwaitChange)),
         Next::Report(phase, message) => {
             write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
-            return Ok(Pass::Done(Action::Wait(CLUSTER_POLL_INTERVAL)));
+            return Ok(Outcome::Done(Action::Wait(CLUSTER_POLL_INTERVAL)));
         }
         Next::Wait(message) => {
             let status = with_condition(restore, RECONCILING, Reason::RestoreRunning, &message, now);
             write_status(context, restore, status).await?;
-            return Ok(Pass::Done(Action::Wait(CLUSTER_POLL_INTERVAL)));
+            return Ok(Outcome::Done(Action::Wait(CLUSTER_POLL_INTERVAL)));
         }
         Next::Pin(backup) => {
             let phase = if restore.spec.gives_up.is_empty() {
@@ -117,7 +121,7 @@ async fn reconcile_once(
         }
         Next::EndCheck(uid) => {
             match delete_canary_pod(context, &task.namespace, &pod_name(&task), &uid).await {
-                // It is not told, since a final status must stay.
+                // The refusal is not written to the status, since a final status must stay.
                 Err(error) if !error.is_overtaken() => Err(Refused::Other(error)),
                 Ok(()) | Err(_) => Ok(()),
             }
@@ -128,12 +132,12 @@ async fn reconcile_once(
         },
     };
     match done {
-        Ok(()) => Ok(Pass::Again),
-        Err(Refused::Ends) => Ok(Pass::Done(Action::AwaitChange)),
+        Ok(()) => Ok(Outcome::Again),
+        Err(Refused::NamespaceEnds) => Ok(Outcome::Done(Action::AwaitChange)),
         Err(Refused::Other(error)) => Err(error.into()),
         Err(Refused::Reported((reason, message))) => {
             write_status(context, restore, with_condition(restore, STALLED, reason, &message, now)).await?;
-            Ok(Pass::Done(Action::Wait(STALLED_POLL_INTERVAL)))
+            Ok(Outcome::Done(Action::Wait(STALLED_POLL_INTERVAL)))
         }
     }
 }

@@ -76,7 +76,7 @@ impl Applied {
         } else {
             let finding = match work.await {
                 Ok(done @ (Done::Changed | Done::Unchanged)) => {
-                    context.memory.was_accepted(desired, &what);
+                    context.memory.note_accepted(desired, &what);
                     let changed = matches!(done, Done::Changed);
                     self.changed |= changed;
                     return Ok(changed);
@@ -93,7 +93,7 @@ impl Applied {
                 }
                 Err(error) => return Err(error),
             };
-            if context.memory.was_refused(desired, &what, finding.clone()) {
+            if context.memory.note_refusal(desired, &what, finding.clone()) {
                 self.notes.push((finding.reason.into(), finding.message.clone()));
             }
             finding
@@ -139,7 +139,7 @@ fn refused_write(desired: &Desired, kind: ObjectKind, name: &str, error: &ApplyE
     );
     Finding {
         stalled: is_invalid && kind == ObjectKind::Pod,
-        ..Finding::refused(desired, name, &apiserver_message(error), &error.cure())
+        ..Finding::refused(desired, name, &apiserver_message(error), &error.remedy())
     }
 }
 

@@ -286,7 +286,7 @@ fn subject_names(desired: &Desired, member: &str, peer: bool) -> Result<Vec<SanT
         dns.push("localhost".to_owned());
         subjects.push(SanType::IpAddress(std::net::Ipv4Addr::LOCALHOST.into()));
         subjects.push(SanType::IpAddress(std::net::Ipv6Addr::LOCALHOST.into()));
-        dns.extend(desired.further_names());
+        dns.extend(desired.extra_certificate_names());
     }
     for name in dns {
         subjects.push(match name.parse() {

@@ -11,7 +11,7 @@ use quorate_plan::actions::{Precondition, StatusUpdate};
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 use quorate_plan::manifests::common::name_of;
-use quorate_plan::manifests::{guard, metadata, says_all};
+use quorate_plan::manifests::{contains_all_values, guard, metadata};
 use quorate_plan::names;
 use quorate_plan::observed::Inputs;
 use quorate_plan::ownership::{Holder, holder};
@@ -174,7 +174,7 @@ pub(crate) async fn create_object(
     match write::create_with_inherited(context, &desired.namespace, kind, manifest).await {
         Err(error) if error.is_conflict() && kind == ObjectKind::PersistentVolumeClaim => {
             // The next observation reads the claim by its name.
-            context.memory.claim_is_taken(&desired.uid, name);
+            context.memory.note_taken_claim(&desired.uid, name);
             Err(error)
         }
         Err(error) if error.is_conflict() => {
@@ -232,7 +232,7 @@ async fn handle_existing_object(
         Holder::Cluster => {
             let labels = manifest.pointer("/metadata/labels").cloned().unwrap_or_default();
             let has = json!(found.labels);
-            if says_all(&labels, &has) {
+            if contains_all_values(&labels, &has) {
                 return Ok(Done::Unchanged);
             }
             let patch = json!({"metadata": {"uid": found.uid, "labels": labels}});

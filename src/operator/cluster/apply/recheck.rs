@@ -90,12 +90,12 @@ pub(super) async fn check_same_answers(context: &Context, inputs: Inputs<'_>) ->
     let (mut now, guests) =
         tokio::join!(context.etcd.survey(members, observed.credentials.operator.clone()), guests);
     now.extend(guests);
-    safety::same_answers(observed, &now).map_err(cancellation_finding)
+    safety::check_same_answers(observed, &now).map_err(cancellation_finding)
 }
 
 async fn check_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), DisruptionBlocker> {
     let now = read_pods(context, inputs.desired).await.map_err(|_| DisruptionBlocker::PodsUnknown)?;
-    safety::same_pods(inputs.observed, &now)
+    safety::check_same_pods(inputs.observed, &now)
 }
 
 /// Whether each of these members commits an entry now, and no Pod was deleted since the observation. An etcd still commits for

@@ -19,7 +19,7 @@ use super::unknown::{Unreadable, unless_forbidden};
 use crate::context::Context;
 use crate::failure::ObserveError;
 use crate::read::{list, read};
-use crate::remedy::cure;
+use crate::remedy::remedy;
 
 /// The Pods that the operator would try to create for a manifest, in its order (`create_pod`).
 fn list_variants(context: &Context, desired: &Desired, manifest: &Value) -> Vec<Pod> {
@@ -95,7 +95,7 @@ async fn admit_variant(
     if refusal.reason == "AlreadyExists" {
         return Ok(next);
     }
-    let refused = Obstacle::Refused { why: refusal.message.clone(), remedy: cure(&refusal) };
+    let refused = Obstacle::Refused { why: refusal.message.clone(), remedy: remedy(&refusal) };
     let Some(exceeded) = Exceeded::parse(&refusal.message) else { return Err(refused) };
     // Quotas are the last part of admission, so all else has accepted the Pod.
     let api: Api<ResourceQuota> = Api::namespaced(context.client.clone(), &desired.namespace);

@@ -150,7 +150,7 @@ async fn own_certificates(
                     && secret.owner_references().is_empty()
                     && secret.labels().get(names::CLUSTER_UID).is_some_and(|uid| *uid != desired.uid);
                 let orphaned = is_orphan.then(|| "they were issued for an earlier EtcdCluster".to_owned());
-                match credentials::lacking_name(&secret, &desired.further_names()).or(orphaned) {
+                match credentials::lacking_name(&secret, &desired.extra_certificate_names()).or(orphaned) {
                     Some(why) if matches!(state, LeafState::Good(_)) => LeafState::Renew(why),
                     Some(_) | None => state,
                 }
@@ -209,7 +209,6 @@ async fn supplied_certificates(
     let files = ObservedFiles {
         in_secrets: server.zip(peer).and_then(|(server, peer)| Files::with_cas(server, peer)),
         chains: read_chains(&supplied, &secrets, users_ca.as_ref().map(|(name, ca)| (*name, ca))),
-        loaded: BTreeMap::new(),
     };
     Ok((found, files))
 }

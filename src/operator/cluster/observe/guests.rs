@@ -11,8 +11,9 @@ use quorate_client::handshake::{Handshake, probe};
 use quorate_etcd::MemberId;
 use quorate_etcd::address::{Address, ClientIdentity, Login};
 use quorate_etcd::credential_files;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::membership::Members;
-use quorate_etcd::survey::{Answer, ListedMember, NoAnswer};
+use quorate_etcd::survey::{Answer, ListedMember};
 use quorate_plan::desired::Desired;
 use quorate_plan::facts::aliases;
 use quorate_plan::facts::refusal::ANOTHER_MEMBER;
@@ -296,15 +297,22 @@ async fn read_guest_pod(
 }
 
 /// Asks the guest with this ID. The name of a stopped guest leads to the members, so an answer with another ID is an error.
-pub(crate) async fn ask_listed(etcd: &dyn Members, route: Route, id: MemberId) -> Result<Answer, NoAnswer> {
+pub(crate) async fn ask_listed(
+    etcd: &dyn Members,
+    route: Route,
+    id: MemberId,
+) -> Result<Answer, MemberError> {
     let answer = ask(etcd, route).await?;
-    (answer.member_id == id).then_some(answer).ok_or_else(|| ANOTHER_MEMBER.to_owned())
+    (answer.member_id == id).then_some(answer).ok_or_else(|| MemberError::other(ANOTHER_MEMBER))
 }
 
 /// Asks one guest for its status and its view of the cluster.
-pub async fn ask(etcd: &dyn Members, Route { address, identity, login }: Route) -> Result<Answer, NoAnswer> {
+pub async fn ask(
+    etcd: &dyn Members,
+    Route { address, identity, login }: Route,
+) -> Result<Answer, MemberError> {
     let logged_in = login.map(|login| etcd.with_login(login));
     let mut answers =
         logged_in.as_deref().unwrap_or(etcd).survey([(String::new(), address)].into(), identity).await;
-    answers.pop_first().map_or_else(|| Err("it was not asked".to_owned()), |(_, answer)| answer)
+    answers.pop_first().map_or_else(|| Err(MemberError::other("it was not asked")), |(_, answer)| answer)
 }

@@ -16,6 +16,7 @@ use quorate_api::consistency::RemovalCheckState;
 use quorate_api::duration::parse_duration;
 use quorate_api::reason::Reason;
 use quorate_etcd::MemberId;
+use quorate_etcd::error::MemberError;
 use quorate_etcd::hash::{Compared, Comparison, Depth, KeyHash, Subject, compare, group_by_hash};
 use quorate_etcd::membership::Members;
 use quorate_etcd::progress::Progress;
@@ -532,7 +533,7 @@ pub(super) fn mark_ready_but_not_serving(observed: &mut Observed, name: String, 
     if let Some(pod) = observed.pods.get_mut(&name) {
         pod.ready = true;
     }
-    observed.survey.insert(name, Err(why.to_owned()));
+    observed.survey.insert(name, Err(MemberError::other(why)));
 }
 
 /// The recorded voters, and whether they can be asked: all of them must serve.

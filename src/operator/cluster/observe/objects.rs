@@ -69,7 +69,7 @@ pub(super) async fn read_objects(
     )?;
 
     // All members accept plain text until all have certificates.
-    if desired.gains_tls() {
+    if desired.is_enabling_tls() {
         credentials.operator = None;
     }
     if pods.values().chain(&canary_pod).any(|pod| pod.lacks_guard) {

@@ -10,7 +10,7 @@ use crate::actions::wait::Wait;
 use crate::cluster::Cluster;
 use crate::desired::Desired;
 use crate::facts::illness::{
-    SlowMember, SlowRestart, avoided_member, cause_of_silence, own_note, second_slow,
+    SlowMember, SlowRestart, avoided_member, cause_of_silence, current_silence_note, second_slow_member,
 };
 use crate::facts::restart_cause::is_replaced_instead;
 use crate::observed::Inputs;
@@ -36,7 +36,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                 desired,
             });
         }
-        if let Some((_, cause)) = second_slow(observed).filter(|(slow, _)| slow == name) {
+        if let Some((_, cause)) = second_slow_member(observed).filter(|(slow, _)| slow == name) {
             report(State::SecondSlow { name, node, cause, desired });
         }
         if observed.members.vitals.short_of_memory.contains(name) {
@@ -90,7 +90,7 @@ fn shortened_log(desired: &Desired, pod: &MemberPod) -> Option<u64> {
 }
 
 fn describe_effect_on_clients(pod: &MemberPod) -> &'static str {
-    match own_note(pod) {
+    match current_silence_note(pod) {
         _ if !pod.takes_orders => {
             " Connected clients keep waiting for it, because its Pod is from an earlier release; a new Pod lets the operator disconnect them."
         }

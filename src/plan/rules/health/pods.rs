@@ -103,7 +103,7 @@ fn silent_member_problem<'a>(
 ) -> Option<MemberProblem<'a>> {
     // A member whose container does not run is not asked, but its Pod shows how it has ended.
     let error = match observed.survey.get(name) {
-        Some(Err(error)) => error.as_str(),
+        Some(Err(error)) => error.message.as_str(),
         None if pod.last_exit.is_some() => "its container does not run",
         Some(Ok(_)) | None => return None,
     };

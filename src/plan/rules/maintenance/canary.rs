@@ -3,7 +3,7 @@
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
 use crate::desired::settings;
-use crate::facts::canary::{failure, has_passed, runs_spec, tries_spec};
+use crate::facts::canary::{failure, has_passed, runs_spec, tests_current_spec};
 use crate::facts::restart_cause::find_restart_cause;
 use crate::observed::Inputs;
 
@@ -21,7 +21,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let verified = has_passed(inputs) || observed.pods.keys().any(|name| runs_spec(inputs, name));
     let has_no_result = pod.ended() && failure(pod).is_none();
     let of_backup = pod.starts_from.is_some();
-    if of_backup || !waits || verified || !tries_spec(desired, pod) || has_no_result {
+    if of_backup || !waits || verified || !tests_current_spec(desired, pod) || has_no_result {
         plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
     }
 }

@@ -9,7 +9,7 @@ use crate::facts::safety;
 use crate::facts::safety::Disruption;
 use crate::observed::Inputs;
 use crate::steps::change::{ChangeCause, plan_membership_change};
-use crate::versions::{can_go_down, going_down};
+use crate::versions::{can_go_down, reported_downgrade};
 use crate::waits;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -17,7 +17,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = roster.inputs;
     let release = &desired.release;
     let wanted = release.next.as_ref().map(|next| next.version.minor);
-    let (call, why) = match (going_down(observed), wanted) {
+    let (call, why) = match (reported_downgrade(observed), wanted) {
         // The status names the version before etcd is asked.
         (Some(None), Some(minor)) if release.downgrade == wanted && can_go_down(observed) => {
             (Call::Downgrade(wanted), ChangeCause::Downgrade(minor))

@@ -16,13 +16,13 @@ use crate::actions::wait::{DisruptionBlocker, Wait};
 use crate::actions::{Draft, Ensure, Plan, Step};
 use crate::cluster::Cluster;
 use crate::desired::settings;
-use crate::facts::canary::{has_less, has_passed, runs_spec};
+use crate::facts::canary::{has_fewer_resources, has_passed, runs_spec};
 use crate::facts::defragmentation::must_restart;
 use crate::facts::loaded_files::needs_renewed_ca_now;
 use crate::facts::restart_cause::{RestartCause, find_restart_cause, is_leaving};
 use crate::facts::roster::Roster;
 use crate::facts::safety::Disruption;
-use crate::facts::upgrade_backup::{awaited_backup, holds_back};
+use crate::facts::upgrade_backup::{awaited_backup, delays_upgrade};
 use crate::facts::{canary, safety};
 use crate::manifests::canary::{canary_manifest, with_resources_of_member};
 use crate::observed::Inputs;
@@ -172,7 +172,7 @@ fn prepare_upgrade(roster: &Roster, plan: &mut Plan) -> Result<(), Wait> {
     if changes_minor && observed.comparison.reads_keys {
         return Err(DisruptionBlocker::NotCompared.into());
     }
-    if holds_back(roster.inputs) {
+    if delays_upgrade(roster.inputs) {
         plan.report_all(awaited_backup(roster.inputs).map(|backup| waits_for_backup(&backup.schedule)));
         return Err(Wait::Backup);
     }
@@ -277,7 +277,7 @@ fn create_canary(roster: &Roster) -> Option<Ensure> {
 fn requests_more(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let wanted = desired.requests();
-    observed.pods.values().any(|pod| has_less(pod, &wanted))
+    observed.pods.values().any(|pod| has_fewer_resources(pod, &wanted))
 }
 
 fn waits_for_backup(schedule: &str) -> Finding {

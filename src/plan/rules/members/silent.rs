@@ -14,7 +14,9 @@ use quorate_api::illness::Illness;
 
 use crate::actions::{Draft, Ensure};
 use crate::cluster::Cluster;
-use crate::facts::illness::{PROBATION_PERIOD, SlowMember, disconnected_lately, is_examined, own_note};
+use crate::facts::illness::{
+    PROBATION_PERIOD, SlowMember, current_silence_note, disconnected_lately, is_examined,
+};
 use crate::facts::owned::owns_pod;
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::Disruption;
@@ -39,7 +41,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         );
     };
     let has_order = |member: &&Member| {
-        !member.healthy && member.pod.and_then(own_note).is_some_and(|note| observed.now < note.until)
+        !member.healthy
+            && member.pod.and_then(current_silence_note).is_some_and(|note| observed.now < note.until)
     };
     let mut ordered = roster.voters.iter().find(has_order).map(|member| member.id);
     for member in &roster.voters {
@@ -58,15 +61,16 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
         let Some(cause) = known_cause(roster, member) else {
             // An order has become possible, as by an edit of the spec. With its annotation cleared, the member is examined again.
-            let was_spared =
-                own_note(pod).is_some_and(|note| !note.is_order()) && !is_examined(observed, &name);
+            let was_spared = current_silence_note(pod).is_some_and(|note| !note.is_order())
+                && !is_examined(observed, &name);
             if was_spared && ordered.is_none() && check_seconds(roster, member, pod).is_some() {
                 plan.ensure.push(annotate(String::new()));
             }
             plan.ensure.extend(withdraw_order(roster.inputs, &name, pod));
             continue;
         };
-        let before = own_note(pod).filter(|note| observed.now.duration_since(note.since) < PROBATION_PERIOD);
+        let before = current_silence_note(pod)
+            .filter(|note| observed.now.duration_since(note.since) < PROBATION_PERIOD);
         let since = before.map_or(observed.now, |note| note.since);
         let note = SilenceNote { cause, since, until: since, check_seconds: 0 };
         let seconds_to_order = if let Some(seconds) = check_seconds(roster, member, pod)
@@ -100,8 +104,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 
 /// Lets an order expire now, because this observation does not support it.
 fn withdraw_order(Inputs { desired, observed }: Inputs, name: &str, pod: &MemberPod) -> Option<Ensure> {
-    let note =
-        own_note(pod).filter(|note| observed.now < note.until && owns_pod(desired, pod) && !pod.deleting)?;
+    let note = current_silence_note(pod)
+        .filter(|note| observed.now < note.until && owns_pod(desired, pod) && !pod.deleting)?;
     let value = SilenceNote { until: observed.now, ..note }.text();
     Some(Ensure::Annotate {
         pod: name.to_owned(),

@@ -159,7 +159,7 @@ fn endpoints_with_hostnames(
         ensure_object(
             observed,
             ObjectKind::Service,
-            network::addressed_service(inputs, &alias.service, hostname),
+            network::alias_address_service(inputs, &alias.service, hostname),
             plan,
         );
     }

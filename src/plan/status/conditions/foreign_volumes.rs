@@ -43,7 +43,7 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     }
     if !earlier.is_empty() {
         let name = &desired.name;
-        let keep = if desired.begins_empty {
+        let keep = if desired.ignores_existing_volumes {
             "Delete them if you do not need the data."
         } else {
             "To keep them unused, set spec.storage.existingVolumes to Ignore. Or delete them."
@@ -65,11 +65,11 @@ pub(crate) fn undecided_volumes_condition(inputs: Inputs, from: Option<&Restored
     let is_restored = bootstrap.incarnation >= INCARNATIONS
         || from.map_or(desired.spec.start_from.is_some(), |from| from.file.is_some());
     let are_kept = bootstrap.beside.iter().any(|name| observed.volumes.contains_key(name));
-    (are_kept && !is_restored && !desired.begins_empty).then(|| foreign_volumes(inputs))?.map(|found| {
-        Statement {
+    (are_kept && !is_restored && !desired.ignores_existing_volumes).then(|| foreign_volumes(inputs))?.map(
+        |found| Statement {
             message: format!("This cluster has started empty. {}", found.message),
             type_: STALLED,
             ..found
-        }
-    })
+        },
+    )
 }

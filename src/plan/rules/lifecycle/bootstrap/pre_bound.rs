@@ -26,7 +26,7 @@ pub(crate) fn pre_bound(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<P
         .filter_map(|name| Some((name.as_str(), observed.pods.get(name)?.refusal()?.stamp.as_ref()?)))
         .filter(|(_, stamp)| stored_identity(stamp).is_some())
         .collect();
-    if desired.begins_empty {
+    if desired.ignores_existing_volumes {
         return None;
     }
     let (_, first) = stamps.first_key_value()?;

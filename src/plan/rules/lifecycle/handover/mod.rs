@@ -35,10 +35,10 @@ use crate::actions::{Draft, Ensure, Plan, plan_to_store};
 use crate::cluster::Cluster;
 use crate::facts::bootstrap::{new_bootstrap_record, next_serial};
 use crate::facts::handover::{
-    guests_keep_quorum, knows_of_removal, next_leaving_voter, removed_by_others, wants_another,
+    guests_keep_quorum, knows_of_removal, next_leaving_voter, removed_by_others, wants_another_member,
 };
 use crate::facts::refusal::Refusal;
-use crate::facts::roster::{Guest, Member, Roster, Unwanted};
+use crate::facts::roster::{Guest, LearnerRemovalCause, Member, Roster};
 use crate::facts::scaling::Joiners;
 use crate::facts::{aliases, budget, refusal};
 use crate::mode::Mode;
@@ -96,7 +96,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             };
             plan.report(stage);
         }
-        (None, None) => plan.report(Stage::NoQuorum(refusal::first_silence(inputs))),
+        (None, None) => plan.report(Stage::NoQuorum(refusal::error_of_first_silent_guest(inputs))),
     }
 }
 
@@ -149,9 +149,13 @@ fn applied_index(roster: &Roster) -> u64 {
     roster.inputs.observed.serving().map(|answer| answer.applied_index).min().unwrap_or_default()
 }
 
-fn unwanted_learner<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, Unwanted)> {
+fn unwanted_learner<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'a>, LearnerRemovalCause)> {
     let replayed = roster.learners.iter().find(|learner| entries_to_discard(roster, learner) == Some(0));
-    Joiners::of(roster).unwanted.into_iter().next().or_else(|| Some((replayed?, Unwanted::OtherData)))
+    Joiners::of(roster)
+        .unwanted
+        .into_iter()
+        .next()
+        .or_else(|| Some((replayed?, LearnerRemovalCause::OtherData)))
 }
 
 /// For a learner that has different data after replaying the log: how many entries must still be written until the leader has discarded
@@ -200,7 +204,7 @@ fn advance_handover(roster: &Roster, goal: Goal, plan: &mut Plan) {
         Goal::Give if roster.voters.is_empty() => plan.report(Stage::Given(desired)),
         Goal::Give if roster.healthy_guests() >= usize::from(voters) => plan.report(unhealthy_stage(roster)),
         Goal::Give => plan.report(Stage::AwaitsGuests { healthy: roster.healthy_guests(), voters }),
-        Goal::Try | Goal::Take if wants_another(roster) => add_member(roster, goal, plan),
+        Goal::Try | Goal::Take if wants_another_member(roster) => add_member(roster, goal, plan),
         Goal::Try if roster.guests.len() <= roster.voters.len() => plan.report(Stage::Outvoted),
         Goal::Try if roster.all_healthy() => plan.report(Stage::Trying(desired)),
         Goal::Try => plan.report(unhealthy_stage(roster)),
@@ -212,7 +216,7 @@ fn unhealthy_stage<'a>(roster: &'a Roster) -> Stage<'a> {
     let guests = roster.guests.iter().filter(|guest| !guest.healthy).map(|guest| guest.name.as_str());
     let own = roster.voters.iter().filter(|member| !member.healthy).map(|member| member.name.as_str());
     let names: Vec<&str> = guests.chain(own).collect();
-    let why = refusal::first_silence(roster.inputs);
+    let why = refusal::error_of_first_silent_guest(roster.inputs);
     if names.is_empty() { Stage::Election(why) } else { Stage::Unhealthy(names, why) }
 }
 
@@ -283,7 +287,7 @@ fn promote_learner(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Pla
         own: roster.voters.len(),
         guests: roster.guests.len(),
     };
-    if undialled.is_some() || !roster.is_level(learner) {
+    if undialled.is_some() || !roster.is_promotable(learner) {
         return plan.report(joins());
     }
     if let Err(finding) = check_equal_keys(roster, Some(learner.id)) {
@@ -293,7 +297,7 @@ fn promote_learner(roster: &Roster, learner: &Member, goal: Goal, plan: &mut Pla
         return plan.report(Stage::Trying(desired));
     }
     plan.report(joins());
-    if join::is_counted(roster, &[learner.id]) && budget::is_in_force(roster) {
+    if join::is_counted(roster, &[learner.id]) && budget::is_budget_sufficient(roster) {
         plan_membership_change(roster, plan, vec![Call::Promote(learner.id)], ChangeCause::Promote(&[name]));
     }
 }

@@ -48,9 +48,11 @@ use quorate_etcd::survey::ListedMember;
 use self::messages::{JoinerState, Scaling};
 use crate::actions::{Draft, Plan};
 use crate::cluster::Cluster;
-use crate::facts::alarms::outlived_alarm;
+use crate::facts::alarms::resolved_alarm;
 use crate::facts::defragmentation::may_be_defragmenting;
-use crate::facts::replacement::{is_marked, replaced_now, wanted_voters, wipe_of_discarded};
+use crate::facts::replacement::{
+    is_leave_recorded, replaced_voter_to_remove, wanted_voters, wipe_of_discarded,
+};
 use crate::facts::roster::{Member, Roster};
 use crate::facts::safety::{Disruption, DisruptionBlocker};
 use crate::facts::scaling::{
@@ -71,11 +73,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         return;
     }
     // An alarm that is over is disarmed first, because etcd refuses writes until then.
-    if outlived_alarm(roster).is_some() {
+    if resolved_alarm(roster).is_some() {
         return;
     }
     move_leadership_from_discarded(roster, plan);
-    if let Some(member) = replaced_now(roster) {
+    if let Some(member) = replaced_voter_to_remove(roster) {
         let why = Departure::Replaced(&member.name);
         plan.report(Scaling::ReplacedLeaves(why));
         remove_voters(roster, &[member], why, plan);
@@ -205,7 +207,11 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
         return;
     }
     let ready = ready_to_vote(roster, joiners);
-    if !ready.is_empty() && is_marked(roster) && is_counted(roster, &ready) && budget::is_in_force(roster) {
+    if !ready.is_empty()
+        && is_leave_recorded(roster)
+        && is_counted(roster, &ready)
+        && budget::is_budget_sufficient(roster)
+    {
         let promoted = roster.learners.iter().filter(|learner| ready.contains(&learner.id));
         let mut names: Vec<&str> = promoted.map(|learner| learner.name.as_str()).collect();
         names.sort_unstable();
@@ -247,7 +253,7 @@ fn scale_down(roster: &Roster, plan: &mut Plan) {
     let names: Vec<&str> = leaving.iter().map(|member| member.name.as_str()).collect();
     if leaving.is_empty() {
         let is_held = roster.all_healthy() || roster.inputs.observed.record.is_tie();
-        let why = roster.voters.iter().find_map(|voter| safety::spares_data(roster, voter).err());
+        let why = roster.voters.iter().find_map(|voter| safety::check_data_expendable(roster, voter).err());
         plan.report(match why {
             Some(why) if is_held => Scaling::Held { voters, wanted, why },
             Some(_) | None => Scaling::CannotShrink { voters, wanted, healthy: roster.healthy_voter_count() },

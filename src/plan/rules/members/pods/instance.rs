@@ -8,7 +8,7 @@ use crate::facts::{access, budget, defragmentation, illness, last_good};
 use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::member_volume::{Intent, Volume};
-use crate::versions::of_joiner;
+use crate::versions::desired_for_joiner;
 
 /// A member's volume and Pod, and its place in etcd's list.
 pub(crate) struct Instance<'a> {
@@ -48,7 +48,7 @@ impl<'a> Instance<'a> {
             joins,
             leaves: leaving.iter().any(|member| member.name == name),
             own_spec: joins
-                .then(|| of_joiner(inputs))
+                .then(|| desired_for_joiner(inputs))
                 .flatten()
                 .or_else(|| last_good::spec_with_verified_settings(inputs)),
         }
@@ -144,7 +144,8 @@ impl<'a> Instance<'a> {
         let Some(roster) = self.roster else { return false };
         let votes_next = |member: &Member| budget::is_about_to_vote(roster, member);
         let joins = roster.learners.iter().any(|member| member.name == self.name && votes_next(member));
-        roster.voters.iter().any(|member| member.name == self.name) || (joins && budget::is_in_force(roster))
+        roster.voters.iter().any(|member| member.name == self.name)
+            || (joins && budget::is_budget_sufficient(roster))
     }
 
     /// Size of the largest voter's database.

@@ -25,7 +25,7 @@ use crate::facts::scaling::{Joiners, learners_at_once, next_leaving_voters, wait
 use crate::facts::{access, rebalance, replacement, safety};
 use crate::kind::ObjectKind;
 use crate::manifests::backup_store::mark as mark_of_backup;
-use crate::manifests::network::would_select;
+use crate::manifests::network::selectors_match_own_uid;
 use crate::manifests::pod as pods;
 use crate::names;
 use crate::observed::drift::{Drift, mark};
@@ -229,7 +229,7 @@ fn adopt_orphaned_pod(member: &Instance, pod: &MemberPod, plan: &mut Plan) -> bo
         .as_ref()
         .is_some_and(|uid| *uid == desired.uid || Some(uid) == desired.adopt.as_ref());
     let is_orphan = pod.owner_uid.is_none() && was_ours && !pod.deleting;
-    if is_orphan && would_select(member.inputs) {
+    if is_orphan && selectors_match_own_uid(member.inputs) {
         let patch = pods::adoption_patch(desired, member.name, pod);
         plan.ensure.push(Ensure::Patch { kind: ObjectKind::Pod, patch });
     }

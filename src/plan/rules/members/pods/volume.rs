@@ -29,7 +29,7 @@ pub(crate) fn ensure_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Optio
             let incarnation = observed.record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation);
             plan.ensure.push(Ensure::Create {
                 kind: ObjectKind::PersistentVolumeClaim,
-                manifest: volumes::volume(desired, name, incarnation, &volumes::Special::default()),
+                manifest: volumes::volume(desired, name, incarnation, &volumes::VolumeOverrides::default()),
             });
         }
         return None;

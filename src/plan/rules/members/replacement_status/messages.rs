@@ -6,7 +6,7 @@ use std::fmt;
 use quorate_api::quantity::{InvalidQuantity, format_bytes};
 use quorate_api::replacement::{ReplacementStrategy, ReplacementVolume};
 
-use crate::facts::replacement::NotNamed;
+use crate::facts::replacement::MemberLookupError;
 use crate::facts::safety::DisruptionBlocker;
 
 /// Why a replacement is pending.
@@ -57,7 +57,7 @@ pub(crate) enum Rejection {
     )]
     OtherCause(String),
     #[error("{0}")]
-    Member(NotNamed),
+    Member(MemberLookupError),
     /// The calculation of quorum, which the command line shows, too.
     #[error("{0}")]
     Quorum(String),

@@ -25,7 +25,7 @@ use crate::actions::reason::ClusterReason;
 use crate::actions::{Draft, Plan, StatusUpdate};
 use crate::cluster::Cluster;
 use crate::facts::diagnosis::{counts_toward_hourly_limit, is_urgent};
-use crate::facts::replacement::{How, Running, find_named_member, is_one_of_several};
+use crate::facts::replacement::{How, Running, find_named_member, must_wait_for_other_bad_data};
 use crate::facts::roster::Roster;
 use crate::mode::Work;
 use crate::observed::replacement::Replacement;
@@ -54,7 +54,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             Phase::Running if waits_again(inputs, roster, replacement) => {
                 Assessment::pending(Wait::UrgentRepair)
             }
-            Phase::Running if roster.is_some_and(|roster| is_one_of_several(roster)) => {
+            Phase::Running if roster.is_some_and(|roster| must_wait_for_other_bad_data(roster)) => {
                 Assessment::pending(Wait::CommonCause)
             }
             Phase::Running => assess_running(inputs, roster, replacement, deferred),

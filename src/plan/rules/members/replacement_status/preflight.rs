@@ -9,7 +9,7 @@ use super::assessment::{Assessment, Resolved, has_usable_volume};
 use super::messages::{Accepted, NoNode, Outcome, Rejection, Wait};
 use crate::facts::diagnosis;
 use crate::facts::diagnosis::is_superseded;
-use crate::facts::replacement::{NotNamed, find_named_member, is_another_bad};
+use crate::facts::replacement::{MemberLookupError, find_named_member, has_other_voter_with_bad_data};
 use crate::facts::roster::{Member, Roster};
 use crate::observed::replacement::{Replacement, ReplacementCause};
 use crate::observed::{Inputs, Observed};
@@ -24,7 +24,10 @@ const CONFIRMATION_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 /// Whether a repair waits, because another member has bad data, too.
 pub(crate) fn is_left_to_a_user(roster: &Roster, replacement: &Replacement, member: &Member) -> bool {
     let cause = replacement.cause;
-    cause.is_repair() && cause != ReplacementCause::Down && !member.healthy && is_another_bad(roster, member)
+    cause.is_repair()
+        && cause != ReplacementCause::Down
+        && !member.healthy
+        && has_other_voter_with_bad_data(roster, member)
 }
 
 /// Decides whether a pending replacement starts now.
@@ -46,7 +49,9 @@ pub(crate) fn assess_pending(
         return Ok(Assessment::pending(Wait::NoQuorum { cluster: &desired.name }));
     };
     let member = match (find_named_member(roster, replacement), replacement.member_id()) {
-        (Err(NotNamed::NotAMember { .. }), Some(id)) => return Ok(already_gone(replacement, id, busy)),
+        (Err(MemberLookupError::NotAMember { .. }), Some(id)) => {
+            return Ok(already_gone(replacement, id, busy));
+        }
         (found, _) => found.map_err(Rejection::Member)?,
     };
     // The running replacement may wait for this member, and gives way only to an urgent repair of it.
