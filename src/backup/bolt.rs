@@ -122,7 +122,7 @@ impl<P: Pages> Database<P> {
     }
 
     /// Checks the list of free pages, which no bucket refers to. bbolt panics at a damaged one, or overwrites what it names.
-    pub fn check_free_pages(&self) -> Result<(), Damage> {
+    pub(crate) fn check_free_pages(&self) -> Result<(), Damage> {
         if self.free == u64::MAX {
             return Ok(());
         }

@@ -124,7 +124,7 @@ impl Request {
     }
 
     /// The revisions of a timeline whose changes the request needs besides the recent ones: above the first number, up to the second.
-    pub fn older_changes(&self, timeline: &Timeline) -> Option<(i64, i64)> {
+    pub(crate) fn older_changes(&self, timeline: &Timeline) -> Option<(i64, i64)> {
         let revisions = || timeline.backups.iter().filter_map(|backup| Some((backup.revision()?, backup)));
         let named = match &self.file {
             Some(file) => Some(revisions().find(|(_, backup)| backup.file == *file)?.0),

@@ -83,17 +83,17 @@ impl Deletion {
     }
 
     /// The last revision that cannot belong to the deletion: it is too long before, or one of the keys did not exist yet.
-    pub fn begins_after(self) -> i64 {
+    pub(crate) fn begins_after(self) -> i64 {
         (self.first_revision - PAUSE_REVISIONS - 1).max(self.created)
     }
 
     /// Whether the deletion began soon after this time. An unknown time counts as soon.
-    pub fn is_soon_after(self, time: Option<i64>) -> bool {
+    pub(crate) fn is_soon_after(self, time: Option<i64>) -> bool {
         self.time.zip(time).is_none_or(|(began, earlier)| began - earlier <= PAUSE_MILLISECONDS)
     }
 
     /// The series extended by an earlier request, if that request belongs to it.
-    pub fn with_earlier(self, request: DeleteRequest, time: Option<i64>) -> Option<Self> {
+    pub(crate) fn with_earlier(self, request: DeleteRequest, time: Option<i64>) -> Option<Self> {
         let is_alike = self.is_key_by_key == (request.keys == 1);
         (is_alike && request.revision > self.begins_after() && self.is_soon_after(time)).then(|| Self {
             first_revision: request.revision,

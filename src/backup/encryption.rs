@@ -8,7 +8,7 @@ use std::io::{self, BufRead, ErrorKind, Read, Write};
 use age::{DecryptError, Decryptor, Encryptor, x25519};
 
 /// The first bytes of an encrypted file.
-pub const MAGIC: &[u8] = b"age-encryption.org/v1\n";
+pub(crate) const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 /// A longer header is damaged.
 const MAX_HEADER_BYTES: u64 = 64 << 10;
 
@@ -73,7 +73,7 @@ impl PrivateKey {
 }
 
 /// Encrypts everything for these recipients.
-pub fn seal(recipients: &[Recipient], from: &mut impl Read, into: &mut impl Write) -> io::Result<()> {
+pub(crate) fn seal(recipients: &[Recipient], from: &mut impl Read, into: &mut impl Write) -> io::Result<()> {
     let keys = recipients.iter().map(|recipient| &recipient.0 as &dyn age::Recipient);
     let mut sealed = Encryptor::with_recipients(keys).map_err(io::Error::other)?.wrap_output(into)?;
     io::copy(from, &mut sealed)?;

@@ -22,7 +22,7 @@ use crate::watch_note::WatchNote;
 /// Pending changes are stored this long after the first of them.
 const FLUSH_DELAY: Duration = Duration::from_secs(8);
 /// Time between two notes that all changes are stored.
-pub const NOTE_INTERVAL: Duration = Duration::from_mins(1);
+pub(crate) const NOTE_INTERVAL: Duration = Duration::from_mins(1);
 /// A file has no more bytes than this, apart from its last revision.
 const MAX_FILE_BYTES: usize = 4 << 20;
 /// If the watch is not read for longer, in milliseconds, the time of its next changes is not known.

@@ -48,7 +48,7 @@ pub fn used_before<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice)
 }
 
 /// The position in `catalog.unread` of a file that could have changed the result.
-pub fn decisive_unread(
+pub(crate) fn decisive_unread(
     catalog: &Catalog,
     request: &Request,
     result: &Result<Choice, Refusal>,
@@ -79,7 +79,7 @@ pub fn decisive_unread(
 }
 
 /// Another cluster of the same name that has written to the store since this timeline's backup before the last.
-pub fn second_writer<'a>(catalog: &'a Catalog, own: &Timeline) -> Option<&'a Timeline> {
+pub(crate) fn second_writer<'a>(catalog: &'a Catalog, own: &Timeline) -> Option<&'a Timeline> {
     let since = own.backups.iter().rev().nth(1).map(|backup| backup.made).max(own.began())?;
     let writes = |other: &&Timeline| {
         other.cluster == own.cluster && other.id != own.id && other.last_seen() - SECOND >= since

@@ -67,7 +67,7 @@ pub async fn save(
 }
 
 /// Syncs the file again and again while `work` fills and checks it, so that little is left for the caller's last sync.
-pub async fn while_syncing<T>(file: File, work: impl Future<Output = T>) -> io::Result<T> {
+pub(crate) async fn while_syncing<T>(file: File, work: impl Future<Output = T>) -> io::Result<T> {
     let (working, end) = channel::<()>();
     let syncs = spawn_blocking(move || -> io::Result<()> {
         while end.recv_timeout(SYNC_INTERVAL) == Err(RecvTimeoutError::Timeout) {

@@ -28,7 +28,7 @@ impl Series {
     }
 
     #[must_use]
-    pub fn compressed(self, compressed: bool) -> Self {
+    pub(crate) fn compressed(self, compressed: bool) -> Self {
         Self { compressed, ..self }
     }
 

@@ -10,7 +10,7 @@ use foldhash::fast::RandomState;
 /// With the longest names, so many prefixes take 25 MiB.
 const MAX_PREFIXES: usize = 50_000;
 /// Limit of the bytes in one level of a prefix. A longer part of a key does not count as a prefix.
-pub const MAX_PART: usize = 256;
+pub(crate) const MAX_PART: usize = 256;
 /// Where kube-apiserver has its keys by default.
 const REGISTRY: &[u8] = b"/registry/";
 

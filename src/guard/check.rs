@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_ATTEMPTS: usize = 3;
 
 /// Runs the check beside etcd, if the Pod asks for it. The thread ends with the process.
-pub fn start_check(config: &Config, sender: &Sender<Event>) {
+pub(crate) fn start_check(config: &Config, sender: &Sender<Event>) {
     let Some(check) = config.check.clone() else { return };
     let etcdctl = config.programs.path("etcdctl");
     let sender = sender.clone();

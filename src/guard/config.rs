@@ -121,7 +121,7 @@ pub struct BadConfiguration {
 }
 
 /// Path of the termination message. This variable is read first, because every later error is reported there.
-pub fn termination_log(lookup: Lookup<'_>) -> PathBuf {
+pub(crate) fn termination_log(lookup: Lookup<'_>) -> PathBuf {
     read_path(lookup, "QUORATE_TERMINATION_LOG", DEFAULT_TERMINATION_LOG)
 }
 
@@ -207,7 +207,7 @@ impl Config {
     }
 
     /// The value of `GOMEMLIMIT`, by which Go collects garbage before the kernel kills etcd. The rest is for the database's pages.
-    pub fn go_memory_limit(&self) -> Option<String> {
+    pub(crate) fn go_memory_limit(&self) -> Option<String> {
         self.memory_limit.filter(|bytes| *bytes > 0).map(|bytes| (bytes / 5 * 4).to_string())
     }
 

@@ -216,7 +216,7 @@ impl Expected {
 }
 
 /// Compares the IDs of a log that etcd has just created with those that the Pod expects.
-pub fn check_new_log(config: &Config, found: Identity) -> Option<Refusal> {
+pub(crate) fn check_new_log(config: &Config, found: Identity) -> Option<Refusal> {
     let expected = Expected { cluster: config.cluster_id, member: config.member_id };
     expected.mismatch("the Pod", found).map(|sentence| Refusal::new(Cause::ForeignVolume, sentence))
 }

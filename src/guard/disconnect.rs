@@ -62,7 +62,7 @@ struct Orders {
 }
 
 /// Waits for orders beside etcd, if the Pod has a file for them. The thread ends with the process.
-pub fn start_waiting_for_orders(config: &Config, stopper: &Arc<Stopper>) {
+pub(crate) fn start_waiting_for_orders(config: &Config, stopper: &Arc<Stopper>) {
     let (Some(file), Some(metrics), Some(clients)) = (
         config.order_file.clone(),
         config.listener("listen-metrics-urls"),

@@ -36,19 +36,19 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Found<T>> {
 }
 
 /// Writes and syncs the temporary file.
-pub fn write_temporary(path: &Path, value: &impl Serialize) -> io::Result<()> {
+pub(crate) fn write_temporary(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let mut file = File::create(path.with_extension("tmp"))?;
     file.write_all(&serde_json::to_vec(value)?)?;
     file.sync_all()
 }
 
 /// Renames the temporary file to its final name.
-pub fn rename_temporary(path: &Path) -> io::Result<()> {
+pub(crate) fn rename_temporary(path: &Path) -> io::Result<()> {
     fs::rename(path.with_extension("tmp"), path)
 }
 
 /// Makes file names in a directory durable.
-pub fn sync_directory(directory: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 

@@ -26,14 +26,14 @@ use crate::{check, disconnect, lock, log, version};
 
 /// How the guard ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub(crate) enum Ending {
     Exit(u8),
     /// By this signal, which has also ended etcd.
     Signal(i32),
 }
 
 /// Guards one run of etcd, and reports how it ended.
-pub fn run(lookup: Lookup<'_>, command: &[OsString]) -> Ending {
+pub(crate) fn run(lookup: Lookup<'_>, command: &[OsString]) -> Ending {
     let (report, ending) = match Config::read(lookup, command) {
         Ok(config) => run_guard(&config),
         Err(error) => {

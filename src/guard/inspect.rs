@@ -12,9 +12,9 @@ use crate::stamp::{STAMP, Stamp};
 use crate::tail::{Tail, TailError};
 
 /// Path of etcd's log on a volume.
-pub const LOG: &str = "data/member/wal";
+pub(crate) const LOG: &str = "data/member/wal";
 /// Path of etcd's database on a volume.
-pub const DATABASE: &str = "data/member/snap/db";
+pub(crate) const DATABASE: &str = "data/member/snap/db";
 
 /// What a volume holds. Positions are those of the log as far as it can be read, and 0 without a log.
 #[derive(Debug, Serialize)]

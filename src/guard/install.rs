@@ -15,14 +15,14 @@ const SELF: &str = "/proc/self/exe";
 /// The program could not be copied.
 #[derive(Debug, thiserror::Error)]
 #[error("could not install the guard as {path}")]
-pub struct InstallError {
+pub(crate) struct InstallError {
     path: PathBuf,
     #[source]
     source: io::Error,
 }
 
 /// Copies this program into `directory`, atomically and executable for all users.
-pub fn install(directory: &Path) -> Result<(), InstallError> {
+pub(crate) fn install(directory: &Path) -> Result<(), InstallError> {
     let path = directory.join(PROGRAM);
     copy_atomically(&path).map_err(|source| InstallError { path, source })
 }

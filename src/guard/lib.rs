@@ -70,34 +70,34 @@
 //!
 //! Not detectable from inside a node: a rollback of the whole node, including its emptyDirs.
 
-pub mod check;
+mod check;
 pub mod command;
 pub mod config;
 pub mod decide;
 pub mod disconnect;
 mod disk_activity;
 pub mod durable;
-pub mod guard;
+mod guard;
 pub mod identity;
 pub mod inspect;
-pub mod install;
+mod install;
 pub mod lines;
 pub mod lock;
 pub mod log;
 pub mod mark;
-pub mod output;
-pub mod probe;
+mod output;
+mod probe;
 pub mod programs;
 pub mod refusal;
 pub mod report;
 pub mod resolve;
 pub mod restore;
-pub mod salvage;
+mod salvage;
 pub mod stamp;
 pub mod steps;
-pub mod stop;
-pub mod supervise;
+mod stop;
+mod supervise;
 pub mod tail;
-pub mod version;
+mod version;
 pub mod volume;
 pub mod wal;

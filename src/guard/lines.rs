@@ -45,12 +45,12 @@ impl Lines {
 
     /// Since when etcd has had another member's snapshot without publishing its own name. Until etcd has published its name, it
     /// serves no client.
-    pub fn unpublished_since(&self) -> Option<Instant> {
+    pub(crate) fn unpublished_since(&self) -> Option<Instant> {
         if self.published { None } else { self.snapshot }
     }
 
     /// Whether etcd has published its own name.
-    pub fn has_published(&self) -> bool {
+    pub(crate) fn has_published(&self) -> bool {
         self.published
     }
 
@@ -62,7 +62,7 @@ impl Lines {
 
 /// Whether etcd rejects its command line, so that a retry is useless. The lines are the same in 3.5, 3.6 and 3.7; the
 /// beginnings are those of Go's package `flag`.
-pub fn refuses_flags(line: &str) -> bool {
+pub(crate) fn refuses_flags(line: &str) -> bool {
     const BEGINNINGS: [&str; 5] = [
         "invalid value ",
         "invalid boolean value ",

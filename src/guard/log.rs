@@ -10,7 +10,7 @@ pub fn info(message: &str) {
 }
 
 /// Logs a problem that the guard can handle.
-pub fn warn(message: &str) {
+pub(crate) fn warn(message: &str) {
     write("warn", message);
 }
 

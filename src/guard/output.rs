@@ -11,12 +11,12 @@ const BUFFER_BYTES: usize = 4 << 20;
 /// How long the guard waits for each stream when it ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub static STDOUT: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::writing_to(io::stdout()));
-pub static STDERR: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::writing_to(io::stderr()));
+pub(crate) static STDOUT: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::writing_to(io::stdout()));
+pub(crate) static STDERR: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::writing_to(io::stderr()));
 
 /// Bytes that wait for a stream.
 #[derive(Debug, Default)]
-pub struct Queue {
+pub(crate) struct Queue {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -29,7 +29,7 @@ struct State {
 }
 
 /// Waits briefly until everything is written.
-pub fn flush() {
+pub(crate) fn flush() {
     STDERR.wait_until_empty();
     STDOUT.wait_until_empty();
 }
@@ -53,7 +53,7 @@ impl Queue {
     }
 
     /// Queues a line, or drops it if the queue is full. Never waits for the stream.
-    pub fn push(&self, line: &[u8]) {
+    pub(crate) fn push(&self, line: &[u8]) {
         let mut state = self.state();
         if state.bytes.len() + line.len() > BUFFER_BYTES {
             state.dropped += 1;
@@ -85,7 +85,7 @@ impl Queue {
 }
 
 /// A line of the guard, in etcd's format.
-pub fn line(level: &str, message: &str) -> String {
+pub(crate) fn line(level: &str, message: &str) -> String {
     format!("{}\n", serde_json::json!({"level": level, "caller": "quorate-guard", "msg": message}))
 }
 

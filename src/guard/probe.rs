@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Whether `/readyz` at this address of etcd's metrics answers 200 in time. etcd makes a linearizable read for that answer.
-pub fn is_ready(metrics: SocketAddr, deadline: Duration) -> bool {
+pub(crate) fn is_ready(metrics: SocketAddr, deadline: Duration) -> bool {
     let ask = || -> io::Result<bool> {
         let mut stream = TcpStream::connect_timeout(&metrics, deadline)?;
         stream.set_read_timeout(Some(deadline))?;

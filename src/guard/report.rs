@@ -12,7 +12,7 @@ use crate::stamp::Stamp;
 use crate::wal::Summary;
 
 /// The kubelet truncates longer messages, which would make the JSON invalid.
-pub const MAX_MESSAGE_BYTES: usize = 4096;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 4096;
 
 /// Content of the report. Log positions are absent if there is no log.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -57,7 +57,7 @@ impl Report {
     }
 
     #[must_use]
-    pub fn with_log(self, log: Option<Summary>) -> Self {
+    pub(crate) fn with_log(self, log: Option<Summary>) -> Self {
         Self {
             hard_term: log.map(|log| log.hard.term),
             term: log.map(|log| log.last.term),
@@ -70,7 +70,7 @@ impl Report {
 
     /// Adds the running time, rounded to milliseconds.
     #[must_use]
-    pub fn with_time(self, ran_for: Duration) -> Self {
+    pub(crate) fn with_time(self, ran_for: Duration) -> Self {
         Self { ran_for: (ran_for.as_secs_f64() * 1000.0).round() / 1000.0, ..self }
     }
 

@@ -61,7 +61,11 @@ const SERVING_MESSAGE: &str = "notifying init daemon";
 const RUN_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Makes the database below `scratch`, which does not exist yet. Returns its path, or why there is none.
-pub fn salvage_database(config: &Config, survivor: &Survivor, scratch: &Path) -> Result<PathBuf, String> {
+pub(crate) fn salvage_database(
+    config: &Config,
+    survivor: &Survivor,
+    scratch: &Path,
+) -> Result<PathBuf, String> {
     let Survivor { volume, cluster_id } = survivor;
     let held = lock::take_lock(volume).map_err(|refusal| refusal.sentence)?;
     let (found, tail) =

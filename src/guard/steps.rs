@@ -78,14 +78,14 @@ pub fn steps_to_write_stamp(stamp: &Stamp) -> [Step; 3] {
 }
 
 /// The steps that delete data. The data are moved first, so that partly deleted data never have their old name.
-pub fn steps_to_discard_data(name: &str) -> [Step; 4] {
+pub(crate) fn steps_to_discard_data(name: &str) -> [Step; 4] {
     let moved = Step::Move { from: name.to_owned(), to: DISCARDED.to_owned() };
     let [delete, sync] = finish_discarding();
     [moved, Step::SyncVolume, delete, sync]
 }
 
 /// The second half of [`steps_to_discard_data`], which also completes an interrupted deletion.
-pub fn finish_discarding() -> [Step; 2] {
+pub(crate) fn finish_discarding() -> [Step; 2] {
     [Step::DeleteDiscarded, Step::SyncVolume]
 }
 

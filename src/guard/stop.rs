@@ -20,7 +20,7 @@ const MIN_GRACE: Duration = Duration::from_secs(1);
 
 /// The running etcd, and the signals that are due.
 #[derive(Debug)]
-pub struct Stopper {
+pub(crate) struct Stopper {
     drain: Duration,
     grace: Duration,
     state: Mutex<State>,
@@ -39,7 +39,7 @@ struct State {
 
 impl Stopper {
     /// Starts the thread that sends delayed signals. The thread ends with the process.
-    pub fn start(config: &Config) -> Arc<Self> {
+    pub(crate) fn start(config: &Config) -> Arc<Self> {
         let stopper = Arc::new(Self {
             drain: config.drain.min(config.grace / 2),
             grace: config.grace.saturating_sub(REPORT_TIME).max(MIN_GRACE),
@@ -73,27 +73,27 @@ impl Stopper {
     }
 
     /// Records that etcd was started. Signals that came before are sent now.
-    pub fn watch(&self, etcd: Pid) {
+    pub(crate) fn watch(&self, etcd: Pid) {
         self.state().etcd = Some(etcd);
         self.changed.notify_one();
     }
 
     /// Runs `reap`, which returns a value if it has reaped etcd.
-    pub fn reap<T>(&self, reap: impl FnOnce() -> Option<T>) -> Option<T> {
+    pub(crate) fn reap<T>(&self, reap: impl FnOnce() -> Option<T>) -> Option<T> {
         let mut state = self.state();
         reap().inspect(|_| state.etcd = None)
     }
 
-    pub fn etcd(&self) -> Option<Pid> {
+    pub(crate) fn etcd(&self) -> Option<Pid> {
         self.state().etcd
     }
 
-    pub fn send(&self, signal: Signal) {
+    pub(crate) fn send(&self, signal: Signal) {
         self.state().send(signal);
     }
 
     /// Passes on a signal that the guard has received.
-    pub fn forward(&self, signal: i32) {
+    pub(crate) fn forward(&self, signal: i32) {
         let mut state = self.state();
         // Kubernetes takes a Pod out of its Services while it stops it. A client that etcd sends away before that comes back to
         // a closed port, and waits a second before it tries again.
@@ -110,7 +110,7 @@ impl Stopper {
     }
 
     /// Stops etcd at once, so that its clients connect to other members.
-    pub fn stop_without_drain(&self) {
+    pub(crate) fn stop_without_drain(&self) {
         let mut state = self.state();
         state.send(Signal::TERM);
         state.is_disconnected = true;
@@ -125,11 +125,11 @@ impl Stopper {
     }
 
     /// Whether the guard was told to end.
-    pub fn is_ending(&self) -> bool {
+    pub(crate) fn is_ending(&self) -> bool {
         self.state().is_ending
     }
 
-    pub fn has_disconnected(&self) -> bool {
+    pub(crate) fn has_disconnected(&self) -> bool {
         self.state().is_disconnected
     }
 }

@@ -79,7 +79,7 @@ pub enum Event {
 
 /// How a process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Status {
+pub(crate) enum Status {
     /// With this exit code.
     Exit(i32),
     /// By this signal.
@@ -88,7 +88,7 @@ pub enum Status {
 
 /// How etcd ended.
 #[derive(Debug)]
-pub struct Ended {
+pub(crate) struct Ended {
     /// Exit code or signal.
     pub status: Status,
     /// Running time of the last attempt.
@@ -101,7 +101,7 @@ pub struct Ended {
 
 /// What is known about a volume on which etcd may start.
 #[derive(Debug)]
-pub struct CheckedVolume {
+pub(crate) struct CheckedVolume {
     pub stamp: Stamp,
     /// The log as far as it was read.
     pub tail: Tail,
@@ -110,7 +110,7 @@ pub struct CheckedVolume {
 
 /// A running etcd and its state.
 #[derive(Debug)]
-pub struct Supervisor<'a> {
+pub(crate) struct Supervisor<'a> {
     config: &'a Config,
     events: &'a Receiver<Event>,
     sender: &'a Sender<Event>,
@@ -142,7 +142,7 @@ enum Publication {
 
 impl<'a> Supervisor<'a> {
     /// Prepares to start etcd on a checked volume.
-    pub fn new(
+    pub(crate) fn new(
         config: &'a Config,
         events: &'a Receiver<Event>,
         sender: &'a Sender<Event>,
@@ -169,17 +169,17 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Whether the volume ever had a log.
-    pub fn has_started(&self) -> bool {
+    pub(crate) fn has_started(&self) -> bool {
         self.stamp.phase == Phase::Started
     }
 
     /// The log as far as it was read.
-    pub fn tail(&self) -> &Tail {
+    pub(crate) fn tail(&self) -> &Tail {
         &self.tail
     }
 
     /// Runs etcd to its end. If etcd fails before it has a log, the guard retries without the kubelet's back-off.
-    pub fn run(&mut self) -> Result<Ended, Refusal> {
+    pub(crate) fn run(&mut self) -> Result<Ended, Refusal> {
         if self.stamp.phase == Phase::Fresh {
             self.write_stamp(Stamp { phase: Phase::Starting, ..self.stamp.clone() })?;
         }

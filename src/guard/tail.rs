@@ -18,7 +18,7 @@ const MAX_SEGMENTS: usize = 100_000;
 
 /// A segment's file name: `<sequence>-<index of its first entry>.wal`, both 16 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Segment {
+pub(crate) struct Segment {
     sequence: u64,
     index: u64,
 }
@@ -68,7 +68,7 @@ impl Tail {
     }
 
     /// Starts at the beginning of the log on a volume that is only read, where a sync may fail.
-    pub fn without_syncs(directory: PathBuf) -> Self {
+    pub(crate) fn without_syncs(directory: PathBuf) -> Self {
         Self { syncs: false, ..Self::new(directory) }
     }
 

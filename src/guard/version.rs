@@ -12,7 +12,7 @@ use crate::refusal::{Cause, Refusal};
 const VERSION_PREFIX: &str = "etcd Version: ";
 
 /// Refuses an etcd of another minor version than the expected one. A program that does not print its version is not refused.
-pub fn check(config: &Config) -> Result<(), Refusal> {
+pub(crate) fn check(config: &Config) -> Result<(), Refusal> {
     let (Some(expected), Some(program)) = (&config.minor, config.command.first()) else { return Ok(()) };
     let output = Command::new(program).arg("--version").output().map_err(|error| {
         Refusal::new(

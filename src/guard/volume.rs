@@ -21,10 +21,10 @@ use crate::wal::Summary;
 pub const BACKUP: &str = "bak-";
 
 /// Data to be deleted are moved to this name first, so that partly deleted data are never used.
-pub const DISCARDED: &str = "discarded";
+pub(crate) const DISCARDED: &str = "discarded";
 
 /// The note in the state directory that this Pod was told to wipe.
-pub const NOTE: &str = "wipe.json";
+pub(crate) const NOTE: &str = "wipe.json";
 
 /// Far above the few entries in a volume's root.
 const MAX_ENTRIES: usize = 10_000;
@@ -145,7 +145,7 @@ fn list_entries(directory: &Path) -> Result<Vec<String>, VolumeError> {
 }
 
 /// Names of old data that were put aside longer ago than `kept_for`.
-pub fn expired_set_aside_data(
+pub(crate) fn expired_set_aside_data(
     volume: &Path,
     kept_for: Duration,
     now: SystemTime,
@@ -162,7 +162,7 @@ pub fn expired_set_aside_data(
 }
 
 /// Whether a deletion was interrupted.
-pub fn is_discarding(volume: &Path) -> Result<bool, VolumeError> {
+pub(crate) fn is_discarding(volume: &Path) -> Result<bool, VolumeError> {
     let path = volume.join(DISCARDED);
     fs::exists(&path).map_err(error_at(&path))
 }

@@ -30,7 +30,7 @@ const CUT_RECORD_READ_BYTES: u64 = 2 * SECTOR_BYTES;
 
 /// Largest record that is read into memory. etcd advises against requests above 10 MiB, but limits a record only by its
 /// file.
-pub const MAX_RECORD_BYTES: u64 = 128 * 1024 * 1024;
+pub(crate) const MAX_RECORD_BYTES: u64 = 128 * 1024 * 1024;
 
 /// A position in a raft log, ordered as raft compares logs: by term, then by index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -147,7 +147,7 @@ pub struct Summary {
 impl Summary {
     /// Whether the log has no hard state. etcd syncs the first hard state together with the first entries, before it
     /// votes or acknowledges anything. So no other member or client relies on a blank log.
-    pub fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         self.hard == HardState::default()
     }
 }
@@ -161,12 +161,12 @@ const SNAPSHOT: u64 = 5;
 
 impl Log {
     /// Call before a segment is read from its beginning.
-    pub fn begin_segment(&mut self) {
+    pub(crate) fn begin_segment(&mut self) {
         self.has_metadata = false;
     }
 
     /// Checks the end of a segment that no etcd is writing.
-    pub fn check_segment(&self) -> Result<(), Problem> {
+    pub(crate) fn check_segment(&self) -> Result<(), Problem> {
         if self.has_metadata { Ok(()) } else { Err(Problem::Headless) }
     }
 
@@ -177,7 +177,7 @@ impl Log {
     }
 
     /// Checks the end of a log that no etcd is writing.
-    pub fn check_end(&self) -> Result<(), Problem> {
+    pub(crate) fn check_end(&self) -> Result<(), Problem> {
         let last = self.entry.unwrap_or_default().index.max(self.snapshot.index);
         self.check_segment()?;
         if self.hard.commit > last {
@@ -187,7 +187,7 @@ impl Log {
     }
 
     /// The frame that, as the next one of this log, commits all its entries.
-    pub fn commit_of_all(&self) -> Vec<u8> {
+    pub(crate) fn commit_of_all(&self) -> Vec<u8> {
         let last = self.entry.unwrap_or_default().max(self.snapshot);
         // etcd writes entries before the hard state that has their term.
         let state =

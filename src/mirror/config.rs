@@ -98,7 +98,7 @@ impl Config {
     }
 
     /// Prefixes that the mirror writes in the target.
-    pub fn target_prefixes(&self) -> Vec<String> {
+    pub(crate) fn target_prefixes(&self) -> Vec<String> {
         self.mappings.iter().map(|mapping| mapping.target.clone()).collect()
     }
 }
@@ -161,13 +161,13 @@ impl Limits {
 
 /// Number of revisions without a change of mirrored keys after which the checkpoint is moved anyway. If it moved with
 /// each such revision, two mirrors in opposite directions would answer each other's checkpoints for ever.
-pub const QUIET_REVISIONS: i64 = 500;
+pub(crate) const QUIET_REVISIONS: i64 = 500;
 
 /// Deletes of a scan that never need approval.
-pub const FREE_DELETES: u64 = 1000;
+pub(crate) const FREE_DELETES: u64 = 1000;
 
 /// How many of the target's keys a scan may delete without approval: a fifth, but at least [`FREE_DELETES`].
-pub fn allowed_deletes(target_keys: u64) -> u64 {
+pub(crate) fn allowed_deletes(target_keys: u64) -> u64 {
     FREE_DELETES.max(target_keys / 5)
 }
 

@@ -174,7 +174,7 @@ impl Keyspace {
     }
 
     /// The corresponding span on the other side, for a span inside the mapping with index `place`.
-    pub fn opposite(&self, place: usize, span: &Span, side: Side) -> Option<Span> {
+    pub(crate) fn opposite(&self, place: usize, span: &Span, side: Side) -> Option<Span> {
         let mapping = self.mappings.get(place)?;
         let own = Span::of_prefix(mapping.prefix(side).as_bytes());
         let other = mapping.prefix(side.other());

@@ -242,7 +242,7 @@ impl Stop {
     }
 
     /// Whether both sides are read in full to find out if the problem is solved.
-    pub fn needs_full_read(&self) -> bool {
+    pub(crate) fn needs_full_read(&self) -> bool {
         matches!(
             self,
             Self::TargetDiffers(_)

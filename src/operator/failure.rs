@@ -32,7 +32,7 @@ pub enum ReconcileError {
 
 impl ReconcileError {
     /// The value of the label `result` in the metric of reconciles.
-    pub fn metric_label(&self) -> &'static str {
+    pub(crate) fn metric_label(&self) -> &'static str {
         match self {
             Self::Get(_) => "get",
             Self::Deadline => "deadline",
@@ -45,7 +45,7 @@ impl ReconcileError {
 
     /// Whether the reconcile has written something whose watch event triggers the next one, such as a status with the refusal, or
     /// the other parts of the plan. Without a fixed pause it would be repeated at once, without end.
-    pub fn triggers_reconcile(&self) -> bool {
+    pub(crate) fn triggers_reconcile(&self) -> bool {
         match self {
             Self::Get(_) | Self::Deadline | Self::Observe(_) => false,
             Self::Apply(_) | Self::Panic(_) => true,
@@ -54,7 +54,7 @@ impl ReconcileError {
 }
 
 /// The pause after a failure: none after a conflict, else longer each time. `jitter` is a number from 0 to 1.
-pub fn pause_after(error: &ReconcileError, failures: u32, jitter: f64) -> Duration {
+pub(crate) fn pause_after(error: &ReconcileError, failures: u32, jitter: f64) -> Duration {
     let (first, longest) = BACK_OFF_RANGE;
     let failures = match error {
         ReconcileError::Apply(error) if error.is_conflict() => return Duration::ZERO,
@@ -165,25 +165,25 @@ pub enum ApplyError {
 
 impl ApplyError {
     /// Whether another client has changed the object first, so that the reconcile must start again at once.
-    pub fn is_conflict(&self) -> bool {
+    pub(crate) fn is_conflict(&self) -> bool {
         matches!(self, Self::Refused { source: kube::Error::Api(status), .. } if status.code == 409)
     }
 
     /// Whether the object was changed or deleted meanwhile, so that the reconcile must start again at once.
-    pub fn is_overtaken(&self) -> bool {
+    pub(crate) fn is_overtaken(&self) -> bool {
         let Self::Refused { verb, source: kube::Error::Api(status), .. } = self else { return false };
         let is_deleted = status.code == 404 && *verb != Verb::Create;
         self.is_conflict() || is_deleted
     }
 
     /// Whether a PodDisruptionBudget does not permit an eviction now.
-    pub fn is_too_early(&self) -> bool {
+    pub(crate) fn is_too_early(&self) -> bool {
         matches!(self, Self::Refused { source: kube::Error::Api(status), .. } if status.code == 429)
     }
 
     /// Whether the apiserver can never do this request: it does not know the request, the operator lacks the RBAC permission, or
     /// validation forbids the change.
-    pub fn is_impossible(&self) -> bool {
+    pub(crate) fn is_impossible(&self) -> bool {
         matches!(self, Self::Refused { source: kube::Error::Api(status), .. }
             if matches!(status.code, 404 | 405 | 422) || lacks_permission(status))
     }
@@ -212,7 +212,7 @@ impl ApplyError {
 
     /// Whether the namespace is being deleted. Then nothing can be created in it, and the object will be deleted as
     /// well.
-    pub fn is_namespace_terminating(&self) -> bool {
+    pub(crate) fn is_namespace_terminating(&self) -> bool {
         let Self::Refused { source: kube::Error::Api(status), .. } = self else { return false };
         let causes = status.details.iter().flat_map(|details| &details.causes);
         causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating")

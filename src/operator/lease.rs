@@ -106,7 +106,7 @@ pub struct LeaseConfig {
 }
 
 /// A replica that wants to hold the Lease.
-pub struct Candidate {
+pub(crate) struct Candidate {
     leases: Api<Lease>,
     identity: String,
     permit: Arc<WritePermit>,
@@ -131,7 +131,7 @@ enum LeadError {
 
 impl Candidate {
     /// Creates a candidate that does not hold the Lease yet.
-    pub fn new(
+    pub(crate) fn new(
         client: Client,
         config: LeaseConfig,
         namespaces: Vec<String>,
@@ -143,7 +143,7 @@ impl Candidate {
     }
 
     /// Returns when this replica holds the Lease.
-    pub async fn acquire(&mut self) {
+    pub(crate) async fn acquire(&mut self) {
         if self.release_if_held().await {
             tracing::info!("this replica held the lease before its restart; another one may take it first");
             tokio::time::sleep(self.times.head_start()).await;
@@ -161,7 +161,7 @@ impl Candidate {
     }
 
     /// Renews the Lease until it is lost. After that nothing is written.
-    pub async fn hold(&mut self) {
+    pub(crate) async fn hold(&mut self) {
         let mut next = tokio::time::Instant::now() + self.times.retry_period;
         loop {
             // An attempt that has taken long is followed by the next one at once.
@@ -185,7 +185,7 @@ impl Candidate {
     }
 
     /// Releases the Lease, so that another replica can take over at once. Call this only after the last write.
-    pub async fn release(&self) {
+    pub(crate) async fn release(&self) {
         self.release_if_held().await;
     }
 

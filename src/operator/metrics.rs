@@ -131,7 +131,7 @@ pub fn one(amount: Option<Amount>) -> TimeSeries {
 }
 
 /// A series with the value 1 for true, or 0 for false.
-pub fn boolean_series(value: bool) -> TimeSeries {
+pub(crate) fn boolean_series(value: bool) -> TimeSeries {
     one(Some(Amount::Whole(i64::from(value))))
 }
 

@@ -37,7 +37,7 @@ pub struct Pace {
 
 impl Pace {
     /// The time until the next check, if the reconcile has asked for `least`.
-    pub fn time_until_check(self, least: Duration) -> Duration {
+    pub(crate) fn time_until_check(self, least: Duration) -> Duration {
         let longest =
             (CHECK_INTERVAL_PER_OBJECT * self.objects).clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1);
         least.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF_DIVISOR) })

@@ -10,7 +10,7 @@ const BACKOFF_RANGE: (SignedDuration, SignedDuration) =
     (SignedDuration::from_secs(1), SignedDuration::from_secs(30));
 
 /// The refused writes for one custom resource, by a description of what was to be written.
-pub struct Refusals<T>(HashMap<String, Refusal<T>>);
+pub(crate) struct Refusals<T>(HashMap<String, Refusal<T>>);
 
 struct Refusal<T> {
     error: T,
@@ -28,7 +28,7 @@ impl<T> Default for Refusals<T> {
 impl<T: Clone + PartialEq> Refusals<T> {
     /// The error, while it is too early to repeat the write. An edit of the spec ends the pause, because it may solve
     /// the problem.
-    pub fn standing(&self, what: &str, generation: i64, now: Timestamp) -> Option<T> {
+    pub(crate) fn standing(&self, what: &str, generation: i64, now: Timestamp) -> Option<T> {
         let refusal = self.0.get(what)?;
         let (first, longest) = BACKOFF_RANGE;
         let pause = first.checked_mul(1 << refusal.count.min(10)).unwrap_or(longest).min(longest);
@@ -39,7 +39,7 @@ impl<T: Clone + PartialEq> Refusals<T> {
     }
 
     /// Records a refusal. Returns whether the error is new.
-    pub fn refused(&mut self, what: &str, generation: i64, now: Timestamp, error: T) -> bool {
+    pub(crate) fn refused(&mut self, what: &str, generation: i64, now: Timestamp, error: T) -> bool {
         let before = self.0.get(what);
         let is_new = before.is_none_or(|before| before.error != error);
         let same = before.filter(|before| before.generation == generation);
@@ -50,7 +50,7 @@ impl<T: Clone + PartialEq> Refusals<T> {
     }
 
     /// Records that the write was accepted.
-    pub fn accepted(&mut self, what: &str) {
+    pub(crate) fn accepted(&mut self, what: &str) {
         self.0.remove(what);
     }
 }

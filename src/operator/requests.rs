@@ -100,7 +100,7 @@ fn is_within(last_read: &Mutex<Option<Instant>>, time: Duration) -> bool {
 }
 
 /// Deadline of one request to the apiserver: far longer than a normal answer takes, but shorter than the default lease.
-pub const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

@@ -58,4 +58,4 @@ impl Scope {
 }
 
 /// The watched part of an object.
-pub type Seen<K> = PartialObjectMeta<K>;
+pub(crate) type Seen<K> = PartialObjectMeta<K>;

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use crate::metrics::Metrics;
 
 /// Serves until `stop` resolves. A replica without the lease is ready too, because it can take over.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
     metrics: Arc<Metrics>,
     stop: impl Future<Output = ()> + Send + 'static,

@@ -56,7 +56,7 @@ fn is_refused(error: &watcher::Error) -> bool {
 }
 
 /// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
-pub fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
+pub(crate) fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
     Watches::none().and(&K::kind(&()), api, watcher::Config::default(), |object, sight| {
         let key = Key { namespace: object.namespace()?, name: object.name_any() };
@@ -87,7 +87,7 @@ fn is_quiet(object: &DynamicObject) -> bool {
 }
 
 /// Also watches the objects of `Child` that have the label of the kind.
-pub fn children<K, Child>(watches: Watches<K>, scope: &Scope, client: &Client) -> Watches<K>
+pub(crate) fn children<K, Child>(watches: Watches<K>, scope: &Scope, client: &Client) -> Watches<K>
 where
     K: Kind,
     Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Send + Sync + 'static,

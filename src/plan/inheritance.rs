@@ -124,7 +124,7 @@ impl Inherited {
 
     /// The metadata that an object has inherited according to its record. Reserved keys are dropped, so that an edited record cannot
     /// make the operator remove its own keys.
-    pub fn recorded_on(object: &ObjectMeta) -> Self {
+    pub(crate) fn recorded_on(object: &ObjectMeta) -> Self {
         let record = object.annotations.as_ref().and_then(|annotations| annotations.get(names::INHERITED));
         let mut recorded: Self = record.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         recorded.labels.retain(|key, _| !is_reserved(key));

@@ -16,53 +16,53 @@ pub const VOTER: &str = "voter";
 /// it.
 pub const IN_BUDGET: &str = "quorate.dev/in-budget";
 /// Name of the HTTP gateway's own port, in a Pod and in the client Service.
-pub const GATEWAY_PORT_NAME: &str = "gateway";
+pub(crate) const GATEWAY_PORT_NAME: &str = "gateway";
 /// Kubernetes' label for the tool that manages an object.
-pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Annotation on a volume: etcd's cluster ID, once its member has reported it.
 pub const CLUSTER_ID: &str = "quorate.dev/cluster-id";
 /// Annotation on a volume: etcd's member ID, once its member was added or has reported it.
 pub const MEMBER_ID: &str = "quorate.dev/member-id";
 /// Annotation on a volume: `true` once etcd has run on it. From then on its data must be there.
-pub const STARTED: &str = "quorate.dev/started";
+pub(crate) const STARTED: &str = "quorate.dev/started";
 /// Annotation on a volume: rises when the member is replaced on the same volume.
 pub const INCARNATION: &str = "quorate.dev/incarnation";
 /// Annotation on a volume: `joining`, `member` or `retired`. A retired volume has it as a label, too.
 pub const STATE: &str = "quorate.dev/state";
 /// Annotation on a volume: `wipe` or `leave`, and the ID of the member to replace.
-pub const INTENT: &str = "quorate.dev/intent";
+pub(crate) const INTENT: &str = "quorate.dev/intent";
 /// Annotation on a volume: ID of the member that the volume's member replaces.
 pub const REPLACES: &str = "quorate.dev/replaces";
 /// Annotation on a volume: the volume's own size, if spec.storage.size does not apply to it.
-pub const SIZE: &str = "quorate.dev/size";
+pub(crate) const SIZE: &str = "quorate.dev/size";
 /// Annotation on a volume: the storage class and access mode that the spec asked for, or [`OWN`] if the replacement named its own.
 pub const STORAGE: &str = "quorate.dev/storage";
 /// Annotation on a volume whose replacement chose its size or class: what the spec asked for at that time. A later edit of the spec
 /// applies to the volume, too.
-pub const INSTEAD_OF: &str = "quorate.dev/instead-of";
+pub(crate) const INSTEAD_OF: &str = "quorate.dev/instead-of";
 /// Value of [`STORAGE`] for a class that a replacement has chosen.
 pub const OWN: &str = "own";
 /// Annotation on a volume: hash of the `spec.storage.metadata` that was applied to it.
-pub const METADATA: &str = "quorate.dev/metadata";
+pub(crate) const METADATA: &str = "quorate.dev/metadata";
 /// Annotation on the client Service: present if its source ranges came from the spec.
-pub const SOURCE_RANGES: &str = "quorate.dev/source-ranges";
+pub(crate) const SOURCE_RANGES: &str = "quorate.dev/source-ranges";
 /// Annotation on a volume: additional labels that its member's node must have, as JSON.
-pub const NODE_SELECTOR: &str = "quorate.dev/node-selector";
+pub(crate) const NODE_SELECTOR: &str = "quorate.dev/node-selector";
 /// Annotation on the volume of a replaced member: when the volume is deleted. Remove it to keep the volume.
 pub const DELETE_AFTER: &str = "quorate.dev/delete-after";
 /// Label on an EtcdMemberReplacement: [`REPAIR`] if the operator created it.
-pub const CREATED_BY: &str = "quorate.dev/created-by";
+pub(crate) const CREATED_BY: &str = "quorate.dev/created-by";
 /// Value of [`CREATED_BY`].
-pub const REPAIR: &str = "repair";
+pub(crate) const REPAIR: &str = "repair";
 /// Annotation on an EtcdMemberReplacement that the operator created: the reason for the replacement.
-pub const WHY: &str = "quorate.dev/why";
+pub(crate) const WHY: &str = "quorate.dev/why";
 /// Annotation on an EtcdMemberReplacement that the operator created: `true` if its member was only down, without known damage.
 /// spec.repair.maxPerHour counts these replacements.
 pub const COUNTED: &str = "quorate.dev/counted";
 /// Annotation on an EtcdMemberReplacement that the operator created: `true` if its member shares a node or a zone with others.
 pub const APART: &str = "quorate.dev/apart";
 /// Annotation on an EtcdMemberReplacement that the operator created: how its member has failed, if it has.
-pub const CAUSE: &str = "quorate.dev/cause";
+pub(crate) const CAUSE: &str = "quorate.dev/cause";
 /// Annotation beside [`CAUSE`]: the node of the failed member.
 pub const NODE: &str = "quorate.dev/node";
 /// Label: `etcd` for the objects of an EtcdCluster, and `quorate` for those of other kinds.
@@ -70,7 +70,7 @@ pub const APPLICATION: &str = "app.kubernetes.io/name";
 /// Annotation on the operator's Lease: the watched namespaces, separated by commas. Absent if the operator watches all.
 pub const WATCHED_NAMESPACES: &str = "quorate.dev/watched-namespaces";
 /// Annotation on a volume: `status.nextSerial`, written once the newest member's volume is gone. An adoption continues with this number.
-pub const NEXT_SERIAL: &str = "quorate.dev/next-serial";
+pub(crate) const NEXT_SERIAL: &str = "quorate.dev/next-serial";
 /// Annotation on an object: the labels and annotations that it has inherited from its custom resource, as JSON.
 pub const INHERITED: &str = "quorate.dev/inherited";
 /// Annotation on an object: hash of the settings that it was created from.
@@ -93,11 +93,11 @@ pub const ADOPT: &str = "quorate.dev/adopt";
 /// Value of [`ADOPT`]: the volumes of earlier EtcdClusters are kept, and the new one starts empty.
 pub const NONE: &str = "none";
 /// Annotation on an EtcdCluster: a time in RFC 3339. For a day after that time, members that were not defragmented since are due.
-pub const DEFRAGMENT: &str = "quorate.dev/defragment";
+pub(crate) const DEFRAGMENT: &str = "quorate.dev/defragment";
 /// Annotation on an EtcdCluster: a new value, such as the time, requests a comparison of all data of the members.
 pub const COMPARE: &str = "quorate.dev/compare";
 /// Annotation on an EtcdCluster: a new value requests new CAs.
-pub const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
+pub(crate) const ROTATE_AUTHORITY: &str = "quorate.dev/rotate-authority";
 /// Annotation on an EtcdUser: a new value revokes the user's certificates, and issues a new certificate and password. The user's
 /// Secret has a hash of the last value.
 pub const REVOKE: &str = "quorate.dev/revoke";
@@ -110,7 +110,7 @@ pub const KEEP_DATA_OF: &str = "quorate.dev/keep-data-of";
 /// Annotation on a Pod: why its member does not serve, and until when the guard may stop etcd so that its clients move.
 pub const DISCONNECT: &str = "quorate.dev/disconnect";
 /// Annotation on a Pod: while it is `true`, the guard deletes no data that it has put aside.
-pub const HOLD_OLD_DATA: &str = "quorate.dev/hold-old-data";
+pub(crate) const HOLD_OLD_DATA: &str = "quorate.dev/hold-old-data";
 /// Annotation on a Pod: the certificates in its Secret. A change makes the kubelet update the mounted files at once,
 /// which it otherwise does about once a minute.
 pub const CERTIFICATES: &str = "quorate.dev/certificates";
@@ -124,7 +124,7 @@ pub const MIRROR_UID: &str = "quorate.dev/mirror-uid";
 /// at once.
 pub const CONFIG: &str = "quorate.dev/config";
 /// Annotation on an EtcdCluster: namespaces whose EtcdMirrors may use it, separated by commas; `*` means all.
-pub const ALLOW_MIRRORS_FROM: &str = "quorate.dev/allow-mirrors-from";
+pub(crate) const ALLOW_MIRRORS_FROM: &str = "quorate.dev/allow-mirrors-from";
 /// Annotation on an EtcdMirror: a new value requests a comparison of source and target.
 pub const VERIFY: &str = "quorate.dev/verify";
 /// Annotation on an EtcdMirror: a new value requests a scan. The hash of a plan approves that plan.
@@ -220,7 +220,7 @@ pub fn member_certificate(member: &str) -> String {
 }
 
 /// Whether a value of [`ALLOW_MIRRORS_FROM`] allows a namespace.
-pub fn allows_mirrors(value: Option<&String>, namespace: &str) -> bool {
+pub(crate) fn allows_mirrors(value: Option<&String>, namespace: &str) -> bool {
     value.is_some_and(|value| value.split(',').map(str::trim).any(|item| item == namespace || item == "*"))
 }
 

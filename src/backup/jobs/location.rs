@@ -126,7 +126,7 @@ impl Location {
     }
 
     /// The backups and the recent changes of all timelines of a cluster.
-    pub async fn catalog_of(&self, series: &Series) -> Result<Catalog, StoreError> {
+    pub(crate) async fn catalog_of(&self, series: &Series) -> Result<Catalog, StoreError> {
         let name = series.begin().rsplit_once('-').map(|(name, _)| name);
         Catalog::read_recent(&self.store, |cluster| Some(cluster) == name).await
     }

@@ -35,7 +35,7 @@ impl StoreError {
         matches!(self, Self::NotFound { .. }) || self.has_kind(ErrorKind::NotFound)
     }
 
-    pub fn is_denied(&self) -> bool {
+    pub(crate) fn is_denied(&self) -> bool {
         matches!(self, Self::Denied { .. }) || self.has_kind(ErrorKind::PermissionDenied)
     }
 

@@ -33,7 +33,7 @@ const UNFINISHED_PREFIX: &str = ".quorate-backup-";
 /// After this time no command writes to an unfinished file any more.
 const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 /// Small files that are read or deleted at the same time.
-pub const MAX_CONCURRENT_FILES: usize = 16;
+pub(crate) const MAX_CONCURRENT_FILES: usize = 16;
 /// Files with changes that are in memory at the same time.
 const MAX_CONCURRENT_PIECES: usize = 8;
 /// Largest snapshot when it is unpacked, and largest file that is read into memory.
@@ -115,7 +115,7 @@ impl Store {
     }
 
     /// An empty file in the temporary directory, which is deleted when it is dropped.
-    pub fn scratch(&self) -> Result<NamedTempFile, StoreError> {
+    pub(crate) fn scratch(&self) -> Result<NamedTempFile, StoreError> {
         self.draft(false)
     }
 

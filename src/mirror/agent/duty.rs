@@ -193,7 +193,7 @@ impl<'a> Situation<'a> {
 
     /// Whether the other agent may have taken over from this agent's site without being seen. A follower that is given up may
     /// have been promoted to the next term.
-    pub fn is_given_up(&self, site: &str) -> bool {
+    pub(crate) fn is_given_up(&self, site: &str) -> bool {
         let (Some(gives_up), Some(latest)) = (&self.config.gives_up, self.latest()) else { return false };
         self.config.site.as_deref() == Some(site)
             && gives_up.site == site
@@ -272,7 +272,7 @@ impl<'a> Situation<'a> {
     }
 
     /// The term in which the site in `active` would become the source, if both sites answer and their records do not fit.
-    pub fn realignment_term(&self) -> Option<u64> {
+    pub(crate) fn realignment_term(&self) -> Option<u64> {
         let other = self.sight(self.other(&self.config.active)).records()?;
         // A term in which the wanted site is or would be active: each site has the even terms or the odd ones.
         let (fits, own_term) = match self.sight(&self.config.active) {

@@ -12,7 +12,7 @@ pub mod engine_settings;
 mod expiry;
 mod failover;
 pub mod file;
-pub mod handover;
+pub(crate) mod handover;
 pub mod ignored;
 pub mod next_action;
 mod observer;
@@ -25,7 +25,7 @@ mod realignment;
 pub mod report;
 mod reversal;
 pub mod run;
-pub mod sites;
+pub(crate) mod sites;
 mod switchover;
 mod withdraw;
 

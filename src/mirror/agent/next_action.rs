@@ -182,7 +182,7 @@ fn action_after_promotion(
 
 /// The problem to report while the records of one site cannot be read, since no switchover can be finished then. `switch` is
 /// the last switchover that the agent knows of.
-pub fn silent_site_problem(
+pub(crate) fn silent_site_problem(
     config: &AgentConfig,
     records: &[Option<SiteKeys>; 2],
     switch: Option<&Switch>,

@@ -79,7 +79,7 @@ pub struct AgentFacts {
 
 impl AgentFacts {
     /// Stores the engine's last resync with its time. The engine reports the same resync repeatedly.
-    pub fn resynced(&mut self, resynced: Option<Resynced>, now: Timestamp) {
+    pub(crate) fn resynced(&mut self, resynced: Option<Resynced>, now: Timestamp) {
         let Some(resynced) = resynced else { return };
         if self.resync.as_ref().is_none_or(|(known, _)| *known != resynced) {
             let Resynced { why, operations, deletes, .. } = resynced;

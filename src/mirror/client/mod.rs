@@ -3,9 +3,9 @@
 pub mod changes;
 pub mod compaction;
 pub mod connect;
-pub mod denial;
+pub(crate) mod denial;
 pub mod discover;
-pub mod error;
+pub(crate) mod error;
 pub(crate) mod foreign_writes;
 pub(crate) mod keys;
 pub(crate) mod leases;

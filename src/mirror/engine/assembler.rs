@@ -53,7 +53,7 @@ pub struct WatchEvent {
 
 /// Collects answers until revisions are complete.
 #[derive(Clone, Debug)]
-pub struct Assembler {
+pub(crate) struct Assembler {
     created: bool,
     /// All revisions up to this one have been handed out.
     known: i64,
@@ -65,22 +65,22 @@ pub struct Assembler {
 
 impl Assembler {
     /// An assembler for a stream that begins after `known`.
-    pub fn new(known: i64) -> Self {
+    pub(crate) fn new(known: i64) -> Self {
         Self { created: false, known, open: BTreeMap::new(), stale: 0 }
     }
 
     /// The revision up to which everything has arrived.
-    pub fn known(&self) -> i64 {
+    pub(crate) fn known(&self) -> i64 {
         self.known
     }
 
     /// Whether the watch is created. Progress must not be requested before that.
-    pub fn ready(&self) -> bool {
+    pub(crate) fn ready(&self) -> bool {
         self.created
     }
 
     /// Takes an answer and returns the revisions that it completes. The caller handles `canceled`.
-    pub fn take(&mut self, response: Response) -> Vec<Revision> {
+    pub(crate) fn take(&mut self, response: Response) -> Vec<Revision> {
         if response.created {
             self.created = true;
             return Vec::new();

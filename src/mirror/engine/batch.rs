@@ -30,7 +30,7 @@ pub struct Revision {
 
 /// The content of one transaction, and the position of the target after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// At most one operation per key.
     pub ops: Vec<Op>,
     /// Number of waiting revisions that the batch completes.
@@ -83,7 +83,7 @@ fn last_of_each(mut ops: Vec<Op>) -> Vec<Op> {
 }
 
 /// Builds the next batch. `offset` comes from the checkpoint: this many changes of the first revision are already done.
-pub fn gather(
+pub(crate) fn gather(
     waiting: &VecDeque<Revision>,
     offset: usize,
     keyspace: &Keyspace,

@@ -12,14 +12,14 @@ const MAX_SAMPLES: usize = 4096;
 
 /// Samples of the source's newest revision, with their times.
 #[derive(Clone, Debug, Default)]
-pub struct Lag {
+pub(crate) struct Lag {
     /// The last sample that the target has reached, followed by those that it has not, oldest first.
     samples: VecDeque<(Duration, i64)>,
 }
 
 impl Lag {
     /// Records that the source's newest revision was `head` at `now`.
-    pub fn add_sample(&mut self, now: Duration, head: i64) {
+    pub(crate) fn add_sample(&mut self, now: Duration, head: i64) {
         if self.samples.len() == MAX_SAMPLES {
             let mut keep = false;
             self.samples.retain(|_| {
@@ -31,20 +31,20 @@ impl Lag {
     }
 
     /// Records that the target has everything up to this revision.
-    pub fn reached(&mut self, revision: i64) {
+    pub(crate) fn reached(&mut self, revision: i64) {
         while self.samples.get(1).is_some_and(|(_, head)| *head <= revision) {
             self.samples.pop_front();
         }
     }
 
     /// Age of the target's state; `None` until the target has reached the first sample.
-    pub fn age(&self, now: Duration, revision: i64) -> Option<Duration> {
+    pub(crate) fn age(&self, now: Duration, revision: i64) -> Option<Duration> {
         let (at, head) = self.samples.front()?;
         (*head <= revision).then(|| now.saturating_sub(*at))
     }
 
     /// The lag in seconds, or the time since the first sample while the lag is unknown.
-    pub fn seconds(&self, now: Duration, revision: i64) -> f64 {
+    pub(crate) fn seconds(&self, now: Duration, revision: i64) -> f64 {
         let first = self.samples.front().map_or(now, |(at, _)| now.saturating_sub(*at));
         self.age(now, revision).unwrap_or(first).as_secs_f64()
     }

@@ -2,10 +2,10 @@
 
 pub mod assembler;
 pub mod batch;
-pub mod lag;
+pub(crate) mod lag;
 pub mod machine;
 pub mod pace;
 pub mod ranges;
 pub mod resync;
 pub mod transaction;
-pub mod windows;
+pub(crate) mod windows;

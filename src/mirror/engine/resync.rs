@@ -77,11 +77,11 @@ pub struct Counts {
 impl Page {
     /// Limit of keys in a page that is only compared. etcd counts the whole rest of the range for every page, so the time
     /// for many small keys depends on the number of pages.
-    pub const MOST_KEYS: usize = 32_768;
+    pub(crate) const MOST_KEYS: usize = 32_768;
 
     /// How many keys the next page may have, so that it has about `bytes`. `keys` was the limit of this page. Later keys may
     /// be larger than these, so the limit grows sixteenfold at most.
-    pub fn next_size(&self, keys: usize, bytes: usize) -> usize {
+    pub(crate) fn next_size(&self, keys: usize, bytes: usize) -> usize {
         let all: usize = self.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
         let each = (all / self.entries.len().max(1)).max(1);
         (bytes / each).clamp(1, keys.saturating_mul(16).max(1))
@@ -253,7 +253,7 @@ fn put_op(key: Vec<u8>, entry: &PageEntry, leases: LeasePolicy) -> Op {
 }
 
 /// The areas that belong to the mirror when a scan begins: the earlier ones, and what the last scan has finished.
-pub fn owned_after(scan: &Scan, config: &Config) -> Vec<Area> {
+pub(crate) fn owned_after(scan: &Scan, config: &Config) -> Vec<Area> {
     let mut areas = scan.owned.clone();
     let Some(cursor) = &scan.cursor else { return areas };
     let same = areas.iter_mut().find(|area| area.config == *config);

@@ -164,7 +164,7 @@ impl Op {
 const RESERVED_OPS: usize = 1;
 
 /// The lowest `--max-txn-ops` that allows three conditions. Starting a mirror needs more.
-pub const LEAST_LEVEL: usize = 3;
+pub(crate) const LEAST_LEVEL: usize = 3;
 
 /// How many changes fit into one transaction with the target's `--max-txn-ops`. Conditional puts need one more level.
 pub fn capacity(level: usize, adding: bool) -> usize {
@@ -184,7 +184,7 @@ fn nested_shape(level: usize, adding: bool) -> (usize, usize) {
 }
 
 /// Converts changes to operations, nested as needed. One place on the top level stays free.
-pub fn nest(ops: Vec<Op>, level: usize) -> Vec<Node> {
+pub(crate) fn nest(ops: Vec<Op>, level: usize) -> Vec<Node> {
     let adding = ops.iter().any(|op| matches!(op, Op::Add { .. }));
     let mut nodes = ops.into_iter().map(Op::node);
     if nodes.len() <= flat_capacity(level, adding) {

@@ -39,7 +39,7 @@ const ENDLESS: i64 = i64::MAX;
 
 /// Sizes and numbers of windows.
 #[derive(Clone, Copy, Debug)]
-pub struct Sizes {
+pub(crate) struct Sizes {
     /// Minimal length of a window in revisions.
     pub shortest: i64,
     /// Number of windows at the beginning, while their size is unknown.
@@ -130,7 +130,7 @@ impl Window {
 
 /// Result of an answer.
 #[derive(Debug, Default)]
-pub struct Taken {
+pub(crate) struct Taken {
     /// Answers for the machine, in this order.
     pub ready: Vec<Response>,
     /// Watches to open: numbers and first revisions.
@@ -141,7 +141,7 @@ pub struct Taken {
 
 /// All open windows.
 #[derive(Debug)]
-pub struct Windows {
+pub(crate) struct Windows {
     sizes: Sizes,
     /// The windows in order.
     open: VecDeque<Window>,
@@ -161,7 +161,7 @@ pub struct Windows {
 
 impl Windows {
     /// Begins with a single watch, number 0, at this revision.
-    pub fn new(from: i64, sizes: Sizes) -> Self {
+    pub(crate) fn new(from: i64, sizes: Sizes) -> Self {
         Self {
             sizes,
             open: VecDeque::from([Window::new(0, from)]),
@@ -176,13 +176,13 @@ impl Windows {
 
     /// The watches whose progress may be requested. For a watch that is not created yet, the progress would overtake
     /// the events that etcd holds back.
-    pub fn created(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn created(&self) -> impl Iterator<Item = u64> {
         let open = self.open.iter().filter(|window| window.created && !window.is_whole());
         open.map(|window| window.number)
     }
 
     /// Takes an answer of this watch.
-    pub fn take(&mut self, number: u64, response: Response) -> Taken {
+    pub(crate) fn take(&mut self, number: u64, response: Response) -> Taken {
         self.head = self.head.max(response.head);
         let mut taken = Taken::default();
         // The watch may have sent this before it was closed.

@@ -120,7 +120,7 @@ pub enum Role {
 }
 
 /// Term of a pair before its first switchover.
-pub const FIRST_TERM: u64 = 1;
+pub(crate) const FIRST_TERM: u64 = 1;
 
 /// Value of the key `site`: a site's role in a pair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,7 +150,7 @@ impl SiteRecord {
     }
 
     /// The term in which an active site stopped following.
-    pub fn promoted_in(&self) -> u64 {
+    pub(crate) fn promoted_in(&self) -> u64 {
         self.active_since.unwrap_or(self.term)
     }
 }
@@ -334,7 +334,7 @@ one_line!(Opening);
 one_line!(Refusals);
 
 /// The stored value of the key `claims`.
-pub fn claims_text(claims: &Claims) -> Vec<u8> {
+pub(crate) fn claims_text(claims: &Claims) -> Vec<u8> {
     to_json(claims).into_bytes()
 }
 

@@ -35,7 +35,7 @@ const MAX_ORIGINS: usize = 1024;
 
 /// All origins of the keys that a mirror brings to its target, the nearest first. `upstream` are the claims in its
 /// source.
-pub fn origins(own: &Hop, mappings: &[Mapping], upstream: &Claims) -> Vec<Origin> {
+pub(crate) fn origins(own: &Hop, mappings: &[Mapping], upstream: &Claims) -> Vec<Origin> {
     let near = |mapping: &Mapping| Origin {
         path: vec![own.clone()],
         from: mapping.source.clone(),
@@ -52,13 +52,13 @@ pub fn origins(own: &Hop, mappings: &[Mapping], upstream: &Claims) -> Vec<Origin
 }
 
 /// The origins that fit into a claim.
-pub fn kept(mut origins: Vec<Origin>) -> Vec<Origin> {
+pub(crate) fn kept(mut origins: Vec<Origin>) -> Vec<Origin> {
     origins.truncate(MAX_ORIGINS);
     origins
 }
 
 /// Finds keys of the target that would return to the same name, or below it.
-pub fn find_loop(target: ClusterId, origins: Vec<Origin>) -> Option<Origin> {
+pub(crate) fn find_loop(target: ClusterId, origins: Vec<Origin>) -> Option<Origin> {
     let returns = |origin: &Origin| {
         origin.path.first().is_some_and(|hop| hop.source == target)
             && (origin.from.starts_with(&origin.to) || origin.to.starts_with(&origin.from))

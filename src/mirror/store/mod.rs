@@ -2,5 +2,5 @@
 
 pub mod checkpoint;
 pub(crate) mod hex;
-pub mod loop_detection;
+pub(crate) mod loop_detection;
 pub mod origin;

@@ -48,7 +48,7 @@ pub struct FenceRecord {
 
 /// Users, roles and permissions of an etcd cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Book {
+pub(crate) struct Book {
     /// Roles of each user.
     pub users: BTreeMap<String, Vec<String>>,
     /// Permissions of each role: the roles of all users, and the named ones that exist.
@@ -182,14 +182,14 @@ impl FenceRecord {
 impl Book {
     /// The roles that a fence covers: the named ones, and those that Quorate has made, except an EtcdUser of the mirror itself.
     /// The applications' shared role `client_role` is always covered, because they would pass the fence with the mirror's identity.
-    pub fn covered(&self, named: &[String], client_role: Option<&String>, own: Option<&str>) -> Vec<String> {
+    pub(crate) fn covered(&self, named: &[String], client_role: Option<&String>, own: Option<&str>) -> Vec<String> {
         let users = self.marked.iter().filter(|role| Some(role.as_str()) != own);
         let made = users.chain(client_role).filter(|role| self.roles.contains_key(*role));
         named.iter().chain(made).cloned().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// The permissions that a fence removes from the named roles.
-    pub fn to_take(&self, fenced: &Fenced) -> Vec<RevokedPermission> {
+    pub(crate) fn to_take(&self, fenced: &Fenced) -> Vec<RevokedPermission> {
         let of = |role: &String| {
             let grants = self.roles.get(role).map(Vec::as_slice).unwrap_or_default();
             let taken = |grant: &Grant| RevokedPermission {
@@ -222,7 +222,7 @@ impl Book {
     }
 
     /// Why a fence of these roles would not hold; `None` if it would.
-    pub fn refusal(&self, fenced: &Fenced) -> Option<String> {
+    pub(crate) fn refusal(&self, fenced: &Fenced) -> Option<String> {
         if fenced.roles.iter().any(|role| role == ROOT) {
             return Some(
                 "the role root cannot be restricted: name the roles of the writers instead".to_owned(),
@@ -253,7 +253,7 @@ impl Book {
     }
 
     /// A user who can write a mirrored key, and the role that allows it. The roles in `except` are left out.
-    pub fn writer(&self, fenced: &Fenced, except: &[String]) -> Option<(&str, &str)> {
+    pub(crate) fn writer(&self, fenced: &Fenced, except: &[String]) -> Option<(&str, &str)> {
         let others = self.users.iter().filter(|(user, roles)| {
             Some(user.as_str()) != fenced.own && !roles.iter().any(|role| role == ROOT)
         });

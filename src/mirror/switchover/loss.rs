@@ -64,7 +64,7 @@ pub async fn take_over(
 
 /// Makes a site active in `term` after a user has approved a [realignment](crate::agent::duty::Duty::Realign), if its record is
 /// still `seen`. The site is not named in `handledActive`, so a crash before the other site follows leads to a new plan.
-pub async fn realign_site(
+pub(crate) async fn realign_site(
     site: &Access,
     id: &MirrorId,
     seen: Option<&SiteRecord>,
@@ -94,7 +94,7 @@ fn changed_meanwhile_error() -> SwitchError {
 }
 
 /// Moves a follower to the term in which the active site went on without it. Its checkpoint stays valid.
-pub async fn move_follower_to_term(
+pub(crate) async fn move_follower_to_term(
     site: &Access,
     id: &MirrorId,
     seen: &SiteRecord,
@@ -124,7 +124,7 @@ async fn replace_site_record(
 }
 
 /// Adds an attempt to the refusals of a site.
-pub async fn record_refusal(
+pub(crate) async fn record_refusal(
     site: &Access,
     id: &MirrorId,
     term: u64,
@@ -199,7 +199,7 @@ pub(crate) async fn end_opening(site: &Access, id: &MirrorId) -> Result<(), Swit
 
 /// Begins to lift the fence that was written at this revision. Returns `false` if the site has another fence by now, or if the
 /// fence's attempt has sent the promotion and `is_cancelled` does not say that the follower will refuse it.
-pub async fn begin_lifting(
+pub(crate) async fn begin_lifting(
     site: &Access,
     id: &MirrorId,
     fenced_at: i64,

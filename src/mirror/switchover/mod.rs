@@ -7,6 +7,6 @@ pub mod loss;
 pub mod lost_writes;
 pub mod permissions;
 pub mod promote;
-pub mod returned_site;
+pub(crate) mod returned_site;
 pub mod revisions;
 pub mod steps;

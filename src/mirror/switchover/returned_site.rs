@@ -29,13 +29,7 @@ pub(crate) enum Baseline {
     None,
 }
 
-/// Lists the changes of `site`, the old site of `pair`, that the new site, promoted in `term`, never received, and
-/// counts what a mirror in the other direction would write. Reads page by page, at one revision of each site.
-pub async fn survey(pair: &BothSides, site: &str, term: u64) -> Result<(Lost, Counts), SwitchError> {
-    survey_from(pair, site, term, Baseline::Checkpoint, "").await
-}
-
-/// Like [`survey`], but for a plan that a user is to approve. The list is stored at the new site.
+/// Makes a [`survey`] for a plan that a user is to approve. The list is stored at the new site.
 ///
 /// The hash also depends on a random token that is stored there. A restore of that site removes the token, and so voids the
 /// approval, which would otherwise delete keys that the plan has not counted.
@@ -57,12 +51,14 @@ pub(crate) async fn plan_for_approval(
             token
         }
     };
-    let (lost, counts) = survey_from(pair, site, term, baseline, &token).await?;
+    let (lost, counts) = survey(pair, site, term, baseline, &token).await?;
     keep(pair, &lost).await?;
     Ok((lost, counts))
 }
 
-async fn survey_from(
+/// Lists the changes of `site`, the old site of `pair`, that the new site, promoted in `term`, never received, and
+/// counts what a mirror in the other direction would write. Reads page by page, at one revision of each site.
+async fn survey(
     pair: &BothSides,
     site: &str,
     term: u64,
@@ -139,7 +135,7 @@ fn nothing_copied(config: &Config) -> Checkpoint {
 }
 
 /// Stores the list at the promoted site.
-pub async fn keep(pair: &BothSides, lost: &Lost) -> Result<(), SwitchError> {
+pub(crate) async fn keep(pair: &BothSides, lost: &Lost) -> Result<(), SwitchError> {
     let client = connect_to_site(&pair.new).await?;
     let put = with_deadline(client.kv_client().put(pair.id.key("lost"), lost.text(), None)).await;
     put.map(drop).map_err(switch_error(&pair.new))

@@ -56,7 +56,7 @@ pub(crate) async fn raise_and_compact(
 }
 
 /// Why a site cannot be raised from `head` to `goal` by puts, with the remedy.
-pub fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
+pub(crate) fn too_large(site: &str, head: i64, goal: i64) -> Option<String> {
     (goal.saturating_sub(head) > LARGEST_GAP).then(|| {
         let rounded = |number: i64| number - number % MESSAGE_ROUNDING;
  let bump = rounded(goal.saturating_sub(head));
@@ -111,7 +111,7 @@ fn need_of(head: i64, site: &SiteRecord, opening: Option<Opening>, copied: Optio
 }
 
 /// Fails if this user may not compact the site. etcd checks the permission first, and then refuses the revision.
-pub async fn may_compact(site: &Access) -> Result<(), SwitchError> {
+pub(crate) async fn may_compact(site: &Access) -> Result<(), SwitchError> {
     match with_deadline(connect_to_site(site).await?.kv_client().compact(i64::MAX, None)).await {
         Err(error) if classify(&error) != Some(EtcdError::FutureRevision) => Err(switch_error(site)(error)),
         Ok(_) | Err(_) => Ok(()),

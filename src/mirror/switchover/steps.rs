@@ -269,7 +269,7 @@ pub async fn promote(
 }
 
 /// Lets keys of the active site expire that had a lease at the other one. `config` has the active site as its source.
-pub async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(), SwitchError> {
+pub(crate) async fn expire(active: &Access, id: &MirrorId, config: &Config) -> Result<(), SwitchError> {
     let keyspace = config.keyspace().map_err(|error| SwitchError(error.to_string()))?;
     let client = connect_to_site(active).await?;
     let expired = promote::expire_held_keys(&client, id, &keyspace.spans(Side::Source)).await;
@@ -335,7 +335,7 @@ pub async fn reverse(pair: &BothSides, reversal: Reversal<'_>) -> Result<(), Swi
 
 /// Finds a mirrored key that was put at the old site after this revision, or is put there during a short watch. Deletes do
 /// not count, because leases expire without a writer.
-pub async fn put_since(
+pub(crate) async fn put_since(
     pair: &BothSides,
     config: &Config,
     since: i64,

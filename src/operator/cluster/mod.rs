@@ -6,7 +6,7 @@
 pub mod apply;
 pub(crate) mod defragmentation;
 mod events;
-pub mod examiner;
+pub(crate) mod examiner;
 mod finalizer;
 pub mod metrics;
 pub(crate) mod monitor;
@@ -15,7 +15,7 @@ pub mod observe;
 mod planning;
 pub mod reconcile;
 mod report;
-pub mod restore_order;
+pub(crate) mod restore_order;
 mod slots;
 mod timeouts;
-pub mod watch;
+pub(crate) mod watch;

@@ -16,7 +16,10 @@ use crate::read::read;
 use crate::write::{dynamic_api, write};
 
 /// Whether the cluster has an order whose EtcdRestore has ended or is gone. A missing CRD or RBAC permission counts as gone.
-pub async fn has_orphaned_order(context: &Context, cluster: &EtcdCluster) -> Result<bool, ObserveError> {
+pub(crate) async fn has_orphaned_order(
+    context: &Context,
+    cluster: &EtcdCluster,
+) -> Result<bool, ObserveError> {
     let Some(RestoreOrder { name, uid, .. }) = RestoreOrder::on(cluster) else { return Ok(false) };
     let restores = dynamic_api(context, &cluster.namespace().unwrap_or_default(), ObjectKind::EtcdRestore);
     let found = match read(&format!("EtcdRestore {name}"), restores.get(&name)).await {
@@ -31,7 +34,7 @@ pub async fn has_orphaned_order(context: &Context, cluster: &EtcdCluster) -> Res
 }
 
 /// Writes or removes the order, unless the cluster has changed since it was read.
-pub async fn put_order(
+pub(crate) async fn put_order(
     context: &Context,
     cluster: &EtcdCluster,
     order: Option<&RestoreOrder>,

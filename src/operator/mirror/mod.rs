@@ -9,4 +9,4 @@ pub mod metrics;
 pub mod observe;
 pub mod probe;
 pub mod reconcile;
-pub mod watch;
+pub(crate) mod watch;

@@ -78,7 +78,7 @@ impl RestoreTestPod {
     }
 
     /// Which backup the Pod has fetched.
-    pub fn fetch_report(&self) -> Option<FetchReport> {
+    pub(crate) fn fetch_report(&self) -> Option<FetchReport> {
         let containers = self.found.pointer("/status/initContainerStatuses")?.as_array()?;
         let fetch = containers.iter().find(|container| container["name"] == restore::CONTAINER)?;
         serde_json::from_str(fetch.pointer("/state/terminated/message")?.as_str()?).ok()
@@ -274,7 +274,7 @@ impl Run {
 
 impl Observed {
     /// Why no backup was made when one was due.
-    pub fn overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
+    pub(crate) fn overdue(&self, last: Option<&BackupMade>, now: Timestamp) -> Option<String> {
         let is_late = |since: Timestamp| since + STARTING < now;
         let newest = self.runs.last();
         if let Some(Run { created: Some(created), end: None, waits: Some(waits) }) = newest {
@@ -307,7 +307,7 @@ impl Observed {
     }
 
     /// The result of the Pod that has ended last.
-    pub fn last_end(&self) -> Option<&End> {
+    pub(crate) fn last_end(&self) -> Option<&End> {
         self.runs.iter().filter_map(|run| run.end.as_ref()).max_by_key(|end| end.at)
     }
 

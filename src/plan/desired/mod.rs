@@ -5,7 +5,7 @@ pub mod quota;
 pub mod restore_order;
 pub mod settings;
 mod transport;
-pub mod window;
+pub(crate) mod window;
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -202,13 +202,13 @@ impl Desired {
     }
 
     /// A quota, formatted for messages. The spec's quota keeps the user's spelling.
-    pub fn quota_text(&self, bytes: u64) -> String {
+    pub(crate) fn quota_text(&self, bytes: u64) -> String {
         let in_spec = &self.spec.quota_backend;
         if parse_bytes(in_spec) == Ok(bytes) { in_spec.clone() } else { format_bytes(bytes) }
     }
 
     /// The size of new volumes: that of the spec, or more if the quota has grown.
-    pub fn volume_size(&self) -> String {
+    pub(crate) fn volume_size(&self) -> String {
         let size = &self.spec.storage.size;
         let exceeds_spec = |grown: &u64| parse_bytes(size).is_ok_and(|bytes| bytes < *grown);
         self.grown_quota().map(volume_for).filter(exceeds_spec).map_or_else(|| size.clone(), mebibytes)

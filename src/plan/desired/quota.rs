@@ -14,7 +14,7 @@ use crate::observed::{Inputs, Observed};
 const WAL_RESERVE_BYTES: u64 = 200 << 20;
 
 /// Name and size in bytes of the smallest volume of a member.
-pub fn smallest_volume(inputs: Inputs<'_>) -> Option<(&str, u64)> {
+pub(crate) fn smallest_volume(inputs: Inputs<'_>) -> Option<(&str, u64)> {
     let Inputs { desired, observed } = inputs;
     let members = observed.record.member_names(&desired.name);
     let volumes = observed.volumes.iter().filter(|(name, _)| members.contains(name));
@@ -23,12 +23,12 @@ pub fn smallest_volume(inputs: Inputs<'_>) -> Option<(&str, u64)> {
 }
 
 /// Size in bytes of the largest database of the members that answer.
-pub fn largest_database(observed: &Observed) -> Option<u64> {
+pub(crate) fn largest_database(observed: &Observed) -> Option<u64> {
     observed.known_answers().filter_map(|(_, answer)| u64::try_from(answer.db_size_bytes).ok()).max()
 }
 
 /// The largest quota in bytes that members of the recorded cluster have, or had last.
-pub fn of_members(observed: &Observed) -> Option<u64> {
+pub(crate) fn of_members(observed: &Observed) -> Option<u64> {
     let record = &observed.record;
     let quotas = record.members.keys().filter_map(|name| observed.pods.get(name)?.quota);
     if record.cluster_id.is_some() { quotas.max().or(record.member_quota) } else { None }

@@ -49,7 +49,7 @@ impl Desired {
     }
 
     /// The port of the peer URLs that members should have; `None` if those URLs use TLS.
-    pub fn wanted_plain_port(&self) -> Option<u16> {
+    pub(crate) fn wanted_plain_port(&self) -> Option<u16> {
         if !self.tls() {
             return Some(PEER_PORT);
         }

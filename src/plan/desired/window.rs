@@ -7,14 +7,14 @@ use quorate_api::duration::parse_duration;
 use quorate_api::window::{Day, MaintenanceWindow};
 
 /// Whether work may begin now. An invalid window counts as closed, because rejecting the spec would stop repairs, too.
-pub fn is_open(window: &MaintenanceWindow, now: Timestamp) -> bool {
+pub(crate) fn is_open(window: &MaintenanceWindow, now: Timestamp) -> bool {
     opening_times(window, now).is_some_and(|(openings, length)| {
         openings.iter().any(|opens| *opens <= now && now.duration_since(*opens) < length)
     })
 }
 
 /// When the window opens next; `None` if it is invalid.
-pub fn opens_next(window: &MaintenanceWindow, now: Timestamp) -> Option<Timestamp> {
+pub(crate) fn opens_next(window: &MaintenanceWindow, now: Timestamp) -> Option<Timestamp> {
     opening_times(window, now)?.0.into_iter().find(|opens| *opens > now)
 }
 

@@ -11,7 +11,7 @@ use crate::observed::Inputs;
 use crate::observed::member_pod::MemberPod;
 
 /// Whether the cluster is to begin by joining guests.
-pub fn has_not_begun(Inputs { desired, observed }: Inputs) -> bool {
+pub(crate) fn has_not_begun(Inputs { desired, observed }: Inputs) -> bool {
     desired.spec.handover.is_some() && observed.record.bootstrap.is_none()
 }
 

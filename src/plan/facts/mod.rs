@@ -10,7 +10,7 @@ pub(crate) mod defragmentation;
 pub mod diagnosis;
 pub(crate) mod existing_volumes;
 pub(crate) mod foreign;
-pub mod handover;
+pub(crate) mod handover;
 pub(crate) mod hibernation;
 pub mod illness;
 pub(crate) mod last_good;

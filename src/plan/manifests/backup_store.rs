@@ -55,7 +55,7 @@ pub fn access(store: &BackupStore, file: Option<&str>, writes: bool) -> StoreAcc
 }
 
 /// Gives a Pod the store's service account, labels and annotations, by which a cloud identifies the Pod.
-pub fn add_store_identity(pod: &mut PodManifest, store: &BackupStore) {
+pub(crate) fn add_store_identity(pod: &mut PodManifest, store: &BackupStore) {
     let Some(template) = &store.pod_template else { return };
     let PodMetadata { labels, annotations } = template.metadata.clone().unwrap_or_default();
     pod.label(labels);
@@ -73,7 +73,7 @@ pub fn mark(from: &StartFrom) -> String {
 /// Makes all Pods that mount the store's volume prefer the same node. Many volumes can be used on one node only, and the scheduler
 /// does not know that. The Pod that stores continuous changes holds the volume as long as it runs, and so does a member that has
 /// started from the store.
-pub fn prefer_node_of_store(pod: &mut PodManifest, store: &BackupStore) {
+pub(crate) fn prefer_node_of_store(pod: &mut PodManifest, store: &BackupStore) {
     let Some(claim) = store.claim_name.as_deref().map(digest) else { return };
     let label = string_map([(names::STORE, claim.as_str())]);
     pod.label(label.clone());

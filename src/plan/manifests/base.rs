@@ -30,7 +30,7 @@ pub(crate) const SECRET_MODE: i32 = 0o440;
 /// A Pod's metadata and spec. Serialized directly, it is a Pod template.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct PodManifest {
+pub(crate) struct PodManifest {
     pub metadata: ObjectMeta,
     pub spec: PodSpec,
 }
@@ -73,7 +73,7 @@ impl PodManifest {
 
 /// A Pod spec without access to Kubernetes, as Pod Security `restricted` demands. `user` also owns the files of the Pod's volumes;
 /// it is `None` if admission sets the user, as on OpenShift, where each namespace has its own user IDs.
-pub fn restricted(user: Option<i64>) -> PodSpec {
+pub(crate) fn restricted(user: Option<i64>) -> PodSpec {
     PodSpec {
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
@@ -169,11 +169,11 @@ pub(crate) fn restricted_container(name: &str, image: &str) -> Container {
 }
 
 /// Escapes arguments so that Kubernetes passes them on unchanged. It would otherwise expand `$(NAME)`.
-pub fn literal(arguments: &[String]) -> Vec<String> {
+pub(crate) fn literal(arguments: &[String]) -> Vec<String> {
     arguments.iter().map(|argument| argument.replace('$', "$$")).collect()
 }
 
-pub fn variable(name: &str, value: impl Into<String>) -> EnvVar {
+pub(crate) fn variable(name: &str, value: impl Into<String>) -> EnvVar {
     EnvVar { name: name.to_owned(), value: Some(value.into()), value_from: None }
 }
 

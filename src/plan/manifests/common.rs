@@ -13,10 +13,10 @@ use crate::names;
 const UNUSED_RESOURCE_VERSION: &str = "1";
 
 /// Labels that prevent the sidecars of Istio and Kuma.
-pub const NO_MESH: [(&str, &str); 2] =
+pub(crate) const NO_MESH: [(&str, &str); 2] =
     [("sidecar.istio.io/inject", "false"), ("kuma.io/sidecar-injection", "disabled")];
 /// The annotation that prevents the sidecar of Linkerd.
-pub const NO_LINKERD: [(&str, &str); 1] = [("linkerd.io/inject", "disabled")];
+pub(crate) const NO_LINKERD: [(&str, &str); 1] = [("linkerd.io/inject", "disabled")];
 
 /// Default user ID and group ID of Pods: "nonroot" in the usual distroless images.
 pub const USER: i64 = 65532;
@@ -66,7 +66,7 @@ pub fn digest(settings: &str) -> String {
 }
 
 /// Adds a hash of the whole manifest, so that a comparison also finds fields that were removed from it.
-pub fn sealed(mut manifest: Value) -> Value {
+pub(crate) fn sealed(mut manifest: Value) -> Value {
     let hash = digest(&manifest.to_string());
     if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.insert("annotations".to_owned(), json!({names::TEMPLATE: hash}));

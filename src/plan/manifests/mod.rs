@@ -2,11 +2,11 @@
 
 pub mod affinity;
 pub mod backup_store;
-pub mod base;
+pub(crate) mod base;
 pub mod canary;
 pub mod common;
 pub mod guard;
-pub mod network;
+pub(crate) mod network;
 pub mod pod;
 pub mod restore;
 pub(crate) mod scratch;

@@ -20,7 +20,7 @@ use crate::tls::pem::only_certificates;
 const MEMBER_ENDPOINTS: &str = "memberEndpoints";
 
 /// The manifests of both Services, the PodDisruptionBudget and the connection ConfigMap, with their kinds.
-pub fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
+pub(crate) fn all(inputs: Inputs, budget: &Budget, authority: Option<&str>) -> Vec<(ObjectKind, Value)> {
     let Inputs { desired, observed } = inputs;
     let found = observed.objects.children.get(&(ObjectKind::Service, desired.name.clone()));
     vec![
@@ -190,7 +190,7 @@ fn peer_service(inputs: Inputs) -> Value {
 
 /// Settings of the PodDisruptionBudget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Budget {
+pub(crate) struct Budget {
     /// How many of the selected Pods must stay available.
     pub min_available: usize,
     /// Whether the Pods of all members have the label `quorate.dev/in-budget`. Pods of 0.1.0 (format 1) lack it, and get it one at a time.
@@ -199,7 +199,7 @@ pub struct Budget {
 
 impl Budget {
     /// The label by which the budget selects Pods.
-    pub fn selector(self) -> (&'static str, &'static str) {
+    pub(crate) fn selector(self) -> (&'static str, &'static str) {
         if self.labelled { (names::IN_BUDGET, "true") } else { (names::ROLE, names::VOTER) }
     }
 }

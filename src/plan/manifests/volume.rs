@@ -194,6 +194,6 @@ pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRe
 
 /// Whether the volume gets an owner reference, so that Kubernetes deletes it together with its EtcdCluster. That needs
 /// `onDelete: Delete`, and a volume that is known to contain only data of this cluster.
-pub fn is_owned(desired: &Desired, volume: &Volume) -> bool {
+pub(crate) fn is_owned(desired: &Desired, volume: &Volume) -> bool {
     desired.spec.storage.on_delete == OnDelete::Delete && volume.is_known_to_be_ours()
 }

@@ -116,7 +116,7 @@ impl Desired {
     }
 
     /// The requests that a restarted agent must not repeat.
-    pub fn done_requests(&self) -> Requests {
+    pub(crate) fn done_requests(&self) -> Requests {
         let RequestsDone { verify, resync, .. } = self.done.clone();
         let same =
             |done: Option<String>, asked: &Option<String>| done.filter(|done| Some(done) == asked.as_ref());

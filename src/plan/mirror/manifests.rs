@@ -23,7 +23,7 @@ pub const AGENT_PORT: u16 = PORT;
 /// Directory of the agent's configuration file.
 const CONFIG_DIR: &str = "/etc/quorate/mirror";
 /// Name of the configuration file.
-pub const CONFIG_FILE: &str = "config.yaml";
+pub(crate) const CONFIG_FILE: &str = "config.yaml";
 /// Time after which the kubelet kills the agent, which normally ends within two seconds.
 const GRACE_SECONDS: i64 = 10;
 
@@ -113,7 +113,7 @@ pub fn config_map(desired: &Desired, name: &str, data: &[(&str, String)]) -> Val
 }
 
 /// A copy of a client Secret that is in another namespace.
-pub fn secret_copy(desired: &Desired, name: &str, fields: &Fields) -> Value {
+pub(crate) fn secret_copy(desired: &Desired, name: &str, fields: &Fields) -> Value {
     let data: Map<String, Value> =
         fields.0.iter().map(|(key, value)| (key.clone(), json!(ByteString(value.clone())))).collect();
     let mut secret = json!({
@@ -151,7 +151,7 @@ pub fn is_ours(desired: &Desired, object: &Value) -> bool {
 }
 
 /// Whether an object belongs to a deleted EtcdMirror of the same name. Kubernetes deletes the object with it.
-pub fn is_of_namesake(desired: &Desired, object: &Value) -> bool {
+pub(crate) fn is_of_namesake(desired: &Desired, object: &Value) -> bool {
     controller(object).is_some_and(|owner| {
         let is_mirror =
             owner["apiVersion"].as_str().is_some_and(|version| version.starts_with("quorate.dev/"));
@@ -160,7 +160,7 @@ pub fn is_of_namesake(desired: &Desired, object: &Value) -> bool {
 }
 
 /// The apiserver's reason why a Deployment has no Pod.
-pub fn without_pod(deployment: &Value) -> Option<String> {
+pub(crate) fn without_pod(deployment: &Value) -> Option<String> {
     let conditions = deployment.pointer("/status/conditions").and_then(Value::as_array)?;
     let failure = conditions
         .iter()

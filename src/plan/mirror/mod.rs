@@ -17,7 +17,7 @@ pub mod desired;
 pub mod host;
 pub mod manifests;
 pub mod observed;
-pub mod overlap;
+pub(crate) mod overlap;
 pub mod plan;
 pub mod readiness;
 mod reason;

@@ -10,7 +10,7 @@ use super::observed::{MirrorOutline, SiteEtcd};
 
 /// Why a mirror must not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Conflict {
+pub(crate) struct Conflict {
     /// SameCluster, ClaimOverlaps or MirrorLoop.
     pub reason: Reason,
     /// What was seen, and what the user can do.
@@ -25,7 +25,7 @@ struct Range<'a> {
 }
 
 /// The reason why `pair` must not run together with `others`, if there is one.
-pub fn conflict(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Conflict> {
+pub(crate) fn conflict(pair: &MirrorOutline, others: &[MirrorOutline]) -> Option<Conflict> {
     let older: Vec<&MirrorOutline> =
         others.iter().filter(|other| is_older(other, pair) && !is_twin(other, pair)).collect();
     same_cluster(pair)

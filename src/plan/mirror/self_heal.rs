@@ -29,7 +29,7 @@ pub fn git_has(object: &EtcdMirror) -> Option<&str> {
 }
 
 /// The value of [`GIT_HAS`], once Git has the site that the command has chosen.
-pub fn committed_override(object: &EtcdMirror) -> Option<String> {
+pub(crate) fn committed_override(object: &EtcdMirror) -> Option<String> {
     let old = git_has(object)?;
     // A client-side apply that changes no field is not recorded as an owner.
     let file = object.annotations().get("kubectl.kubernetes.io/last-applied-configuration");
@@ -41,7 +41,7 @@ pub fn committed_override(object: &EtcdMirror) -> Option<String> {
 }
 
 /// Whether `spec.active` is only Git's old value again, after the sites were switched.
-pub fn is_reverted(object: &EtcdMirror) -> bool {
+pub(crate) fn is_reverted(object: &EtcdMirror) -> bool {
     let source = object.status.as_ref().and_then(|status| status.source.as_ref());
     git_has(object) == Some(&object.spec.active)
         && source.is_some_and(|source| *source != object.spec.active)

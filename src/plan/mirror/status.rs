@@ -33,7 +33,7 @@ const DONE: &str = "Done";
 const MAX_EARLIER_STEPS: usize = 20;
 /// If less of the source's history than this is left behind the checkpoint, the next compaction may remove needed
 /// changes.
-pub const SAFE_HISTORY: f64 = 0.5;
+pub(crate) const SAFE_HISTORY: f64 = 0.5;
 
 /// The new status.
 pub fn status(

@@ -80,7 +80,7 @@ fn with_its_resources(desired: &Desired, pod: &MemberPod) -> Option<Desired> {
 
 /// The annotations for a Pod that was resized to the resources of the current spec. A template that differed for another reason
 /// still differs afterwards.
-pub fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
+pub(crate) fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
     let then = with_its_resources(desired, pod).map(|then| template_hash(&then));
     let template = if then == pod.template { Some(template_hash(desired)) } else { pod.template.clone() };
     json!({

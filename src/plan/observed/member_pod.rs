@@ -165,7 +165,7 @@ impl MemberPod {
     }
 
     /// The kubelet's message, if it cannot pull an image.
-    pub fn lacks_image(&self) -> Option<&str> {
+    pub(crate) fn lacks_image(&self) -> Option<&str> {
         self.waiting.as_deref().filter(|waiting| is_image_trouble(waiting))
     }
 
@@ -183,7 +183,7 @@ impl MemberPod {
     }
 
     /// Whether the Pod finds no node, and some node lacks the resources that it requests (the scheduler's `NodeResourcesFit`).
-    pub fn finds_no_room(&self) -> bool {
+    pub(crate) fn finds_no_room(&self) -> bool {
         self.unschedulable.as_deref().is_some_and(|why| why.contains("Insufficient "))
     }
 
@@ -194,14 +194,14 @@ impl MemberPod {
     }
 
     /// Whether the running etcd has served. One that has, and is silent now, is busy or lacks its peers: it may still vote.
-    pub fn has_served(&self) -> bool {
+    pub(crate) fn has_served(&self) -> bool {
         let was_ready =
             |(changed, started): (jiff::Timestamp, _)| changed.duration_since(started) > KUBELET_REPORT_DELAY;
         self.ready || self.ready_changed.zip(self.running_since).is_some_and(was_ready)
     }
 
     /// Whether etcd has ended and will not be restarted, because the Pod is being deleted.
-    pub fn has_ended_for_good(&self) -> bool {
+    pub(crate) fn has_ended_for_good(&self) -> bool {
         self.deleting && !self.running
     }
 
@@ -213,7 +213,7 @@ impl MemberPod {
 
     /// How etcd or the guard last ended, if the kubelet has not reported the container ready since. A member that was
     /// healthy again before its kubelet stopped reporting is not down because of an earlier end.
-    pub fn standing_exit(&self) -> Option<&GuardReport> {
+    pub(crate) fn standing_exit(&self) -> Option<&GuardReport> {
         if self.ready || self.last_called_ready {
             return None;
         }
@@ -234,13 +234,13 @@ impl MemberPod {
     }
 
     /// etcd's last failure, if it proves that the member can never start on its data again.
-    pub fn fatal_failure(&self) -> Option<Failure> {
+    pub(crate) fn fatal_failure(&self) -> Option<Failure> {
         self.failure().filter(|failure| matches!(failure.remedy(), Remedy::Wipe | Remedy::Replace))
     }
 
     /// Whether etcd has opened the member's data and then ended by itself. Before it opens them, it checks its flags,
     /// and refuses data of a newer minor version without changing them.
-    pub fn has_opened_data(&self) -> bool {
+    pub(crate) fn has_opened_data(&self) -> bool {
         let ended = self.standing_exit().is_some_and(|report| report.cause.is_none());
         ended && !matches!(self.failure(), Some(Failure::BadFlags | Failure::VersionRefused))
     }

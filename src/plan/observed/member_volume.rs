@@ -276,7 +276,7 @@ pub fn access_mode(storage: &StorageSpec) -> &'static str {
 }
 
 /// What the spec asks of volumes that an existing one cannot get any more: storage class and access mode.
-pub fn asked_of(storage: &StorageSpec) -> String {
+pub(crate) fn asked_of(storage: &StorageSpec) -> String {
     let mode = access_mode(storage);
     // `-` is no name of a class: it stands for the default one.
     format!("{}/{mode}", storage.storage_class_name.as_deref().unwrap_or("-"))
@@ -299,7 +299,7 @@ impl Volume {
 
     /// Whether the volume is verified to contain no other data: it was never bound, it was provisioned for this claim, or
     /// the guard has checked it and started etcd on it.
-    pub fn is_known_to_be_ours(&self) -> bool {
+    pub(crate) fn is_known_to_be_ours(&self) -> bool {
         !self.preexisting || self.started
     }
 

@@ -162,12 +162,12 @@ impl Record {
     }
 
     /// Whether the comparison before the removal of a healthy voter is over.
-    pub fn is_removal_checked(&self) -> bool {
+    pub(crate) fn is_removal_checked(&self) -> bool {
         self.removal_state().is_some_and(|state| state != RemovalCheckState::Waiting)
     }
 
     /// Whether the cluster restarts from a backup, in place of data that a user has chosen to discard.
-    pub fn gives_data_up(&self) -> bool {
+    pub(crate) fn gives_data_up(&self) -> bool {
         self.cluster_id.is_none()
             && self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.incarnation >= INCARNATIONS)
     }

@@ -48,7 +48,7 @@ pub enum ReplacementCause {
 
 impl ReplacementCause {
     /// Whether the operator replaces the member by itself.
-    pub fn is_repair(self) -> bool {
+    pub(crate) fn is_repair(self) -> bool {
         self != Self::Requested
     }
 

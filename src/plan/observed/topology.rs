@@ -71,7 +71,7 @@ fn most_crowded<'a>(
 }
 
 /// The node or zone whose failure would stop writes; `None` unless all voters are healthy.
-pub fn shared_by_all(inputs: Inputs<'_>) -> Option<Shared<'_>> {
+pub(crate) fn shared_by_all(inputs: Inputs<'_>) -> Option<Shared<'_>> {
     let Inputs { desired, observed } = inputs;
     let voters = observed.record.voters(&desired.name);
     let serves = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some() && !answer.learner);

@@ -45,23 +45,23 @@ pub struct Anchor {
 
 impl Anchor {
     /// When this CA or an intermediate CA expires, whichever is earlier.
-    pub fn valid_until(&self) -> Timestamp {
+    pub(crate) fn valid_until(&self) -> Timestamp {
         self.expires.min(self.intermediate_expires)
     }
 }
 
 impl Chain {
     /// The anchor that is valid longest. Go accepts a certificate if any of its chains is valid.
-    pub fn best_anchor(&self) -> Option<&Anchor> {
+    pub(crate) fn best_anchor(&self) -> Option<&Anchor> {
         self.anchors.iter().max_by_key(|anchor| anchor.valid_until())
     }
 
-    pub fn is_accepted_at(&self, time: Timestamp) -> bool {
+    pub(crate) fn is_accepted_at(&self, time: Timestamp) -> bool {
         self.anchors.iter().any(|anchor| anchor.begins <= time && time < anchor.valid_until())
     }
 
     /// Until when the CAs of another bundle accept the certificate; `None` if it has none of the anchors.
-    pub fn accepted_until(&self, bundle: &Bundle) -> Option<Timestamp> {
+    pub(crate) fn accepted_until(&self, bundle: &Bundle) -> Option<Timestamp> {
         self.anchors.iter().filter_map(|anchor| bundle.get(&anchor.id).copied()).max()
     }
 }

@@ -60,7 +60,7 @@ impl ClientCa {
     }
 
     /// Whether members treat a new certificate of this CA like the one in these fields. The chain counts, because they may trust only its root.
-    pub fn has_issued(&self, fields: &Fields) -> bool {
+    pub(crate) fn has_issued(&self, fields: &Fields) -> bool {
         let chain = fields.get("tls.crt").map(|all| each_certificate(all).skip(1).collect::<String>());
         chain.as_ref() == Some(&self.chain) && self.signed_until(fields).is_some()
     }

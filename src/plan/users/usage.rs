@@ -29,7 +29,7 @@ const MAX_LEASES: usize = 100_000;
 /// Smaller changes of a size are not worth a status.
 const MIN_REPORTED_CHANGE_BYTES: u64 = 16 << 10;
 /// With so many keys on a lease, a put of a user with auth takes milliseconds in etcd's apply loop.
-pub const MANY_LEASED: u64 = 1000;
+pub(crate) const MANY_LEASED: u64 = 1000;
 
 /// The ranges of keys that are measured.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,7 +14,7 @@
 //!
 //! **Invariant (I-13):** no Pod is created with an etcd that cannot open its member's data.
 
-pub mod choice;
+pub(crate) mod choice;
 pub mod defects;
 
 use quorate_api::cluster::VersionStatus;
@@ -29,9 +29,11 @@ impl Release {
     pub fn status(&self, observed: &Observed) -> VersionStatus {
         // etcd's own state counts, even if another client has requested the downgrade, or an earlier status was lost.
         // etcd 3.5 does not report downgrades; if only such members answer, the downgrade is over.
-        let ongoing_downgrade = reported_downgrade(observed).unwrap_or_else(|| {
-            if running_versions(observed).next().is_none() { self.downgrade } else { None }
-        });
+        let ongoing_downgrade = match reported_downgrade(observed) {
+            Downgrade::To(minor) => Some(minor),
+            Downgrade::Unknown if running_versions(observed).next().is_none() => self.downgrade,
+            Downgrade::Unknown | Downgrade::NotRequested => None,
+        };
         let (now, downgrade) = match &self.next {
             Some(next) if can_open(observed, next.version.minor) => (next.clone(), ongoing_downgrade),
             Some(next) => (self.now.clone(), Some(next.version.minor)),
@@ -59,12 +61,12 @@ impl Release {
     }
 
     /// Whether the version of new Pods is too old for the members' data. The status then names another version.
-    pub fn is_too_old(&self, observed: &Observed) -> bool {
+    pub(crate) fn is_too_old(&self, observed: &Observed) -> bool {
         self.next.is_none() && self.running_version_if_too_new(observed).is_some()
     }
 
     /// Whether a member needs a newer patch of its version before its data can be stored in an older format.
-    pub fn needs_patch_for_downgrade(&self, observed: &Observed, name: &str) -> bool {
+    pub(crate) fn needs_patch_for_downgrade(&self, observed: &Observed, name: &str) -> bool {
         self.next.is_some()
             && self.now.version.can_go_down()
             && running_versions(observed).any(|(version, _, member)| member == name && !version.can_go_down())
@@ -76,7 +78,7 @@ impl Release {
 ///
 /// etcd 3.5 refuses a second learner even when it replays a log of 3.6 that had two, and then lacks that member in its list
 /// (`ValidateConfigurationChange` in server/etcdserver/api/membership/cluster.go).
-pub fn desired_for_joiner(inputs: Inputs) -> Option<Desired> {
+pub(crate) fn desired_for_joiner(inputs: Inputs) -> Option<Desired> {
     let Inputs { desired, observed } = inputs;
     let voters = observed.known_answers().filter(|(_, answer)| !answer.learner);
     let versions = voters.filter_map(|(name, answer)| Some((answer.version.parse::<Version>().ok()?, name)));
@@ -103,24 +105,34 @@ fn versions_of_exited_members(observed: &Observed) -> impl Iterator<Item = (Vers
 }
 
 /// Whether all members that answer run a version whose data can be stored in an older format.
-pub fn can_go_down(observed: &Observed) -> bool {
+pub(crate) fn can_go_down(observed: &Observed) -> bool {
     running_versions(observed).all(|(version, ..)| version.can_go_down())
 }
 
-/// The target of the downgrade that etcd reports: `Some(None)` if there is no downgrade, `None` if no member can report one.
-pub fn reported_downgrade(observed: &Observed) -> Option<Option<Minor>> {
+/// What etcd reports about a downgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Downgrade {
+    /// No member that answers can report one.
+    Unknown,
+    NotRequested,
+    To(Minor),
+}
+
+pub(crate) fn reported_downgrade(observed: &Observed) -> Downgrade {
     let reports_downgrade = |version: &str| Minor::of(version) > Some(Minor::V3_5);
     let answers = observed.known_answers().filter(|(_, answer)| reports_downgrade(&answer.version));
     let mut answers = answers.map(|(_, answer)| answer.downgrade).peekable();
-    answers.peek()?;
-    Some(answers.flatten().next())
+    if answers.peek().is_none() {
+        return Downgrade::Unknown;
+    }
+    answers.flatten().next().map_or(Downgrade::NotRequested, Downgrade::To)
 }
 
 /// Whether etcd of this minor version can open the data of every member.
 ///
 /// The data are readable while a member runs this version, or ran it last and is down: the format changes only when the leader knows
 /// that all members run a higher version. So an upgrade that gets stuck can be reverted.
-pub fn can_open(observed: &Observed, minor: Minor) -> bool {
+pub(crate) fn can_open(observed: &Observed, minor: Minor) -> bool {
     let Some(lowest) = running_versions(observed).map(|(runs, ..)| runs.minor).min() else {
         return observed.record.versions.values().any(|version| version.minor <= minor);
     };
@@ -132,7 +144,7 @@ pub fn can_open(observed: &Observed, minor: Minor) -> bool {
             && !running_versions(observed).any(|(.., member)| member == name)
     };
     let mut down = observed.record.versions.iter().filter(|(name, _)| is_down(name));
-    let is_prepared = reported_downgrade(observed) == Some(Some(minor))
+    let is_prepared = reported_downgrade(observed) == Downgrade::To(minor)
         && running_versions(observed).count() == observed.record.members.len();
     lowest <= minor || (is_in_format && (is_prepared || down.any(|(_, ran)| ran.minor <= minor)))
 }

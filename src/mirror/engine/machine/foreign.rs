@@ -21,7 +21,7 @@ pub(super) const REPAIR_TICKS: u32 = 600;
 /// Revisions of one check, which limits its memory to some megabytes.
 pub(super) const MAX_CHECK_REVISIONS: i64 = 100_000;
 /// Limit of the changed keys that are named in a message.
-pub const MAX_NAMED_KEYS: usize = 3;
+pub(crate) const MAX_NAMED_KEYS: usize = 3;
 
 /// Result of checking a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

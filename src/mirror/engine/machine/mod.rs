@@ -26,7 +26,8 @@ mod target;
 
 use std::collections::VecDeque;
 
-pub use foreign::{GapCheck, MAX_NAMED_KEYS, UnrepairedWrites};
+pub(crate) use foreign::MAX_NAMED_KEYS;
+pub use foreign::{GapCheck, UnrepairedWrites};
 pub use leases::{LeaseAnswer, LeaseRequest};
 use quorate_etcd::ClusterId;
 
@@ -568,22 +569,22 @@ impl Machine {
     }
 
     /// Whether the stream of changes is left unread because the target is slow.
-    pub fn is_held_up(&self) -> bool {
+    pub(crate) fn is_held_up(&self) -> bool {
         self.link == Link::Watching && self.position.scan().is_none() && !self.wants_events()
     }
 
     /// Whether the machine has read or written a checkpoint.
-    pub fn has_checkpoint(&self) -> bool {
+    pub(crate) fn has_checkpoint(&self) -> bool {
         self.stored.is_some()
     }
 
     /// Whether the source fails to report the progress of a watch.
-    pub fn lacks_progress_answers(&self) -> bool {
+    pub(crate) fn lacks_progress_answers(&self) -> bool {
         self.lacks_progress_answers
     }
 
     /// Whether a write is outstanding that the target has not accepted yet. Successful reads do not show that writes work.
-    pub fn has_pending_write(&self) -> bool {
+    pub(crate) fn has_pending_write(&self) -> bool {
         let writes = |request: &TargetRequest| match request {
             TargetRequest::TakeOver
             | TargetRequest::UpdateClaim

@@ -32,7 +32,7 @@ pub enum AttachedKeys {
 
 impl LeaseInfo {
     /// The lease's keys, as far as they are known.
-    pub fn listed_keys(&self) -> &[Vec<u8>] {
+    pub(crate) fn listed_keys(&self) -> &[Vec<u8>] {
         match &self.keys {
             AttachedKeys::Listed(keys) => keys,
             AttachedKeys::TooMany | AttachedKeys::Denied => &[],
@@ -40,7 +40,11 @@ impl LeaseInfo {
     }
 
     /// The lease's keys that the mirror copies. `side` says whether the lease is in the source or the target.
-    pub fn mirrored_keys<'a>(&'a self, keyspace: &'a Keyspace, side: Side) -> impl Iterator<Item = &'a [u8]> {
+    pub(crate) fn mirrored_keys<'a>(
+        &'a self,
+        keyspace: &'a Keyspace,
+        side: Side,
+    ) -> impl Iterator<Item = &'a [u8]> {
         self.listed_keys().iter().map(Vec::as_slice).filter(move |key| {
             let fate = if side == Side::Source { keyspace.of_source(key) } else { keyspace.of_target(key) };
             matches!(fate, Fate::Mirrored(_))

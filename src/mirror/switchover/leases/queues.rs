@@ -14,14 +14,14 @@ use crate::text::{read, shown};
 
 /// The longest queue that is put in order. Each waiter costs two transactions while writers wait, and a registry of services
 /// may have thousands of keys of the same form.
-pub const MAX_QUEUE_LENGTH: usize = 256;
+pub(crate) const MAX_QUEUE_LENGTH: usize = 256;
 /// Limit of a record, which is stored in one key.
 const MAX_RECORD_BYTES: usize = 512 << 10;
 /// The most bytes that a lease ID takes in a record.
 const LEASE_BYTES: usize = 21;
 
 /// The prefix of the queue, with its slash, if this is the key of a contender.
-pub fn queue_of(key: &[u8], lease: i64) -> Option<&[u8]> {
+pub(crate) fn queue_of(key: &[u8], lease: i64) -> Option<&[u8]> {
     let prefix = key.strip_suffix(format!("{lease:x}").as_bytes())?;
     (lease != 0 && prefix.ends_with(b"/")).then_some(prefix)
 }

@@ -2,7 +2,7 @@
 //! Nothing is written.
 
 mod aliases;
-pub mod certificates;
+pub(crate) mod certificates;
 mod compactions;
 mod copies;
 pub(crate) mod guest_keys;

@@ -9,7 +9,7 @@ use crate::facts::safety;
 use crate::facts::safety::Disruption;
 use crate::observed::Inputs;
 use crate::steps::change::{ChangeCause, plan_membership_change};
-use crate::versions::{can_go_down, reported_downgrade};
+use crate::versions::{Downgrade, can_go_down, reported_downgrade};
 use crate::waits;
 
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
@@ -19,11 +19,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let wanted = release.next.as_ref().map(|next| next.version.minor);
     let (call, why) = match (reported_downgrade(observed), wanted) {
         // The status names the version before etcd is asked.
-        (Some(None), Some(minor)) if release.downgrade == wanted && can_go_down(observed) => {
+        (Downgrade::NotRequested, Some(minor)) if release.downgrade == wanted && can_go_down(observed) => {
             (Call::Downgrade(wanted), ChangeCause::Downgrade(minor))
         }
         // On the way down etcd goes on until all members run the version of the spec.
-        (Some(Some(other)), _) if wanted != Some(other) && other < release.now.version.minor => {
+        (Downgrade::To(other), _) if wanted != Some(other) && other < release.now.version.minor => {
             (Call::Downgrade(None), ChangeCause::DowngradeCancelled(other))
         }
         (_, _) => return,
