@@ -447,64 +447,17 @@ mod tests {
             workloads.hibernation_job("request"),
             Workloads { task: &once, ..workloads }.job("main"),
         ];
-        //TEMP
-        {
-            use crate::manifests::common::sealed;
-            let (cluster, installation) = (&cluster, &installation);
-            let task_metadata = |task: &Task, name: &str| json!({"name": name, "namespace": task.namespace, "labels": all_labels(task), "ownerReferences": task.owner});
-            let workload = |task: &Task| json!({"backoffLimit": MAX_RETRIES, "activeDeadlineSeconds": LONGEST_SECONDS, "template": pod_template(task, cluster, installation, &Work::Backup)});
-            let job = |task: &Task, name: &str| json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": task_metadata(task, name), "spec": workload(task)});
-            let job_path =
-                |m: &Value| if m.pointer("/spec/jobTemplate").is_some() { "/spec/jobTemplate" } else { "" };
-            let set = |m: &mut Value, path: &str, name: &str, value: &str| {
-                m.pointer_mut(&format!("{path}/metadata")).unwrap()["annotations"][name] = value.into()
-            };
-            let lazy = |mut m: Value| {
-                let path = format!("{}/spec/template/spec/securityContext", job_path(&m));
-                m.pointer_mut(&path).unwrap()["fsGroupChangePolicy"] = "OnRootMismatch".into();
-                m
-            };
-            let complete = |m: Value| {
-                let mut m = lazy(m);
-                let job = job_path(&m);
-                set(&mut m, job, names::TEMPLATE, &digest(&workload(&task).to_string()));
-                set(&mut m, job, names::STORE_ID, &store.to_string());
-                set(&mut m, &format!("{job}/spec/template"), names::STORE_ID, &store.to_string());
-                m
-            };
-            let cron = sealed(
-                json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": task_metadata(&task, &task.name), "spec": {
-                "schedule": schedule.cron, "timeZone": schedule.time_zone, "suspend": schedule.paused, "concurrencyPolicy": "Forbid", "startingDeadlineSeconds": 600,
-                "successfulJobsHistoryLimit": 1, "failedJobsHistoryLimit": 1, "jobTemplate": {"metadata": {"labels": all_labels(&task)}, "spec": workload(&task)}}}),
-            );
-            let mut template = pod_template(&task, cluster, installation, &Work::Changes);
-            template.spec.restart_policy = Some("Always".to_owned());
-            template.spec.containers[0].readiness_probe =
-                Some(Probe { timeout_seconds: Some(5), ..http_probe("/readyz", PORT, 2, None) });
-            template.spec.containers[0].ports = Some(vec![container_port("metrics", PORT)]);
-            let mut deployment = lazy(sealed(
-                json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": task_metadata(&task, "main-changes"), "spec": {"replicas": 1,
-                "selector": {"matchLabels": {names::BACKUP_UID: task.uid, COMPONENT: Work::Changes.component()}}, "template": template}}),
-            ));
-            set(&mut deployment, "/spec/template", names::STORE_ID, &store.without_keys().to_string());
-            let mut extra = job(&task, "main-extra");
-            extra["spec"]["ttlSecondsAfterFinished"] = 3600.into();
-            let mut asleep = complete(job(&task, "main-hibernate"));
-            set(&mut asleep, "", names::BEFORE_HIBERNATION, "request");
-            let old = [
-                complete(cron),
-                deployment,
-                complete(job(&task, "main-first")),
-                complete(extra),
-                asleep,
-                lazy(job(&once, "main")),
-            ];
-            for (old, new) in old.iter().zip(&all) {
-                assert_eq!(old.to_string(), new.to_string());
-            }
-        }
-        //ENDTEMP
-        let hashes = all.map(|manifest| digest(&manifest.to_string()));
-        assert_eq!((workloads.template_hash().as_str(), hashes.join(" ").as_str()), ("PIN1", "PIN2"));
+        assert_eq!(workloads.template_hash(), "5707c6580ed24c3c");
+        assert_eq!(
+            all.map(|manifest| digest(&manifest.to_string())),
+            [
+                "6cf507c3cf3bc394",
+                "1aee484c8d9178d9",
+                "4b482388076a73dc",
+                "815a275e5547a584",
+                "0e6b333037e96cca",
+                "35d48dd608c8a90a"
+            ]
+        );
     }
 }
