@@ -143,7 +143,7 @@ pub const BEFORE_HIBERNATION: &str = "quorate.dev/before-hibernation";
 pub const AWAIT_REVISION: &str = "quorate.dev/await-revision";
 /// Label: name of the EtcdRestore.
 pub const RESTORE: &str = "quorate.dev/restore";
-/// Annotation on an EtcdCluster: the order of an EtcdRestore ([`crate::desired::restore_order`]), as JSON.
+/// Annotation on an EtcdCluster: the stage and the data that an EtcdRestore requests, as JSON.
 pub const RESTORE_ORDER: &str = "quorate.dev/restore-order";
 /// Label: UID of the EtcdBackup, EtcdBackupSchedule or EtcdRestore.
 pub const BACKUP_UID: &str = "quorate.dev/backup-uid";
