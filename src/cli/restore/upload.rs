@@ -32,7 +32,7 @@ use crate::terminal::Progress;
 
 /// Name of the file on the volume.
 const FILE: &str = "uploaded.db";
-/// The annotation that marks the volume of an upload as having the whole file.
+/// Annotation on the volume of an upload: the volume has the whole file.
 const UPLOADED: &str = "quorate.dev/uploaded";
 /// How long the sender or the receiver may take for the next bytes.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
