@@ -22,15 +22,41 @@ pub enum Denial {
 impl Denial {
     /// The denial in an error of etcd, of TLS or of HTTP.
     pub(crate) fn of(error: EtcdError) -> Option<Self> {
-        let denials = [
-            (EtcdError::NoSpace, Self::Space),
-            (EtcdError::PermissionDenied, Self::Permission),
-            (EtcdError::InvalidLogin, Self::Credentials),
-            (EtcdError::Unauthenticated, Self::Credentials),
-            (EtcdError::Certificate, Self::Certificate),
-            (EtcdError::NotHttp2, Self::Protocol),
-            (EtcdError::FileAccess, Self::File),
-        ];
-        denials.into_iter().find(|(known, _)| *known == error).map(|(_, denial)| denial)
+        match error {
+            EtcdError::NoSpace => Some(Self::Space),
+            EtcdError::PermissionDenied => Some(Self::Permission),
+            EtcdError::InvalidLogin | EtcdError::Unauthenticated => Some(Self::Credentials),
+            EtcdError::Certificate | EtcdError::NoCommonAlgorithm => Some(Self::Certificate),
+            EtcdError::NotHttp2 => Some(Self::Protocol),
+            EtcdError::FileAccess => Some(Self::File),
+            EtcdError::Unhealthy
+            | EtcdError::LearnerNotReady
+            | EtcdError::TooManyLearners
+            | EtcdError::Leadership
+            | EtcdError::AuthNotEnabled
+            | EtcdError::UserNotFound
+            | EtcdError::RoleNotFound
+            | EtcdError::Compacted
+            | EtcdError::FutureRevision
+            | EtcdError::LeaseExists
+            | EtcdError::LeaseNotFound
+            | EtcdError::TooManyOperations
+            | EtcdError::RequestTooLarge
+            | EtcdError::ResponseTooLarge
+            | EtcdError::TimedOut => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_alert_of_tls_denies_the_certificate() {
+        for alert in ["HandshakeFailure", "UnknownCA", "CertificateRequired"] {
+            let error = EtcdError::of(&format!("received fatal alert: {alert}")).unwrap();
+            assert_eq!(Denial::of(error), Some(Denial::Certificate), "{alert}");
+        }
     }
 }
