@@ -40,10 +40,10 @@ fn is_loopback(server: &Uri) -> bool {
 
 /// Whether the value of NO_PROXY covers a server.
 fn is_excluded(server: &Uri, no_proxy: &str) -> bool {
-    // The matcher applies `*` only to names, and does not know `*.example.com`. kubectl's users write both.
+    // The matcher applies `*` only to names, and knows neither `*.example.com` nor `[::1]`. kubectl accepts them.
     let entries = no_proxy.split(',').map(|entry| match entry.trim() {
         "*" => "*,0.0.0.0/0,::/0",
-        entry => entry.strip_prefix("*.").unwrap_or(entry),
+        entry => entry.trim_start_matches("*.").trim_matches(['[', ']']),
     });
     let no_proxy = entries.collect::<Vec<_>>().join(",");
     // The matcher gets a placeholder: it would take an invalid proxy URL for none, which `parse` reports.
@@ -128,6 +128,7 @@ mod tests {
             ("https://192.0.2.7", "198.51.100.0/24,2.7", false),
             ("https://192.0.2.7:6443", "192.0.2.7", true),
             ("https://[2001:db8::1]", "2001:db8::1", true),
+            ("https://[2001:db8::1]", "[2001:db8::1]", true),
             ("https://[2001:db8::1]:6443", "2001:db8::/32", true),
             ("https://[2001:db8::1]:6443", "*", true),
             ("https://192.0.2.7:6443", "a, * ", true),

@@ -57,6 +57,9 @@ fn croner_pattern(line: &str, first_year: i16) -> Option<String> {
         other => other,
     };
     let line = line.replace('?', "*").to_lowercase();
+    if !line.split_whitespace().flat_map(|field| field.split([',', '-', '/'])).all(is_plain_value) {
+        return None;
+    }
     let fields = line.split_whitespace().map(|field| if is_wildcard(field) { "*" } else { field });
     let [minute, hour, day, month, weekday] = fields.collect::<Vec<_>>().try_into().ok()?;
     let weekday = weekday.split(',').map(croner_weekdays).collect::<Option<Vec<_>>>()?.join(",");
@@ -64,6 +67,13 @@ fn croner_pattern(line: &str, first_year: i16) -> Option<String> {
     // `*/60` means second 0. The step makes croner treat a change of the clocks as the controller does: a time that is skipped has
     // no run, and a time that is repeated has two.
     Some(format!("*/60 {minute} {hour} {day} {month} {weekday} {first_year}-{last_year}"))
+}
+
+/// Whether a value is `*`, a number or a name of three letters. croner also accepts `L`, `W`, `#` and `+`, which Kubernetes refuses.
+fn is_plain_value(value: &str) -> bool {
+    let is_name = value.len() == 3 && value.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
+    value == "*" || is_number || is_name
 }
 
 /// A day must match only one of its two fields, unless one of them is a wildcard. croner counts only a lone `*` as a wildcard.
@@ -113,6 +123,12 @@ mod tests {
             ("0 3 * * mon-SUN", "Etc/UTC"),
             ("0 0 3 * * *", "Etc/UTC"),
             ("daily", "Etc/UTC"),
+            ("0 3 L * *", "Etc/UTC"),
+            ("0 3 15W * *", "Etc/UTC"),
+            ("0 3 * * 5L", "Etc/UTC"),
+            ("0 3 * * 1#2", "Etc/UTC"),
+            ("0 3 1 * +mon", "Etc/UTC"),
+            ("/5 * * * *", "Etc/UTC"),
             ("5-1 * * * *", "Etc/UTC"),
             ("@daily", "CEST"),
         ] {
