@@ -64,6 +64,7 @@ impl<'a> Cluster<'a> {
         })
     }
 
+    /// What a user has requested of this work, if anything: the reason for UpToDate, and the subject of a sentence.
     fn requested_work(&self, work: Work) -> Option<(Option<Reason>, &'static str)> {
         let Inputs { desired, observed } = self.inputs;
         let record = &observed.record;
@@ -121,8 +122,8 @@ impl<'a> Cluster<'a> {
     /// Why the members are stopped on purpose, or are being stopped.
     pub(crate) fn why_stopped(&self) -> Option<Stopped<'a>> {
         let Inputs { desired, observed } = self.inputs;
-        let ordered = restore::ordered_by(desired).map(Stopped::ForRestore);
-        let otherwise = match self.mode {
+        let for_restore = restore::ordered_by(desired).map(Stopped::ForRestore);
+        let by_mode = match self.mode {
             Mode::Stopping if !observed.pods.is_empty() => {
                 Stopped::Stopping(observed.pods.keys().map(String::as_str).collect())
             }
@@ -137,7 +138,7 @@ impl<'a> Cluster<'a> {
                 Stopped::Hibernated
             }
             // A delayed reconcile has created a Pod, which the EtcdRestore stops again.
-            Mode::Serving if restore::finds_members_running(self.inputs) => return ordered,
+            Mode::Serving if restore::finds_members_running(self.inputs) => return for_restore,
             Mode::Bootstrap
             | Mode::Serving
             | Mode::HandoverCheck
@@ -145,7 +146,7 @@ impl<'a> Cluster<'a> {
             | Mode::Paused
             | Mode::Deleting => return None,
         };
-        Some(ordered.unwrap_or(otherwise))
+        Some(for_restore.unwrap_or(by_mode))
     }
 }
 

@@ -132,8 +132,8 @@ impl Inherited {
         recorded
     }
 
-    /// The metadata that a child shares with its custom resource. Commands use it to find what is inherited, because they do not know
-    /// the operator's settings.
+    /// The labels and annotations that a child has in common with its custom resource. CLI commands use them to find what is
+    /// inherited, because they do not know the operator's settings.
     pub fn shared_by(resource: &ObjectMeta, child: &ObjectMeta) -> Self {
         let shared = |own: &Option<BTreeMap<String, String>>, other: &Option<BTreeMap<String, String>>| {
             let mut shared = own.clone().unwrap_or_default();

@@ -47,7 +47,7 @@ impl From<Option<i64>> for GroupId {
 }
 
 impl GroupId {
-    /// Changes a field that has the user ID.
+    /// Applies this setting to a group field that is preset to the user ID.
     fn apply_to(self, field: &mut Option<i64>) {
         match self {
             Self::SameAsUser => {}

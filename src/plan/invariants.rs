@@ -76,10 +76,10 @@ fn violation_if(broken: bool, violation: Violation) -> Option<Violation> {
 
 /// Nothing is done while the cluster is paused or being deleted, and nothing else together with a record.
 fn check_inaction(desired: &Desired, _: &Observed, plan: &Plan) -> Option<Violation> {
-    let others = !plan.ensure.is_empty() || plan.step.is_some();
-    let acts = plan.record.is_some() || others;
+    let writes_or_steps = !plan.ensure.is_empty() || plan.step.is_some();
+    let acts = plan.record.is_some() || writes_or_steps;
     violation_if((desired.deleting || desired.spec.paused) && acts, Violation::ActsWhilePaused)
-        .or_else(|| violation_if(plan.record.is_some() && others, Violation::ActsWithRecord))
+        .or_else(|| violation_if(plan.record.is_some() && writes_or_steps, Violation::ActsWithRecord))
 }
 
 /// I-5: a cluster is bootstrapped once, and its recorded ID never changes.
@@ -89,40 +89,42 @@ fn check_bootstrap(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
         let volume = observed.volumes.get(name).filter(|volume| is_ours(desired, volume));
         volume.is_some_and(|volume| volume.identity.is_some())
     };
-    let joins = desired.spec.handover.is_some() && record.bootstrap.is_none();
-    let exists =
-        joins || record.cluster_id.is_some() || record.member_names(&desired.name).iter().any(has_identity);
+    let joins_guests = desired.spec.handover.is_some() && record.bootstrap.is_none();
+    let cluster_exists = joins_guests
+        || record.cluster_id.is_some()
+        || record.member_names(&desired.name).iter().any(has_identity);
     let bootstraps =
         created_manifests(plan, ObjectKind::Pod).any(|pod| pod.to_string().contains("cluster-state=new"));
-    let next = plan.record.as_ref();
-    // A user may discard the data of a hibernated cluster for a backup that was tried.
+    let new_record = plan.record.as_ref();
+    // A user may discard the data of a stopped cluster for a backup that the canary Pod has tested.
     let may_begin_again = desired.spec.start_from.as_ref().is_some_and(|from| {
         let consents = from.gives_up.is_some() && from.gives_up == record.cluster_id.map(|id| id.to_string());
-        let tried = observed
+        let tested_canary = observed
             .objects
             .canary_pod
             .as_ref()
             .filter(|pod| pod.ready && pod.starts_from == Some(mark(from)));
-        consents && tried.is_some() && observed.pods.is_empty()
+        consents && tested_canary.is_some() && observed.pods.is_empty()
     });
-    let rewrites = next.is_some_and(|next| {
-        let begins_again = may_begin_again && next.cluster_id.is_none();
-        record.cluster_id.is_some() && next.cluster_id != record.cluster_id && !begins_again
+    let changes_cluster_id = new_record.is_some_and(|new_record| {
+        let begins_again = may_begin_again && new_record.cluster_id.is_none();
+        record.cluster_id.is_some() && new_record.cluster_id != record.cluster_id && !begins_again
     });
-    let unverified = record.cluster_id.is_none()
-        && next.and_then(|next| next.cluster_id).is_some_and(|id| {
-            let asked =
+    let records_unverified_id = record.cluster_id.is_none()
+        && new_record.and_then(|new_record| new_record.cluster_id).is_some_and(|id| {
+            let is_in_spec =
                 desired.spec.handover.as_ref().is_some_and(|handover| handover.cluster_id.parse() == Ok(id));
-            let of_guests = asked && observed.guests.answers().any(|answer| answer.cluster_id == id);
-            !of_guests
+            let guests_report_it =
+                is_in_spec && observed.guests.answers().any(|answer| answer.cluster_id == id);
+            !guests_report_it
                 && !observed
                     .volumes
                     .values()
                     .any(|volume| volume.identity.is_some_and(|(cluster, _)| cluster == id))
         });
-    violation_if(exists && bootstraps, Violation::SecondBootstrap)
-        .or_else(|| violation_if(rewrites, Violation::ClusterIdChanged))
-        .or_else(|| violation_if(unverified, Violation::ClusterIdUnverified))
+    violation_if(cluster_exists && bootstraps, Violation::SecondBootstrap)
+        .or_else(|| violation_if(changes_cluster_id, Violation::ClusterIdChanged))
+        .or_else(|| violation_if(records_unverified_id, Violation::ClusterIdUnverified))
 }
 
 /// H-2 to H-6: the invariants of a handover, while the member list has guests.
@@ -145,9 +147,9 @@ fn check_handover(desired: &Desired, observed: &Observed, plan: &Plan) -> Option
     change.calls.iter().find_map(|call| match call {
         Call::Remove(id) if guests.iter().any(|guest| guest.id == *id) => {
             let answers = observed.guests.answers().any(|answer| answer.member_id == *id);
-            let is_cut = observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(id));
+            let is_unheard = observed.guests.heard.as_ref().is_some_and(|heard| !heard.contains(id));
             violation_if(
-                desired.goal() != Some(Goal::Take) || answers || !is_cut,
+                desired.goal() != Some(Goal::Take) || answers || !is_unheard,
                 Violation::RunningGuestRemoved,
             )
             .or_else(|| violation_if(!are_equal, Violation::KeysNotCompared))
@@ -186,9 +188,9 @@ fn check_deletions(desired: &Desired, observed: &Observed, plan: &Plan) -> Optio
         }
         Step::Defragment(name) => check_defragmentation(observed, name),
         Step::Stop(precondition) => {
-            let asked = desired.stops_members();
+            let spec_stops_members = desired.stops_members();
             check_pod_identity(desired, observed, precondition)
-                .or_else(|| violation_if(!asked, Violation::StopsRunningCluster))
+                .or_else(|| violation_if(!spec_stops_members, Violation::StopsRunningCluster))
         }
         Step::DeleteVolume(precondition, unlisted) => {
             check_volume_deletion(desired, observed, precondition, unlisted.as_ref())
@@ -227,7 +229,7 @@ fn check_pod_deletion(observed: &Observed, precondition: &Precondition) -> Optio
     violation_if(serves && !may_stop, Violation::ServingPodDeleted)
 }
 
-/// Whether this member is stopped before a new one joins: by a running replacement, or because its data are discarded.
+/// Whether this member may be stopped before a new one joins: its data are discarded, or a running replacement removes it first.
 fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
     if member.is_some_and(|member| observed.record.is_discarded(member.id)) {
         return true;
@@ -235,12 +237,12 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
     let Some(id) = member.map(|member| member.id.to_string()) else { return false };
     observed.objects.replacements.iter().any(|replacement| {
         let status = &replacement.status;
-        let first = status.strategy == Some(ReplacementStrategy::RemoveFirst);
-        replacement.phase() == Phase::Running && first && status.member_id.as_deref() == Some(&id)
+        let removes_first = status.strategy == Some(ReplacementStrategy::RemoveFirst);
+        replacement.phase() == Phase::Running && removes_first && status.member_id.as_deref() == Some(&id)
     })
 }
 
-/// I-1 and I-8: a voter is stopped for its removal only while all voters serve, it is to leave, and it neither leads nor is needed.
+/// I-1 and I-8: a voter is stopped for its removal only if it is to leave and does not lead, while at least three voters exist and all serve.
 fn check_drain(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
     let listed = observed.listed().unwrap_or_default();
     let healthy = healthy_member_ids(observed);
@@ -278,9 +280,10 @@ fn check_restart(desired: &Desired, observed: &Observed, precondition: &Precondi
     let healthy = healthy_member_ids(observed);
     let is_slow =
         observed.record.slow.as_ref().is_some_and(|slow| slow.restart_pod_uid.as_ref() == Some(&pod.uid));
-    let is_spared = |member: &ListedMember| is_slow && member.name == precondition.name && listed.len() > 2;
-    let all_serve =
-        !listed.is_empty() && listed.iter().all(|member| healthy.contains(&member.id) || is_spared(member));
+    let may_be_unhealthy =
+        |member: &ListedMember| is_slow && member.name == precondition.name && listed.len() > 2;
+    let all_serve = !listed.is_empty()
+        && listed.iter().all(|member| healthy.contains(&member.id) || may_be_unhealthy(member));
     let member = listed.iter().find(|member| member.name == precondition.name);
     let leads = member.is_some_and(|member| is_leader(observed, member.id));
     let retiring = matches!(
@@ -302,10 +305,11 @@ fn check_restart(desired: &Desired, observed: &Observed, precondition: &Precondi
         });
     let wanted = desired.version.minor;
     let runs_higher = |(_, answer): (_, &Answer)| Minor::of(&answer.version) > Some(wanted);
-    let is_newer = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
-    let too_new = observed.known_answers().all(runs_higher) && observed.known_answers().any(is_newer);
+    let has_newer_format = |(_, answer): (_, &Answer)| answer.format.is_none_or(|format| format > wanted);
+    let data_too_new =
+        observed.known_answers().all(runs_higher) && observed.known_answers().any(has_newer_format);
     violation_if(!all_serve, Violation::RestartWhileDegraded)
-        .or_else(|| violation_if(too_new, Violation::RestartWithOldEtcd))
+        .or_else(|| violation_if(data_too_new, Violation::RestartWithOldEtcd))
         .or_else(|| violation_if(leads && listed.len() > 1, Violation::LeaderRestarted))
         .or_else(|| {
             let causes =
@@ -323,14 +327,14 @@ fn check_volume_deletion(
     let Some(volume) = observed.volumes.get(&precondition.name) else {
         return Some(Violation::VolumeNotObserved);
     };
-    let of_a_member = observed.listed().unwrap_or_default().iter().any(|member| {
+    let is_of_listed_member = observed.listed().unwrap_or_default().iter().any(|member| {
         member.name == precondition.name || volume.identity.is_some_and(|(_, id)| id == member.id)
     });
-    let unverified = unlisted.is_none_or(|unlisted| unlisted.peer_url.is_empty());
+    let lacks_list_check = unlisted.is_none_or(|unlisted| unlisted.peer_url.is_empty());
     // The ID of a new member is recorded on its volume before that is bound.
     let holds_data = volume.identity.is_some() && volume.bound;
-    violation_if(of_a_member && holds_data, Violation::MemberVolumeDeleted)
-        .or_else(|| violation_if(holds_data && unverified, Violation::MemberListUnchecked))
+    violation_if(is_of_listed_member && holds_data, Violation::MemberVolumeDeleted)
+        .or_else(|| violation_if(holds_data && lacks_list_check, Violation::MemberListUnchecked))
         .or_else(|| {
             violation_if(
                 volume.cluster_uid.as_deref() != Some(desired.uid.as_str()),
@@ -343,16 +347,16 @@ fn check_volume_deletion(
 /// I-4 and I-10: Pods and volumes are created for members only, and a member never starts without its recorded data.
 fn check_creations(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let record = &observed.record;
-    let formed = record.cluster_id.is_some();
+    let is_recorded = record.cluster_id.is_some();
     let members = record.member_names(&desired.name);
     let volume = |manifest: &Value| observed.volumes.get(&name_of(manifest));
     let of_no_member = |manifest: &Value| {
         let name = name_of(manifest);
         let is_new = names::serial(&desired.name, &name).is_some_and(|serial| serial >= record.next_serial);
         let joins = volume(manifest).is_some_and(|volume| volume.state == VolumeState::Joining);
-        !(formed && (is_new || joins)) && !members.contains(&name)
+        !(is_recorded && (is_new || joins)) && !members.contains(&name)
     };
-    let starts_empty = |claim: &Value| formed && record.members.contains_key(&name_of(claim));
+    let starts_empty = |claim: &Value| is_recorded && record.members.contains_key(&name_of(claim));
     let unusable =
         |pod: &Value| !volume(pod).is_some_and(|volume| is_ours(desired, volume) && !volume.deleting);
     let exists = |pod: &Value| observed.pods.contains_key(&name_of(pod));
@@ -431,12 +435,12 @@ fn check_membership(desired: &Desired, observed: &Observed, plan: &Plan) -> Opti
     violation_if(change.members != listed, Violation::StaleMemberList)
         .or_else(|| violation_if(has_unknown_member, Violation::UnknownMember))
         .or_else(|| {
-            let mut list = List::of(observed, listed);
+            let mut list = ProjectedList::of(observed, listed);
             change.calls.iter().find_map(|call| list.apply_call(desired, observed, change, call))
         })
 }
 
-/// I-16: a guard is ordered to stop only a member that does not vote, while the others are a quorum, and one at a time.
+/// I-16: a guard is ordered to stop only a member that does not vote, while the others are a quorum. A plan has at most one such order.
 fn check_disconnections(_: &Desired, observed: &Observed, plan: &Plan) -> Option<Violation> {
     let mut orders = plan.ensure.iter().filter_map(|ensure| {
         let Ensure::Disconnect { member, witnesses, .. } = ensure else { return None };
@@ -467,13 +471,13 @@ fn is_leader(observed: &Observed, id: MemberId) -> bool {
 }
 
 /// The member list as it will be after the calls that were checked so far.
-struct List {
+struct ProjectedList {
     members: Vec<ListedMember>,
     healthy: BTreeSet<MemberId>,
     all_voters_were_healthy: bool,
 }
 
-impl List {
+impl ProjectedList {
     fn of(observed: &Observed, listed: &[ListedMember]) -> Self {
         let healthy = healthy_member_ids(observed);
         let all_voters_were_healthy =
@@ -552,12 +556,16 @@ impl List {
             Call::MoveLeader(id) => violation_if(!self.healthy.contains(id), Violation::LeaderMovedToSilent),
             Call::Disarm(id, alarm) => {
                 let listed = self.members.iter().any(|member| member.id == *id);
-                let full = |answer: &Answer| {
+                let is_full = |answer: &Answer| {
                     u64::try_from(answer.db_size_bytes).is_ok_and(|bytes| bytes >= desired.quota_bytes)
                 };
-                let stands = *alarm == Alarm::Corrupt
-                    || observed.known_answers().map(|(_, answer)| answer).chain(observed.serving()).any(full);
-                violation_if(listed && stands, Violation::AlarmNotOver)
+                let still_applies = *alarm == Alarm::Corrupt
+                    || observed
+                        .known_answers()
+                        .map(|(_, answer)| answer)
+                        .chain(observed.serving())
+                        .any(is_full);
+                violation_if(listed && still_applies, Violation::AlarmNotOver)
             }
             Call::Downgrade(_) => {
                 violation_if(!self.all_voters_were_healthy, Violation::DowngradeWhileDegraded)

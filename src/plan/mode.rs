@@ -42,7 +42,7 @@ impl Mode {
         Self::Deleting,
     ];
 
-    /// The first mode that applies.
+    /// The mode of this cluster: the first arm below that applies.
     pub fn of(inputs: Inputs) -> Self {
         let Inputs { desired, observed } = inputs;
         let record = &observed.record;

@@ -1,6 +1,6 @@
 //! Finds the owner of an existing object whose name Quorate needs.
 //!
-//! **Invariant:** the operator never changes, takes over or deletes an object that Quorate did not create.
+//! **Invariant (I-11):** the operator never changes, takes over or deletes an object that Quorate did not create.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 

@@ -1,4 +1,4 @@
-//! What holds back a restart or a defragmentation, beside the state of the members ([`crate::facts::safety`]).
+//! What holds back a restart or a defragmentation, apart from the state of the members ([`crate::facts::safety`]).
 //!
 //! A problem blocks only the work that it makes unsafe. Each reason is declared with what it blocks ([`crate::actions::reason`]), and the
 //! table of writes here is exhaustive. So a new reason or write needs a decision, and a new message changes nothing that other rules do.
@@ -75,7 +75,7 @@ fn blocked_by_write(inputs: Inputs, ensure: &Ensure) -> (Blocks, &'static str) {
     }
 }
 
-/// Checks that no earlier rule has found a problem that needs a user, and that this interruption could make worse.
+/// Checks that no earlier rule has found a problem that both needs a user and could be made worse by this interruption.
 pub(crate) fn check_problems(plan: &Draft, interruption: Interruption) -> Result<(), Wait> {
     let blockers = plan.stalled_findings().filter(|finding| finding.reason.blocks().includes(interruption));
     blockers.min_by_key(|finding| finding.rank).map_or(Ok(()), |finding| Err(Wait::Problem(finding.reason)))
@@ -99,13 +99,13 @@ pub(crate) fn check_next_pod(observed: &Observed, member: &str) -> Result<(), Wa
     }
 }
 
-/// Checks that no roll-out is pending, because a restart for another cause would apply the edit to its member.
+/// Checks that no roll-out or downgrade is pending, because a restart for another cause would apply the edit to its member.
 pub(crate) fn check_no_edit_waits(inputs: Inputs) -> Result<(), Wait> {
     let is_due = inputs.observed.record.members.keys().any(|name| awaits_restart(inputs, name));
     if is_due || inputs.desired.release.next.is_some() { Err(Wait::RollOut) } else { Ok(()) }
 }
 
-/// Checks the maintenance window and the slot, which members need to restart or move for an edit that is not urgent.
+/// Checks that the maintenance window is open and the cluster has a slot. Members need both to restart or move for an edit that is not urgent.
 pub(crate) fn check_edit(inputs: Inputs) -> Result<(), Wait> {
     let holders = &inputs.observed.checks.slot_holders;
     if awaits_window(inputs) {

@@ -49,7 +49,7 @@ impl Finding {
     }
 
     /// A setting is invalid, and the operator works with a fallback. The finding is not stalled, because the condition `Stalled`
-    /// would hide worse problems, and stop Flux.
+    /// would hide worse problems, and make Flux fail its health check.
     pub fn invalid(setting: &InvalidSpec) -> Self {
         Self::waiting(
             ClusterReason::InvalidSpec,

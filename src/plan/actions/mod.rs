@@ -32,9 +32,9 @@ use crate::tls::rotation;
 pub struct Plan {
     /// A new record for the status. It is stored before anything else is done, and then everything is observed again.
     pub record: Option<Record>,
-    /// Objects to create or change, in this order. These actions can be repeated and delete nothing.
+    /// Objects to create or change, in this order. These actions can be repeated, and delete no member's Pod or volume.
     pub ensure: Vec<Ensure>,
-    /// The only action that may delete something or change the member list.
+    /// The only action that may delete a member's Pod or volume, or change the member list.
     pub step: Option<Step>,
     /// New status of EtcdMemberReplacements.
     pub replacements: Vec<StatusUpdate>,
@@ -125,11 +125,11 @@ pub struct StatusUpdate {
     /// resourceVersion from which the status was made.
     pub resource_version: String,
     pub status: EtcdMemberReplacementStatus,
-    /// An event about the change.
+    /// The reason and the message of an event about the change.
     pub note: Option<(Reason, String)>,
 }
 
-/// An object or a setting that should exist.
+/// A write that can be repeated: it creates or changes an object or a setting, or deletes an auxiliary object.
 #[derive(Debug, PartialEq)]
 pub enum Ensure {
     /// Creates the Secret with the CAs. An existing one is never overwritten.
@@ -153,7 +153,7 @@ pub enum Ensure {
         /// Annotations to set on the Pod after the resize.
         annotations: Value,
     },
-    /// Creates the canary Pod, which tries the edited spec or a backup.
+    /// Creates the canary Pod, which tests the edited spec or a backup.
     CreateCanary { manifest: Value },
     /// Deletes the canary Pod.
     DeleteCanary {
@@ -176,7 +176,7 @@ pub enum Ensure {
     },
     /// A merge patch for an object of this cluster. Unlike an apply, it can remove what was set when the object was created.
     Patch { kind: ObjectKind, patch: Value },
-    /// Server-side apply of a volume's record that only requests more space, because a quota may refuse that.
+    /// Server-side apply of a volume's record that only requests more space. It is a write of its own, because a quota may refuse it.
     Grow {
         /// The volume with its record and the larger request.
         manifest: Value,
@@ -209,9 +209,9 @@ pub enum Step {
     },
     /// Asks the member with this name to defragment its database.
     Defragment(String),
-    /// Deletes the Pod of a cluster that hibernates.
+    /// Deletes a member's Pod, for hibernation or a restore.
     Stop(Precondition),
-    /// Deletes a volume that has never contained a member's data, or whose member is proven to have left.
+    /// Deletes a volume that has never contained a member's data, or whose member is verified to have left.
     DeleteVolume(Precondition, Option<Unlisted>),
     /// Asks a slow member to hand the leadership over, if it leads. This needs no member list, since under a slow leader no read may
     /// end in time, and raft hands over only to a voter that has the whole log.
@@ -252,7 +252,7 @@ pub struct MemberChange {
     pub why: String,
 }
 
-/// The object that a step deletes, as it was observed.
+/// The object that a step deletes, or the Pod that is resized, as it was observed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Precondition {
     pub name: String,
@@ -280,6 +280,7 @@ impl Volume {
     }
 }
 
+/// A plan that only stores this record in the status.
 pub(crate) fn plan_to_store(record: Record) -> Plan {
     Plan { record: Some(record), ..Plan::default() }
 }

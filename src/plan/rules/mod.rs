@@ -103,9 +103,9 @@ struct ObjectsWait {
 
 /// Whether the rules for objects would change one. Only their plan shows that.
 fn changes_objects(cluster: &Cluster) -> bool {
-    let mut unused = Draft::default();
+    let mut scratch = Draft::default();
     for (_, rule) in RULES.iter().filter(|(work, _)| *work == Work::Objects) {
-        rule(cluster, &mut unused);
+        rule(cluster, &mut scratch);
     }
-    !unused.ensure.is_empty()
+    !scratch.ensure.is_empty()
 }

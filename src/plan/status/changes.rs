@@ -26,7 +26,7 @@ pub fn differs(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
 
 /// Whether two statuses differ only in what they report about the members' answers, and not in what was decided or read from Kubernetes.
 pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bool {
-    let decided = |status: &EtcdClusterStatus| {
+    let without_reports = |status: &EtcdClusterStatus| {
         let recorded = |member: &MemberStatus| MemberStatus {
             name: member.name.clone(),
             member_id: member.member_id.clone(),
@@ -50,13 +50,13 @@ pub fn only_reports(before: &EtcdClusterStatus, after: &EtcdClusterStatus) -> bo
             ..status.clone()
         }
     };
-    decided(before) == decided(after)
+    without_reports(before) == without_reports(after)
 }
 
-/// Whether a number has changed by more than a tenth of its former value, or of `least` if that is larger.
-fn differs_noticeably(before: Option<i64>, after: Option<i64>, least: u64) -> bool {
+/// Whether a number has changed by more than a tenth of its former value, or of `min_base` if that is larger.
+fn differs_noticeably(before: Option<i64>, after: Option<i64>, min_base: u64) -> bool {
     match (before, after) {
-        (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(least),
+        (Some(before), Some(after)) => before.abs_diff(after) * 10 > before.unsigned_abs().max(min_base),
         (before, after) => before != after,
     }
 }

@@ -28,9 +28,9 @@ pub(crate) fn handover_record(before: Option<&HandoverStatus>, record: &Record) 
 /// Adds what the guests have answered.
 pub(crate) fn add_guest_answers(summary: &Summary, status: &mut HandoverStatus) {
     let roster = &summary.cluster.roster;
-    let is_named = summary.inputs.desired.goal() == Some(Goal::Take)
+    let awaits_stop_of_guest = summary.inputs.desired.goal() == Some(Goal::Take)
         && summary.handover_stage().is_some_and(|stage| stage.reason == ClusterReason::WaitingForGuest);
-    status.stop = if is_named {
+    status.stop = if awaits_stop_of_guest {
         roster.as_ref().and_then(|roster| Some(roster.guests.last()?.listed.id.to_string()))
     } else {
         None

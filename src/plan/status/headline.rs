@@ -24,18 +24,19 @@ pub(super) fn choose_headline(
     statements: &[Statement],
 ) -> Option<Statement> {
     let worst = worst_condition(statements)?;
-    if worst.type_ == STALLED || summary.beside_guests().is_some() {
+    if worst.type_ == STALLED || summary.quorum_with_guests().is_some() {
         return Some(worst.clone());
     }
     let (reason, message) = restore_headline(summary, worst.reason)
         .or_else(|| replacement_headline(summary, worst))
-        .or_else(|| first_start(before, summary, worst.reason))
-        .or_else(|| planned_absence(summary, worst.reason))
-        .or_else(|| unhealthy_members(summary, worst))
+        .or_else(|| start_headline(before, summary, worst.reason))
+        .or_else(|| absence_headline(summary, worst.reason))
+        .or_else(|| unhealthy_members_headline(summary, worst))
         .unwrap_or_else(|| (worst.reason, worst.message.clone()));
     Some(Statement { reason, message, ..worst.clone() })
 }
 
+/// A reason and a message that replace those of the worst condition; `None` if the operation does not explain it.
 type Headline = Option<(Reason, String)>;
 
 /// The voters that do not serve.
@@ -43,7 +44,7 @@ fn voters_not_serving<'a>(summary: &'a Summary) -> Vec<&'a str> {
     let joining = &summary.inputs.observed.record.joining;
     let serves = |name: &str| summary.healthy.iter().any(|(healthy, _)| *healthy == name);
     summary
-        .names
+        .member_names
         .iter()
         .filter(|name| !joining.contains(*name) && !serves(name))
         .map(String::as_str)
@@ -94,7 +95,7 @@ fn with_obstacle(summary: &Summary, operation: &str) -> String {
     let of_joiner = record
         .joining
         .iter()
-        .filter_map(|name| summary.finding(name))
+        .filter_map(|name| summary.main_finding_about(name))
         .find(|finding| !routine.contains(&finding.reason));
     match of_joiner.or_else(|| summary.first_of(&[ClusterReason::MembershipRefused])) {
         Some(obstacle) => format!("{operation}, but: {}", obstacle.message),
@@ -103,7 +104,7 @@ fn with_obstacle(summary: &Summary, operation: &str) -> String {
 }
 
 /// Keeps the headline of a bootstrap or a restore until all members serve, unless the spec is edited before.
-fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason) -> Headline {
+fn start_headline(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason) -> Headline {
     let desired = summary.inputs.desired;
     let operation = Reason::parse(before.reason.as_deref()?)?;
     let grows = mechanism == Reason::Scaling && summary.voters < desired.replicas;
@@ -126,7 +127,7 @@ fn first_start(before: &EtcdClusterStatus, summary: &Summary, mechanism: Reason)
 }
 
 /// The headline if the only voter that does not serve was stopped by the operator, to leave or to restart.
-fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
+fn absence_headline(summary: &Summary, mechanism: Reason) -> Headline {
     let observed = summary.inputs.observed;
     let &[name] = voters_not_serving(summary).as_slice() else { return None };
     if ![Reason::Recovering, Reason::MemberDown].contains(&mechanism) {
@@ -140,13 +141,13 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
     let restarts = observed.pods.get(name).is_none_or(|pod| {
         let is_new =
             pod.created.is_some_and(|created| observed.now.duration_since(created) < MAX_RESTART_DURATION);
-        let waits = observed
+        let still_awaits_restart = observed
             .objects
             .roll_out
             .iter()
             .flat_map(|roll_out| &roll_out.waiting)
             .any(|waiting| waiting == name);
-        pod.deleting || (is_new && !waits && !pod.ended_recently)
+        pod.deleting || (is_new && !still_awaits_restart && !pod.ended_recently)
     });
     let is_recent = observed
         .record
@@ -159,9 +160,9 @@ fn planned_absence(summary: &Summary, mechanism: Reason) -> Headline {
 }
 
 /// Names the unhealthy members and their problems, without the number of healthy ones, for which `kubectl get` has a column.
-fn unhealthy_members(summary: &Summary, worst: &Statement) -> Headline {
+fn unhealthy_members_headline(summary: &Summary, worst: &Statement) -> Headline {
     // While the cluster is Ready and no write is refused, Reconciling repeats AllMembersHealthy.
-    let repeats_members = worst.type_ == RECONCILING && summary.refused().is_none();
+    let repeats_members = worst.type_ == RECONCILING && summary.first_refusal().is_none();
     let message = summary.describe_unhealthy_members();
     (repeats_members && lists_unhealthy_members(summary) && !message.is_empty())
         .then_some((worst.reason, message))

@@ -3,7 +3,7 @@
 use quorate_api::cluster::{EtcdClusterStatus, MemberStatus};
 use quorate_api::reason::Reason;
 
-use super::summary::{Summary, WARNINGS};
+use super::summary::{SERVING_MEMBER_WARNINGS, Summary};
 use crate::actions::reason::ClusterReason;
 use crate::facts::illness;
 use crate::observed::Observed;
@@ -12,7 +12,7 @@ pub(crate) fn member_statuses(recorded: &EtcdClusterStatus, summary: &Summary) -
     let last_version =
         |name: &String| recorded.members.iter().find(|member| member.name == *name)?.version.clone();
     let of = |name: &String| member_status(summary, name, last_version(name));
-    summary.names.iter().map(of).collect()
+    summary.member_names.iter().map(of).collect()
 }
 
 /// The etcd version that a member runs, or has run last. Its data have that version, so a change back to it is allowed
@@ -25,11 +25,11 @@ fn member_version(observed: &Observed, name: &str, before: Option<String>) -> Op
     }
 }
 
-pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) -> MemberStatus {
+pub(crate) fn member_status(summary: &Summary, name: &str, last_version: Option<String>) -> MemberStatus {
     let observed = summary.inputs.observed;
     let answer = observed.survey.get(name).and_then(|answer| answer.as_ref().ok());
     let healthy = summary.healthy.iter().any(|(healthy, _)| *healthy == name);
-    let finding = summary.finding(name);
+    let finding = summary.main_finding_about(name);
     let role = match answer {
         None => "unknown",
         Some(answer) if answer.learner => "learner",
@@ -45,12 +45,12 @@ pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) 
         None
     };
     let reported = if healthy && illness.is_none() { probation } else { finding.or(probation) };
-    let mark = observed.record.high_water.get(name);
+    let high_water = observed.record.high_water.get(name);
     let since = observed.record.unhealthy_since.get(name).unwrap_or(&observed.now);
     let health = match finding {
         _ if healthy => Reason::Healthy,
         None if summary.stopped.is_some() => Reason::Hibernated,
-        Some(finding) if !WARNINGS.contains(&finding.reason) => finding.reason.into(),
+        Some(finding) if !SERVING_MEMBER_WARNINGS.contains(&finding.reason) => finding.reason.into(),
         None if observed.record.cluster_id.is_none() => Reason::Bootstrapping,
         None if observed.record.joining.contains(name) && !observed.record.guests.is_empty() => {
             Reason::HandingOver
@@ -75,10 +75,10 @@ pub(crate) fn member_status(summary: &Summary, name: &str, ran: Option<String>) 
         illness: illness.map(|illness| illness.to_string()),
         message: reported.map(|finding| finding.message.clone()),
         node: observed.pods.get(name).and_then(|pod| pod.node.clone()),
-        version: member_version(observed, name, ran),
+        version: member_version(observed, name, last_version),
         db_size: answer.map(|answer| answer.db_size_bytes),
         last_defragmentation: observed.record.defragmented.get(name).map(ToString::to_string),
-        raft_term: mark.and_then(|(term, _)| i64::try_from(*term).ok()),
-        raft_index: mark.and_then(|(_, index)| i64::try_from(*index).ok()),
+        raft_term: high_water.and_then(|(term, _)| i64::try_from(*term).ok()),
+        raft_index: high_water.and_then(|(_, index)| i64::try_from(*index).ok()),
     }
 }

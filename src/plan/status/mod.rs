@@ -61,7 +61,7 @@ pub fn status(
         .map(|(member, alarm)| format!("{} {member}", alarm_name(alarm)))
         .collect();
     status.ready_replicas = i32::try_from(summary.healthy.len()).unwrap_or_default();
-    status.replicas = i32::try_from(summary.names.len()).unwrap_or_default();
+    status.replicas = i32::try_from(summary.member_names.len()).unwrap_or_default();
     status.ready = Some(format!("{}/{}", summary.healthy.len(), summary.voters.max(desired.replicas)));
     let running: BTreeSet<&str> = members.iter().filter_map(|member| member.version.as_deref()).collect();
     let running = (!running.is_empty()).then(|| running.into_iter().collect::<Vec<_>>().join(", "));
@@ -103,8 +103,8 @@ pub fn note_source(status: &mut EtcdClusterStatus, observed: &Observed) {
     }
 }
 
-/// The status on which a new record is written: the stored one, but not `Ready` if no member serves. The other conditions need the
-/// findings of a plan without a record, so the next reconcile reports them, and the cause.
+/// The status on which a new record is written: the stored one, but with Ready set to False if no member serves. The other conditions
+/// need the findings of a plan without a record, so the next reconcile updates them, and names the cause.
 pub fn before_record(stored: &EtcdClusterStatus, observed: &Observed, now: Timestamp) -> EtcdClusterStatus {
     let mut status = stored.clone();
     let serves = observed.survey.keys().any(|name| observed.serves(name));

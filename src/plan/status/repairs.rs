@@ -15,7 +15,7 @@ pub(crate) fn count_new_repairs(
     mut status: Option<RepairsStatus>,
     observed: &Observed,
 ) -> Option<RepairsStatus> {
-    let order = |repair: &Repair| (repair.time.parse::<Timestamp>().ok(), repair.replacement.clone());
+    let sort_key = |repair: &Repair| (repair.time.parse::<Timestamp>().ok(), repair.replacement.clone());
     // A repair is complete without a start if a user's replacement has removed the member first.
     let happened = |one: &&Replacement| one.has_started() || one.phase() == Phase::Complete;
     let is_new =
@@ -30,10 +30,10 @@ pub(crate) fn count_new_repairs(
         .chain(&rebuilt)
     {
         let RepairsStatus { counts, last } = status.get_or_insert_default();
-        if order(repair) <= order(last) {
+        if sort_key(repair) <= sort_key(last) {
             continue;
         }
-        // A second attempt is no second failure.
+        // Another attempt to repair the same member is not counted again.
         if repair.member_id != last.member_id {
             let count = counts.entry(repair.cause.clone()).or_default();
             *count = count.saturating_add(1);

@@ -18,7 +18,8 @@ use crate::observed::{Inputs, member_pod};
 const MAX_REFUSALS: usize = 3;
 
 /// The reasons about a member that serves, but needs attention.
-pub(super) const WARNINGS: [ClusterReason; 2] = [ClusterReason::MemberSlow, ClusterReason::MemoryLow];
+pub(super) const SERVING_MEMBER_WARNINGS: [ClusterReason; 2] =
+    [ClusterReason::MemberSlow, ClusterReason::MemoryLow];
 
 /// The values from which the conditions are made.
 pub(crate) struct Summary<'a> {
@@ -26,35 +27,37 @@ pub(crate) struct Summary<'a> {
     pub(super) inputs: Inputs<'a>,
     /// Why the members are stopped on purpose, or are being stopped.
     pub(super) stopped: Option<Finding>,
-    pub(super) names: Vec<String>,
+    /// Names of all members, learners included.
+    pub(super) member_names: Vec<String>,
     /// Number of voters.
     pub(super) voters: usize,
     /// Voters that have answered a linearizable read in this observation, with the recorded IDs.
     pub(super) healthy: Vec<(&'a str, &'a Answer)>,
     /// Number of voters that have answered at all.
     pub(super) answering: usize,
-    /// Number of ready Pods, except those of members that answer as learners.
+    /// Number of ready Pods, except those being deleted and those of members that answer as learners.
     pub(super) ready_pods: usize,
     /// Whether the client Service has any ready Pod.
-    pub(super) served: bool,
+    pub(super) has_ready_endpoint: bool,
     pub(super) findings: &'a [Finding],
 }
 
 impl<'a> Summary<'a> {
     pub(super) fn of(inputs: Inputs<'a>, findings: &'a [Finding]) -> Self {
         let Inputs { desired, observed } = inputs;
-        let names = observed.record.member_names(&desired.name);
-        let known = |name: &String, answer: &Answer| {
+        let member_names = observed.record.member_names(&desired.name);
+        let has_recorded_ids = |name: &String, answer: &Answer| {
             observed.record.members.get(name) == Some(&answer.member_id)
                 && observed.record.cluster_id == Some(answer.cluster_id)
         };
         let answered =
             observed.survey.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().ok()?)));
         let answered: Vec<(&String, &Answer)> =
-            answered.filter(|(name, answer)| known(name, answer)).collect();
-        let pods = || names.iter().filter_map(|name| observed.pods.get(name));
-        let may_vote = |name: &&String| !answered.iter().any(|(of, answer)| of == name && answer.learner);
-        let of_voters = names.iter().filter(may_vote).filter_map(|name| observed.pods.get(name));
+            answered.filter(|(name, answer)| has_recorded_ids(name, answer)).collect();
+        let pods = || member_names.iter().filter_map(|name| observed.pods.get(name));
+        let may_vote =
+            |name: &&String| !answered.iter().any(|(answerer, answer)| answerer == name && answer.learner);
+        let voter_pods = member_names.iter().filter(may_vote).filter_map(|name| observed.pods.get(name));
         let cluster = Cluster::of(inputs);
         Self {
             stopped: cluster.why_stopped().map(Finding::from),
@@ -66,10 +69,10 @@ impl<'a> Summary<'a> {
                 .map(|(name, answer)| (name.as_str(), *answer))
                 .collect(),
             answering: answered.iter().filter(|(_, answer)| !answer.learner).count(),
-            ready_pods: of_voters.filter(|pod| pod.ready && !pod.deleting).count(),
-            served: pods().any(|pod| pod.ready && pod.voter_label),
+            ready_pods: voter_pods.filter(|pod| pod.ready && !pod.deleting).count(),
+            has_ready_endpoint: pods().any(|pod| pod.ready && pod.voter_label),
             voters: observed.record.voters(&desired.name),
-            names,
+            member_names,
             findings,
         }
     }
@@ -83,7 +86,7 @@ impl<'a> Summary<'a> {
     }
 
     /// Why the members are stopped, once no member runs and none should.
-    pub(super) fn at_rest(&self) -> Option<&Finding> {
+    pub(super) fn why_fully_stopped(&self) -> Option<&Finding> {
         let Inputs { desired, observed } = self.inputs;
         if desired.stops_members() && observed.pods.is_empty() { self.stopped.as_ref() } else { None }
     }
@@ -91,7 +94,7 @@ impl<'a> Summary<'a> {
     /// Reports that the only member is being restarted or defragmented, while nothing is known to be wrong with it.
     pub(super) fn planned_stop(&self) -> Option<Finding> {
         let observed = self.inputs.observed;
-        let [name] = self.names.as_slice() else { return None };
+        let [name] = self.member_names.as_slice() else { return None };
         if !self.healthy.is_empty() || observed.record.cluster_id.is_none() {
             return None;
         }
@@ -108,7 +111,7 @@ impl<'a> Summary<'a> {
         let message = format!(
             "The only member, {name}, restarts on its volume. The cluster serves again when it has started."
         );
-        (restarts && self.stalled().or_else(|| self.refused()).is_none())
+        (restarts && self.stalled().or_else(|| self.first_refusal()).is_none())
             .then(|| Finding::waiting(ClusterReason::Recovering, message))
     }
 
@@ -124,8 +127,8 @@ impl<'a> Summary<'a> {
         ])
     }
 
-    /// The handover's stage and the number of voters, while quorum is counted over members and guests.
-    pub(super) fn beside_guests(&self) -> Option<BesideGuests<'a>> {
+    /// The handover's stage and the number of voters, while quorum is counted over members and guests. `None` outside a handover.
+    pub(super) fn quorum_with_guests(&self) -> Option<HandoverQuorum<'a>> {
         if !self.cluster.permits(Work::Handover) {
             return None;
         }
@@ -135,28 +138,28 @@ impl<'a> Summary<'a> {
             .roster
             .as_ref()
             .map_or((0, 0), |roster| (roster.healthy_voter_count(), roster.voter_count()));
-        let count = match voters {
+        let message = match voters {
             0 => stage.message.clone(),
             _ => format!(
                 "{healthy} of {voters} voters are healthy, guests included; quorum is {}.",
                 quorum(voters)
             ),
         };
-        Some(BesideGuests { stage, healthy, voters, count })
+        Some(HandoverQuorum { stage, healthy, voters, message })
     }
 
-    /// While foreign members vote: whether one more voter may fail even if they all have, and the numbers as a sentence.
-    pub(super) fn beside_foreign_voters(&self) -> Option<(bool, String)> {
+    /// The quorum while foreign members vote; `None` if there are none.
+    pub(super) fn quorum_with_foreign_voters(&self) -> Option<ForeignQuorum> {
         let Inputs { desired, observed } = self.inputs;
         let foreign = foreign::foreign_voters(&observed.record).count();
         let voters = foreign::all_voters(&observed.record, &desired.name);
         let healthy = self.healthy.len() + self.cluster.roster.as_ref().map_or(0, Roster::healthy_guests);
         (foreign > 0).then(|| {
-            let count = format!(
+            let message = format!(
                 "{healthy} of {voters} voters are known to be healthy; quorum is {}. Foreign voters, whose health is unknown: {foreign}.",
                 quorum(voters)
             );
-            (margin(voters, healthy) > Some(0), count)
+            ForeignQuorum { has_margin: margin(voters, healthy) > Some(0), message }
         })
     }
 
@@ -170,12 +173,12 @@ impl<'a> Summary<'a> {
         self.findings.iter().filter(move |finding| refused.contains(&finding.reason))
     }
 
-    pub(super) fn refused(&self) -> Option<&'a Finding> {
+    pub(super) fn first_refusal(&self) -> Option<&'a Finding> {
         self.refusals().next()
     }
 
-    /// The messages of the refusals, up to [`MAX_REFUSALS`], because each problem needs its own solution.
-    pub(super) fn all_refusals(&self) -> String {
+    /// The messages of the first [`MAX_REFUSALS`] refusals, and a count of the rest. Several are shown, because each needs its own remedy.
+    pub(super) fn describe_refusals(&self) -> String {
         let messages = || self.refusals().map(|finding| finding.message.as_str());
         let shown = messages().take(MAX_REFUSALS).collect::<Vec<_>>().join(" ");
         match messages().skip(MAX_REFUSALS).count() {
@@ -184,9 +187,10 @@ impl<'a> Summary<'a> {
         }
     }
 
-    pub(super) fn finding(&self, member: &str) -> Option<&'a Finding> {
+    /// The first finding about this member. A warning is returned only if there is no other finding.
+    pub(super) fn main_finding_about(&self, member: &str) -> Option<&'a Finding> {
         let about = self.findings.iter().filter(|finding| finding.member.as_deref() == Some(member));
-        about.min_by_key(|finding| WARNINGS.contains(&finding.reason))
+        about.min_by_key(|finding| SERVING_MEMBER_WARNINGS.contains(&finding.reason))
     }
 
     /// Progress towards `spec.replicas` voters, and what it waits for. A replacement changes their number, too.
@@ -209,10 +213,10 @@ impl<'a> Summary<'a> {
     }
 
     pub(super) fn describe_unhealthy_except(&self, except: Option<&String>) -> String {
-        let others = self.names.iter().filter(|name| Some(*name) != except);
-        let silent = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
-        let messages = silent.map(|name| {
-            self.finding(name)
+        let others = self.member_names.iter().filter(|name| Some(*name) != except);
+        let unhealthy = others.filter(|name| !self.healthy.iter().any(|(healthy, _)| healthy == name));
+        let messages = unhealthy.map(|name| {
+            self.main_finding_about(name)
                 .map_or_else(|| format!("{name} does not answer."), |finding| finding.message.clone())
         });
         messages.collect::<Vec<_>>().join(" ")
@@ -228,10 +232,19 @@ pub(super) fn condition_from_finding(type_: &'static str, status: bool, finding:
     statement_of(type_, status, finding.reason.into(), finding.message.clone())
 }
 
-pub(super) struct BesideGuests<'a> {
+/// The quorum while foreign members vote.
+pub(super) struct ForeignQuorum {
+    /// Whether quorum would survive the loss of all foreign voters and one more.
+    pub(super) has_margin: bool,
+    /// The numbers as a sentence.
+    pub(super) message: String,
+}
+
+/// The quorum during a handover, counted over members and guests.
+pub(super) struct HandoverQuorum<'a> {
     pub(super) stage: &'a Finding,
     pub(super) healthy: usize,
     pub(super) voters: usize,
     /// `healthy` and `voters` as a sentence; the stage's message if they are unknown.
-    pub(super) count: String,
+    pub(super) message: String,
 }

@@ -23,12 +23,12 @@ pub(super) fn membership_step(roster: &Roster, calls: Vec<Call>, why: impl Displ
     let leader = roster.voters.iter().find(leads);
     let moves_leader = calls.iter().any(|call| matches!(call, Call::MoveLeader(_)));
     let guests = || roster.guests.iter().filter(|guest| guest.healthy).map(|guest| guest.listed.id);
-    let own = if moves_leader && leader.is_some() { leader } else { roster.member_to_ask() };
-    let own = own.map(|member| member.name.clone());
-    // A follower would pass a promotion on without the caller's credentials.
+    let own_member = if moves_leader && leader.is_some() { leader } else { roster.member_to_ask() };
+    let own_member = own_member.map(|member| member.name.clone());
+    // A guest that leads is asked itself, because a follower would pass a promotion on without the caller's credentials.
     let leading_guest = guests().find(|id| Some(*id) == roster.leader).map(|id| id.to_string());
     Some(Step::Change(MemberChange {
-        via: leading_guest.or(own)?,
+        via: leading_guest.or(own_member)?,
         calls,
         cluster_id: roster.cluster_id,
         members: roster.listed.to_vec(),

@@ -18,12 +18,12 @@ pub(crate) fn new_volumes(inputs: Inputs, joiners: &Joiners, plan: &mut Plan) {
     let mut replacement = Running::of(observed).filter(|replacement| !replacement.has_volume(observed));
     for serial in (first..).take(joiners.lacking) {
         let name = names::member(&desired.name, serial);
-        let special = replacement
+        let overrides = replacement
             .take()
             .map_or_else(volumes::VolumeOverrides::default, |replacement| volume_overrides(&replacement));
         plan.ensure.push(Ensure::Create {
             kind: ObjectKind::PersistentVolumeClaim,
-            manifest: volumes::volume(desired, &name, 0, &special),
+            manifest: volumes::volume(desired, &name, 0, &overrides),
         });
     }
 }

@@ -89,8 +89,8 @@ fn next_removal_step(roster: &Roster, leaving: &[&Member], why: Departure) -> Re
     membership_step(roster, calls, why).ok_or(RemovalWait::NoMemberToAsk)
 }
 
-/// The step that deletes the Pod of a member that does not answer. The member could otherwise come back, and one that fails again
-/// and again would be counted twice.
+/// The step that deletes the Pod of a leaving member that is not healthy. The member could otherwise come back, and one that fails
+/// again and again would be counted twice.
 fn stop_unhealthy(desired: &Desired, member: &Member) -> Option<Step> {
     if member.healthy {
         return None;

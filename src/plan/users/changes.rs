@@ -29,7 +29,7 @@ pub fn changes_to_remove(store: &AuthStore, name: &str) -> Vec<AuthChange> {
     user.into_iter().chain(role).chain([AuthChange::DeleteRole(format!("{MARKER}{name}"))]).collect()
 }
 
-/// Adds a user, or repairs all but its credential.
+/// Adds a user, or repairs its role and permissions. An existing user's credential is not changed.
 pub fn changes_to_update(
     store: &AuthStore,
     name: &str,
@@ -76,7 +76,7 @@ pub fn changes_to_update(
     Ok(changes)
 }
 
-/// Gives an existing user another credential. etcd cannot give a password to a user without one, or take it away.
+/// Gives an existing user another credential by deleting and adding it: etcd cannot give a password to a user without one, or take it away.
 pub fn replacement(name: &str, credential: Credential) -> Vec<AuthChange> {
     let own = || name.to_owned();
     vec![
@@ -86,15 +86,15 @@ pub fn replacement(name: &str, credential: Credential) -> Vec<AuthChange> {
     ]
 }
 
-/// What is left of a permission behind a fence.
+/// The permission, reduced to reading, as behind a fence or over a budget.
 pub fn read_only(grant: &Grant) -> Grant {
     Grant { kind: PermissionKind::Read, range: grant.range.clone() }
 }
 
 /// New permissions are granted before old ones are revoked, so that keys in both stay usable.
 fn permission_changes(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fences) -> Vec<AuthChange> {
-    let mut stays: Vec<Grant> = found.to_vec();
-    let mut grants = Vec::new();
+    let mut unmatched: Vec<Grant> = found.to_vec();
+    let mut changes = Vec::new();
     let mut revocations = Vec::new();
     let revoke = |range: &Range| AuthChange::Revoke(role.to_owned(), range.clone());
     for grant in wanted {
@@ -102,21 +102,22 @@ fn permission_changes(role: &str, found: &[Grant], wanted: &[Grant], fences: &Fe
         let is_recorded = fences.recorded.iter().any(|(other, range)| other == role && *range == grant.range);
         let is_kept = found.contains(grant) && (is_recorded || !fences.mirrors(&grant.range));
         let grant = if fences.forbid(grant) && !is_kept { read_only(grant) } else { grant.clone() };
-        let same: Vec<Grant> = stays.extract_if(.., |other| other.range == grant.range).collect();
-        if same.len() == 1 && same.contains(&grant) {
+        let same_range: Vec<Grant> = unmatched.extract_if(.., |other| other.range == grant.range).collect();
+        if same_range.len() == 1 && same_range.contains(&grant) {
             continue;
         }
         // etcd replaces a permission only if no other one has the same first key. Otherwise it may add a second one.
-        let is_ambiguous = same.len() > 1 || stays.iter().any(|other| other.range.key == grant.range.key);
-        if is_ambiguous && !same.is_empty() {
-            grants.push(revoke(&grant.range));
+        let is_ambiguous =
+            same_range.len() > 1 || unmatched.iter().any(|other| other.range.key == grant.range.key);
+        if is_ambiguous && !same_range.is_empty() {
+            changes.push(revoke(&grant.range));
         }
-        grants.push(AuthChange::Grant(role.to_owned(), grant));
+        changes.push(AuthChange::Grant(role.to_owned(), grant));
     }
-    for extra in &stays {
+    for extra in &unmatched {
         if !revocations.contains(&revoke(&extra.range)) {
             revocations.push(revoke(&extra.range));
         }
     }
-    [grants, revocations].concat()
+    [changes, revocations].concat()
 }

@@ -1,4 +1,4 @@
-//! Which permissions of an EtcdUser are granted (U-1). One that is refused does not cost the others, so a bad edit locks no
+//! Which permissions of an EtcdUser are granted (U-1). If one is refused, the others are still granted, so a bad edit locks no
 //! application out.
 
 use std::collections::BTreeMap;
@@ -20,6 +20,7 @@ pub const MAX_USERS: usize = 1000;
 /// The most prefixes that a message names.
 const MAX_NAMED_PREFIXES: usize = 4;
 
+/// What an EtcdUser is granted.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Verdict {
     /// The permissions in etcd. Without any, the user does not exist there.
@@ -80,7 +81,7 @@ fn describe_consent(consent: &NamespaceAccess) -> String {
     )
 }
 
-/// The consent for each namespace: those that `access` names, and of the namespaces with these `labels` those that a selector matches.
+/// The consent for each namespace that `access` names, or whose entry in `labels` matches one of its selectors.
 pub fn consents(
     access: &AccessSpec,
     labels: &BTreeMap<String, BTreeMap<String, String>>,
@@ -116,17 +117,17 @@ pub fn judge_all(consents: &[NamespaceAccess], cluster_id: Option<&str>, users: 
         user.status.as_ref().is_none_or(|status| status.cluster_id.as_deref() != cluster_id)
     };
     granted.sort_by_cached_key(|(user, _)| (is_new(user), user.creation_timestamp(), user.user_name()));
-    let mut all = 0;
+    let mut total = 0;
     let mut counts = BTreeMap::<String, i32>::new();
     for (user, verdict) in granted {
         let namespace = user.namespace().unwrap_or_default();
-        let most =
+        let max_users =
             consents.iter().find(|consent| consent.name == namespace).and_then(|consent| consent.max_users);
         let count = counts.entry(namespace).or_default();
-        let refusal = most.filter(|most| *count >= *most).map(Refusal::TooManyInNamespace);
-        match refusal.or((all >= MAX_USERS).then_some(Refusal::TooMany)) {
+        let refusal = max_users.filter(|max_users| *count >= *max_users).map(Refusal::TooManyInNamespace);
+        match refusal.or((total >= MAX_USERS).then_some(Refusal::TooMany)) {
             None => {
-                all += 1;
+                total += 1;
                 *count += 1;
             }
             refusal => *verdict = Verdict { grants: Vec::new(), refusal },
@@ -170,7 +171,7 @@ fn judge_user(consents: &[NamespaceAccess], user: &EtcdUser) -> Verdict {
         verdict.refusal.get_or_insert(refusal);
     }
     for &(index, ref permission) in &allowed {
-        // etcd finds a role's permission by its first key alone, so of two with the same one it could not change the second.
+        // etcd finds a role's permission by its first key alone, so of two with the same first key only the earlier is granted.
         let hides = |&&(at, ref other): &&(usize, Permission)| {
             if other.start() == permission.start() {
                 return at < index;

@@ -9,7 +9,7 @@
 //! - U-3: a certificate is issued only for a user that was seen with its marker, in the cluster of the present ID.
 //! - U-4: no permission to write is granted on keys that a mirror has fenced. The fences are read after the roles, and again after the
 //!   changes.
-//! - U-5: nothing changes in etcd during a handover, because the other side may have EtcdUsers, too.
+//! - U-5: nothing changes in etcd during a handover, because the guests' EtcdCluster may have EtcdUsers, too.
 //! - U-8: a cluster that begins with auth has no member in its Service before auth is on and its users match their specs. In the data
 //!   of a backup they have neither role nor password until then. A user whose own objects cannot be written has no access, and is not waited for.
 //!

@@ -61,9 +61,9 @@ pub fn has_its_login(user: &EtcdUser, secret: &Secret) -> bool {
     password(secret).is_some() == user.spec.password
 }
 
-/// The Secret's certificate with the current `ca.crt`, if another CA than `ca` has issued it and it may still work. A certificate of
-/// `ca` would lock the application out if the members refuse that CA. The user may have brought the certificate, so it need not have
-/// the organizational unit.
+/// The Secret's certificate with the current `ca.crt`, if another CA than `ca` has issued it and it may still work. It is kept, because
+/// a certificate of `ca` would lock the application out if the members refuse that CA. The user may have brought the certificate, so it
+/// need not have the organizational unit.
 pub fn of_former_ca(ca: &ClientCa, user: &EtcdUser, secret: &Secret, now: Timestamp) -> Option<Fields> {
     let mut fields = certificate_fields(secret);
     let certificate = fields.get("tls.crt")?;
@@ -111,7 +111,7 @@ pub fn all_fields(user: &EtcdUser, desired: &Desired, certificate: Fields, passw
 
 /// Returns the manifest to create the Secret, a merge patch to update it, or `None` if it is up to date.
 ///
-/// Keys that others have written stay, except for the password of a revoked Secret: a later `password: true` would use it again.
+/// Keys that others have written stay, except for the password of a revoked Secret, which a later `password: true` would use again.
 pub fn manifest(
     user: &EtcdUser,
     observed: Option<&Secret>,

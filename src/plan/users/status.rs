@@ -1,4 +1,4 @@
-//! The status of an EtcdUser, and what keeps the operator from a cluster's users.
+//! The status of an EtcdUser, and why the operator cannot manage a cluster's users.
 
 use jiff::Timestamp;
 use quorate_api::cluster::TlsMode;
@@ -8,7 +8,7 @@ use quorate_api::user::{SIGNED_TOKENS, UserStatus};
 use quorate_api::{EtcdCluster, EtcdUser, condition};
 
 use super::consent::Refusal;
-use super::usage::{MANY_LEASED, Size, is_other_size};
+use super::usage::{MANY_LEASED, Size, has_size_changed_enough};
 use crate::desired::Desired;
 use crate::tls::credentials::Acceptance;
 
@@ -50,7 +50,7 @@ impl Obstacle {
         all.into_iter().find_map(|(applies, obstacle)| applies.then_some(obstacle))
     }
 
-    /// No member answers. `stopping` has the Pods that a hibernation or a restore still waits for.
+    /// The obstacle when no member answers. `stopping` names the Pods that a hibernation or a restore still waits for.
     pub fn unreachable(why: String, stopping: &[String]) -> Self {
         Self::Unreachable(if stopping.is_empty() {
             why
@@ -62,12 +62,13 @@ impl Obstacle {
         })
     }
 
-    /// Whether this obstacle also keeps the user from accessing etcd. Then the user's deletion does not wait: should the cluster serve
-    /// again, the marker shows that the user must be removed.
+    /// Whether the operator treats the user as having no access, so that its deletion does not wait. Should the cluster serve again,
+    /// the user's marker role in etcd (U-2) shows that it must be removed.
     pub fn ends_access(&self) -> bool {
         matches!(self, Self::Missing | Self::Unwatched | Self::NoTls | Self::Hibernated)
     }
 
+    /// The reason, and the type of the condition that is true.
     fn reason(&self) -> (Reason, &'static str) {
         match self {
             Self::Missing | Self::Unwatched => (Reason::ClusterMissing, STALLED),
@@ -91,6 +92,7 @@ pub enum InEtcd {
         is_fenced: bool,
     },
     Absent,
+    /// etcd has a user or role of this name that Quorate did not make.
     Taken,
     /// A change has failed.
     Failed(String),
@@ -104,12 +106,14 @@ pub enum InSecret {
     Written(Option<Timestamp>),
     /// The Secret is up to date, but keeps its certificate until all members accept the new CA.
     OfFormerCa,
+    /// Not written in this reconcile.
     Untouched,
+    /// A Secret of this name belongs to another application.
     Taken,
     Failed(String),
 }
 
-/// What else is known of a user.
+/// The user's measured size and certificate check, and the cluster's token mode.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Circumstances<'a> {
     /// `None` if the user's keys were not measured.
@@ -123,7 +127,7 @@ pub struct Circumstances<'a> {
 }
 
 impl Circumstances<'_> {
-    /// Why the user's certificate may not work. A user that was Ready with that certificate stays so without an answer, as in an outage of the cluster.
+    /// Why the user's certificate may not work. If no member could be asked, a user that was Ready with this certificate stays Ready.
     fn why_certificate_may_fail(self, user: &EtcdUser, was_ready: bool) -> Option<(Reason, String)> {
         let (namespace, cluster) = user.cluster();
         let secret = user.secret_name();
@@ -169,9 +173,9 @@ pub fn status(
     now: Timestamp,
 ) -> UserStatus {
     let mut status = user.status.clone().unwrap_or_default();
-    let had_expiry = status.certificate_expires.clone();
+    let previous_expiry = status.certificate_expires.clone();
     let reported = status.size_bytes.unwrap_or_default().unsigned_abs();
-    if let Some(size) = circumstances.size.filter(|size| is_other_size(reported, size.bytes)) {
+    if let Some(size) = circumstances.size.filter(|size| has_size_changed_enough(reported, size.bytes)) {
         status.size_bytes = i64::try_from(size.bytes).ok();
     }
     match secret {
@@ -185,21 +189,21 @@ pub fn status(
         }
         InSecret::OfFormerCa | InSecret::Untouched | InSecret::Failed(_) => {}
     }
-    let is_renewed = status.certificate_expires != had_expiry;
-    let doubt = if matches!(secret, InSecret::Written(Some(_))) {
-        circumstances.why_certificate_may_fail(user, is_true(&status.conditions, READY) && !is_renewed)
+    let expiry_changed = status.certificate_expires != previous_expiry;
+    let certificate_doubt = if matches!(secret, InSecret::Written(Some(_))) {
+        circumstances.why_certificate_may_fail(user, is_true(&status.conditions, READY) && !expiry_changed)
     } else {
         None
     };
     match etcd {
         InEtcd::Present { cluster_id, .. } => status.cluster_id = Some(cluster_id.clone()),
         InEtcd::Absent | InEtcd::Taken => status.cluster_id = None,
-        // An outage of the cluster does not change the status of a user that has nothing to wait for.
+        // An outage leaves the conditions alone if the user is Ready, its spec is unchanged, and its Secret has no problem.
         InEtcd::Unknown(obstacle)
             if !obstacle.ends_access()
                 && !matches!(obstacle, Obstacle::Invalid(_))
                 && refusal.is_none()
-                && (!is_renewed || doubt.is_none())
+                && (!expiry_changed || certificate_doubt.is_none())
                 && matches!(secret, InSecret::Written(_) | InSecret::OfFormerCa | InSecret::Untouched)
                 && status.observed_generation == user.metadata.generation
                 && is_true(&status.conditions, READY) =>
@@ -208,9 +212,9 @@ pub fn status(
         }
         InEtcd::Unknown(_) | InEtcd::Failed(_) => {}
     }
-    let ((mut reason, mut type_), mut message) = reason_and_message(user, refusal, etcd, secret);
+    let MainCondition { mut reason, mut type_, mut message } = main_condition(user, refusal, etcd, secret);
     if type_ == READY
-        && let Some(doubt) = doubt
+        && let Some(doubt) = certificate_doubt
     {
         (reason, message) = doubt;
         type_ = RECONCILING;
@@ -241,24 +245,30 @@ pub fn status(
     }
 }
 
-/// The reason, the condition that is true, and the message.
-fn reason_and_message(
+/// The one condition of a user that is true: Ready, Reconciling or Stalled.
+struct MainCondition {
+    reason: Reason,
+    type_: &'static str,
+    message: String,
+}
+
+fn main_condition(
     user: &EtcdUser,
     refusal: Option<&Refusal>,
     etcd: &InEtcd,
     secret: &InSecret,
-) -> ((Reason, &'static str), String) {
+) -> MainCondition {
     let name = user.etcd_name();
     let secret_name = user.secret_name();
     let (namespace, cluster) = user.cluster();
     let the_cluster = format!("The EtcdCluster {cluster} in {namespace}");
-    let stalled = |reason: Reason, message: String| ((reason, STALLED), message);
-    let retries = |message: String| {
-        ((Reason::ReconcileError, RECONCILING), format!("{message}. The operator retries."))
-    };
+    let stalled = |reason: Reason, message: String| MainCondition { reason, type_: STALLED, message };
+    let reconciling = |reason: Reason, message: String| MainCondition { reason, type_: RECONCILING, message };
+    let retries =
+        |message: String| reconciling(Reason::ReconcileError, format!("{message}. The operator retries."));
     match (etcd, refusal, secret) {
-        (InEtcd::Unknown(obstacle), ..) if user.metadata.deletion_timestamp.is_some() => (
-            (Reason::Deleting, RECONCILING),
+        (InEtcd::Unknown(obstacle), ..) if user.metadata.deletion_timestamp.is_some() => reconciling(
+            Reason::Deleting,
             format!("The deletion waits until the user is removed from etcd. {the_cluster} {obstacle}"),
         ),
         (InEtcd::Unknown(obstacle), Some(refusal), _) if !obstacle.ends_access() => stalled(
@@ -268,7 +278,8 @@ fn reason_and_message(
         (InEtcd::Unknown(obstacle), ..)
             if obstacle.ends_access() || !matches!(secret, InSecret::Failed(_) | InSecret::Taken) =>
         {
-            (obstacle.reason(), format!("{the_cluster} {obstacle}"))
+            let (reason, type_) = obstacle.reason();
+            MainCondition { reason, type_, message: format!("{the_cluster} {obstacle}") }
         }
         (InEtcd::Failed(why), ..) => retries(format!("The user {name} cannot be changed in etcd: {why}")),
         (InEtcd::Taken, ..) => stalled(
@@ -288,7 +299,7 @@ fn reason_and_message(
             retries(format!("The Secret {secret_name} is not up to date: {why}"))
         }
         (InEtcd::Absent | InEtcd::Unknown(_), ..) => {
-            ((Reason::Deleting, RECONCILING), format!("The user {name} is removed from etcd."))
+            reconciling(Reason::Deleting, format!("The user {name} is removed from etcd."))
         }
         (InEtcd::Present { is_enforced, is_fenced, .. }, None, _) => {
             let (reason, state) = match (is_enforced, is_fenced) {
@@ -306,7 +317,7 @@ fn reason_and_message(
                 ),
                 (true, false) => (Reason::Healthy, format!("The user {name} has its permissions.")),
             };
-            let own_certificate = match (secret, user.spec.password) {
+            let certificate_note = match (secret, user.spec.password) {
                 (InSecret::Written(None), true) => {
                     " The operator has no CA for this cluster: use a certificate of its owner's CA without a common name, or have the owner set spec.tls.caSecretRef."
                 }
@@ -318,7 +329,7 @@ fn reason_and_message(
                 }
                 _ => "",
             };
-            ((reason, READY), state + own_certificate)
+            MainCondition { reason, type_: READY, message: state + certificate_note }
         }
     }
 }

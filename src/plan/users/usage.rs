@@ -18,10 +18,17 @@ use super::changes::read_only;
 use super::consent::{Refusal, Verdict};
 use crate::names;
 
-/// Shortest pause between two measurements, and the bytes that are read in a second on average.
-const USUAL_PACE: (Duration, u64) = (Duration::from_mins(1), 1 << 20);
-/// The shortest pause and the rate while a budget may have been reached, or a user cleans up.
-const URGENT_PACE: (Duration, u64) = (Duration::from_secs(5), 32 << 20);
+/// How often the keys are measured.
+struct Pace {
+    /// Shortest pause between two measurements.
+    min_pause: Duration,
+    /// The bytes that are read in a second on average.
+    bytes_per_second: u64,
+}
+
+const USUAL_PACE: Pace = Pace { min_pause: Duration::from_mins(1), bytes_per_second: 1 << 20 };
+/// The pace while a budget may have been reached, or a user cleans up.
+const URGENT_PACE: Pace = Pace { min_pause: Duration::from_secs(5), bytes_per_second: 32 << 20 };
 /// How long a user may write after [`names::CLEAN_UP`].
 const CLEAN_UP_DURATION: SignedDuration = SignedDuration::from_mins(10);
 /// The most leases whose keys are counted.
@@ -44,7 +51,7 @@ pub struct Ranges {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     pub bytes: u64,
-    /// Most keys on one lease.
+    /// The largest number of keys that one lease has.
     pub leased: u64,
 }
 
@@ -173,7 +180,7 @@ impl Usage {
 
     /// Whether a status or a permission would change if these figures replaced the `reported` ones.
     pub fn is_news(&self, reported: &Self) -> bool {
-        let over = |usage: &Self| -> Vec<(String, [bool; 2])> {
+        let budget_states = |usage: &Self| -> Vec<(String, [bool; 2])> {
             let each = usage.ranges.namespaces.iter().map(|(name, (ranges, budget))| {
                 (
                     name.clone(),
@@ -184,18 +191,22 @@ impl Usage {
         };
         let differs = |name: &String| {
             let [before, now] = [reported, self].map(|usage| usage.of_user(name).unwrap_or_default());
-            is_other_size(before.bytes, now.bytes)
+            has_size_changed_enough(before.bytes, now.bytes)
                 || (before.leased >= MANY_LEASED) != (now.leased >= MANY_LEASED)
         };
-        over(self) != over(reported) || self.ranges.users.keys().any(differs)
+        budget_states(self) != budget_states(reported) || self.ranges.users.keys().any(differs)
     }
 
     /// The pause after this measurement, while clients write. `growth` is the bytes by which etcd's database has grown since.
-    pub fn measurement_interval(&self, growth: u64, is_wanted: bool) -> Duration {
+    /// `is_urgent` asks for the faster pace in any case.
+    pub fn measurement_interval(&self, growth: u64, is_urgent: bool) -> Duration {
         let may_be_reached =
             self.free_bytes_by_namespace().any(|(_, free)| free.is_some_and(|free| growth > free));
-        let (least, rate) = if is_wanted || may_be_reached { URGENT_PACE } else { USUAL_PACE };
-        least.max(Duration::from_secs(self.parts.values().map(|part| part.bytes).sum::<u64>() / rate))
+        let Pace { min_pause, bytes_per_second } =
+            if is_urgent || may_be_reached { URGENT_PACE } else { USUAL_PACE };
+        min_pause.max(Duration::from_secs(
+            self.parts.values().map(|part| part.bytes).sum::<u64>() / bytes_per_second,
+        ))
     }
 }
 
@@ -205,8 +216,8 @@ fn is_over(bytes: u64, budget: u64, was_over: bool) -> bool {
     bytes > if was_over { budget / 10 * 9 } else { budget }
 }
 
-/// Whether a size in a status should be replaced.
-pub(super) fn is_other_size(reported: u64, now: u64) -> bool {
+/// Whether a size has changed enough to replace the `reported` one in a status.
+pub(super) fn has_size_changed_enough(reported: u64, now: u64) -> bool {
     reported.abs_diff(now) > if reported == 0 { 0 } else { MIN_REPORTED_CHANGE_BYTES.max(reported / 10) }
 }
 
@@ -222,13 +233,15 @@ pub fn restrict_over_budget(
     let was_over = |user: &&EtcdUser| {
         user.status.as_ref().is_some_and(|status| status.reason == Some(Reason::OverBudget.to_string()))
     };
-    let reported: BTreeSet<String> = users.iter().filter(was_over).filter_map(EtcdUser::namespace).collect();
+    let reported_over_budget: BTreeSet<String> =
+        users.iter().filter(was_over).filter_map(EtcdUser::namespace).collect();
     let mut ends = Vec::new();
     for (user, verdict) in users.iter().zip(verdicts) {
-        let Some((consent, most)) = budget_of(consents, user) else { continue };
-        let was_over = reported.contains(&consent.name);
-        let is_over =
-            usage.of_namespace(&consent.name).map_or(was_over, |bytes| is_over(bytes, most, was_over));
+        let Some((consent, budget_bytes)) = budget_of(consents, user) else { continue };
+        let was_over = reported_over_budget.contains(&consent.name);
+        let is_over = usage
+            .of_namespace(&consent.name)
+            .map_or(was_over, |bytes| is_over(bytes, budget_bytes, was_over));
         if !is_over || verdict.grants.iter().all(|grant| grant.kind == PermissionKind::Read) {
             continue;
         }

@@ -42,28 +42,28 @@ impl Release {
         let downgrade = chosen.and_then(|chosen| Minor::named(chosen.downgrade.as_deref()?));
         let is_same_request = chosen.is_some_and(|chosen| chosen.requested == requested);
         let version = match chosen {
-            // The oldest permitted patch applies only to a new choice.
+            // A version that was chosen earlier is kept even if it is below the oldest permitted patch, which applies only to a new choice.
             Some(chosen) if is_same_request => {
                 chosen.resolved.parse().or_else(|()| Version::resolve(&chosen.resolved))?
             }
             Some(_) | None => Version::resolve(&requested)?,
         };
         let asked = VersionChoice { requested, version, digest };
-        // Before any etcd has run, another version costs nothing.
+        // Before any etcd has run, there are no data, so the spec's version applies at once.
         let has_run = |status: &EtcdClusterStatus| {
             status.cluster_id.is_some() || status.members.iter().any(|member| member.version.is_some())
         };
         // A restore in place keeps its minor version until it has ended, because the cluster may still return to its former data.
         let restores = !is_same_request && Record::of(status).gives_data_up();
-        let before = if (restores || status.is_some_and(has_run)) && !is_same_request {
+        let former = if (restores || status.is_some_and(has_run)) && !is_same_request {
             chosen.and_then(recorded_choice)
         } else {
             None
         };
-        Ok(match before.filter(|before| asked.version.minor != before.version.minor) {
-            Some(before) if restores => Self { now: before, next: None, downgrade },
-            Some(before) if asked.version.minor < before.version.minor => {
-                Self { now: before, next: Some(asked), downgrade }
+        Ok(match former.filter(|former| asked.version.minor != former.version.minor) {
+            Some(former) if restores => Self { now: former, next: None, downgrade },
+            Some(former) if asked.version.minor < former.version.minor => {
+                Self { now: former, next: Some(asked), downgrade }
             }
             Some(_) | None => Self { now: asked, next: None, downgrade },
         })

@@ -27,7 +27,7 @@ use crate::versions::choice::{Release, VersionChoice};
 impl Release {
     /// The status after an observation.
     pub fn status(&self, observed: &Observed) -> VersionStatus {
-        // etcd's own state counts, even if another client has requested the downgrade, or an earlier status was lost.
+        // etcd's own state takes precedence, even if another client has requested the downgrade, or an earlier status was lost.
         // etcd 3.5 does not report downgrades; if only such members answer, the downgrade is over.
         let ongoing_downgrade = match reported_downgrade(observed) {
             Downgrade::To(minor) => Some(minor),
@@ -87,7 +87,7 @@ pub(crate) fn desired_for_joiner(inputs: Inputs) -> Option<Desired> {
     Some(Desired { version, image, ..desired.clone() }.without_cached_hashes())
 }
 
-/// The version, data format and name of each member that answers. Until the cluster ID is recorded, all answers count.
+/// The version, data format and name of each member that answers. Until the cluster ID is recorded, answers with any IDs are included.
 fn running_versions(observed: &Observed) -> impl Iterator<Item = (Version, Option<Minor>, &String)> {
     let survey = if observed.record.cluster_id.is_none() { Some(&observed.survey) } else { None };
     let bootstrapping =

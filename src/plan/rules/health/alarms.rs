@@ -16,7 +16,7 @@ use crate::observed::Inputs;
 /// The member ID in an alarm that etcd raises for no particular member.
 const NO_MEMBER: &str = "0";
 
-/// Whether the members will soon have a quota that their databases fit into.
+/// Whether the members will soon have a quota that their databases fit into: a next quota is due, or that of the spec suffices.
 fn quota_will_grow(inputs: Inputs) -> bool {
     let largest = largest_database(inputs.observed).unwrap_or_default();
     quota_growth::next_quota(inputs).is_some() || largest < inputs.desired.quota_bytes / 10 * 9
@@ -28,31 +28,35 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if cluster.mode.permits(Work::Alarms) == Permit::Unneeded {
         return;
     }
-    let alarms_wait = cluster.deferred_until(Work::Alarms);
-    let mut found: Vec<_> = observed.alarms();
-    found.dedup();
-    for (member, _) in &mut found {
+    let alarms_deferred_until = cluster.deferred_until(Work::Alarms);
+    let mut alarms: Vec<_> = observed.alarms();
+    alarms.dedup();
+    for (member, _) in &mut alarms {
         let mut guests = cluster.roster.iter().flat_map(|roster| &roster.guests);
         if let Some(guest) = guests.find(|guest| guest.listed.id.to_string() == *member) {
             *member = format!("The guest {}", guest.name);
         }
     }
     let may_grow = desired.spec.maintenance.grow_quota_to.is_some();
-    let restarts_wait = cluster.deferred_until(Work::Defragmentation);
-    let repairs_wait = cluster.deferred_until(Work::Repair);
+    let defragmentation_deferred_until = cluster.deferred_until(Work::Defragmentation);
+    let repairs_deferred_until = cluster.deferred_until(Work::Repair);
     let grows = may_grow && quota_will_grow(cluster.inputs);
     let cluster = desired.name.as_str();
-    for (member, alarm) in &found {
+    for (member, alarm) in &alarms {
         plan.report(match alarm {
-            Alarm::NoSpace if let Some(until) = alarms_wait => AlarmState::QuotaDeferred { member, until },
-            Alarm::Corrupt if let Some(until) = alarms_wait => AlarmState::CorruptDeferred { until },
-            Alarm::NoSpace if let Some(until) = restarts_wait => {
+            Alarm::NoSpace if let Some(until) = alarms_deferred_until => {
+                AlarmState::QuotaDeferred { member, until }
+            }
+            Alarm::Corrupt if let Some(until) = alarms_deferred_until => {
+                AlarmState::CorruptDeferred { until }
+            }
+            Alarm::NoSpace if let Some(until) = defragmentation_deferred_until => {
                 AlarmState::QuotaByHand { member, cluster, namespace: &desired.namespace, until }
             }
             Alarm::NoSpace if grows => AlarmState::QuotaGrows { member },
             Alarm::NoSpace if may_grow => AlarmState::QuotaAtLimit { member, quota: desired.quota_bytes },
             Alarm::NoSpace => AlarmState::QuotaReached { member },
-            Alarm::Corrupt if let Some(until) = repairs_wait => AlarmState::CorruptByHand { until },
+            Alarm::Corrupt if let Some(until) = repairs_deferred_until => AlarmState::CorruptByHand { until },
             // etcd raises the alarm for no particular member if its own comparison finds no majority (etcdserver/corrupt.go).
             Alarm::Corrupt if member == NO_MEMBER => {
                 AlarmState::CorruptUnnamed { cluster, hashes: observed.holdings() }

@@ -24,12 +24,18 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         observed.record.members.keys().filter_map(|name| Some((name, observed.pods.get(name)?)))
     {
         let node = pod.node.as_deref().unwrap_or_default();
-        let mut report = |state: State| plan.report(Finding::from(state).about(name.as_str()));
+        let mut report = |state: IllnessReport| plan.report(Finding::from(state).about(name.as_str()));
         if let Some(cause) = cause_of_silence(observed, name) {
-            report(State::Silent { name, node, cause, clients: describe_effect_on_clients(pod), desired });
+            report(IllnessReport::Silent {
+                name,
+                node,
+                cause,
+                clients: describe_effect_on_clients(pod),
+                desired,
+            });
         }
         if let Some(slow) = slow.filter(|slow| slow.name == name) {
-            report(State::Slow {
+            report(IllnessReport::Slow {
                 slow,
                 node,
                 action: describe_action(cluster.inputs, slow, pod, wait.as_ref()),
@@ -37,19 +43,19 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             });
         }
         if let Some((_, cause)) = second_slow_member(observed).filter(|(slow, _)| slow == name) {
-            report(State::SecondSlow { name, node, cause, desired });
+            report(IllnessReport::SecondSlow { name, node, cause, desired });
         }
         if observed.members.vitals.short_of_memory.contains(name) {
-            report(State::MemoryLow { name, node, desired });
+            report(IllnessReport::MemoryLow { name, node, desired });
         }
         if observed.members.vitals.keeps_copying.contains(name)
             && let Some(entries) = shortened_log(desired, pod)
         {
-            report(State::ShortLog { name, entries, cluster: &desired.name });
+            report(IllnessReport::ShortLog { name, entries, cluster: &desired.name });
         }
     }
     let is_on_probation = |name: &&str| observed.serves(name) && slow.is_none_or(|slow| slow.name != *name);
-    plan.report_all(avoided_member(cluster.inputs).filter(is_on_probation).map(State::Probation));
+    plan.report_all(avoided_member(cluster.inputs).filter(is_on_probation).map(IllnessReport::Probation));
 }
 
 /// What the operator does about the slow member.
@@ -83,7 +89,7 @@ fn describe_action(inputs: Inputs, slow: SlowMember, pod: &MemberPod, wait: Opti
     format!(" It gives up the leadership and gets no new clients.{restart}")
 }
 
-/// How many entries the member's log keeps, if the operator has made that fewer than etcd's default.
+/// How many entries the member's log keeps, if the operator has made that fewer than etcd's default. `None` if the user has set the flag.
 fn shortened_log(desired: &Desired, pod: &MemberPod) -> Option<u64> {
     let is_set_by_user = desired.spec.extra_args.keys().any(|flag| flag.ends_with(CATCH_UP));
     pod.catch_up_entries.filter(|entries| *entries < CATCH_UP_ENTRIES && !is_set_by_user)
@@ -102,12 +108,12 @@ fn describe_effect_on_clients(pod: &MemberPod) -> &'static str {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum State<'a> {
+enum IllnessReport<'a> {
     #[error("{}{clients} {}", describe_silent_member(.name, .node, *.cause), advice_for_illness(*.cause, .desired))]
     Silent { name: &'a str, node: &'a str, cause: Illness, clients: &'static str, desired: &'a Desired },
-    #[error("{} is slow on the node {node}: {} {} ms, and {} ms at the other members.{action} {}", .slow.name, slow_part(.slow.cause), .slow.record.milliseconds, .slow.record.others_milliseconds, advice_for_illness(.slow.cause, .desired))]
+    #[error("{} is slow on the node {node}: {} {} ms, and {} ms at the other members.{action} {}", .slow.name, describe_slow_operation(.slow.cause), .slow.record.milliseconds, .slow.record.others_milliseconds, advice_for_illness(.slow.cause, .desired))]
     Slow { slow: SlowMember<'a>, node: &'a str, action: String, desired: &'a Desired },
-    #[error("{name} is slow on the node {node}: {} much longer than at the other members. Another member was found slow less than ten minutes ago, so this one is only reported. {}", slow_part(*.cause), advice_for_illness(*.cause, .desired))]
+    #[error("{name} is slow on the node {node}: {} much longer than at the other members. Another member was found slow less than ten minutes ago, so this one is only reported. {}", describe_slow_operation(*.cause), advice_for_illness(*.cause, .desired))]
     SecondSlow { name: &'a str, node: &'a str, cause: Illness, desired: &'a Desired },
     #[error(
         "{name} on the node {node} uses 85 % or more of its Pod's memory limit, and would be killed at that limit. {} `kubectl quorate top {}` shows what its clients do.",
@@ -140,7 +146,7 @@ fn describe_silent_member(name: &str, node: &str, cause: Illness) -> String {
     }
 }
 
-fn slow_part(cause: Illness) -> &'static str {
+fn describe_slow_operation(cause: Illness) -> &'static str {
     match cause {
         Illness::Disk => "a sync of its disk takes",
         Illness::Network => "a round trip over the network takes",
@@ -169,13 +175,13 @@ fn advice_for_illness(cause: Illness, desired: &Desired) -> &'static str {
     }
 }
 
-impl From<State<'_>> for Finding {
-    fn from(state: State) -> Self {
+impl From<IllnessReport<'_>> for Finding {
+    fn from(state: IllnessReport) -> Self {
         let reason = match state {
-            State::Silent { .. } => ClusterReason::MemberDown,
-            State::Slow { .. } | State::SecondSlow { .. } => ClusterReason::MemberSlow,
-            State::MemoryLow { .. } | State::ShortLog { .. } => ClusterReason::MemoryLow,
-            State::Probation(_) => ClusterReason::MemberIll,
+            IllnessReport::Silent { .. } => ClusterReason::MemberDown,
+            IllnessReport::Slow { .. } | IllnessReport::SecondSlow { .. } => ClusterReason::MemberSlow,
+            IllnessReport::MemoryLow { .. } | IllnessReport::ShortLog { .. } => ClusterReason::MemoryLow,
+            IllnessReport::Probation(_) => ClusterReason::MemberIll,
         };
         Self::waiting(reason, state)
     }

@@ -30,9 +30,9 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
     let roster = cluster.roster.as_ref();
     let Inputs { desired, observed } = inputs;
     // A loss is not reported while repairs wait: during a handover, guests may have the data that members have lost.
-    let repairs_wait = cluster.deferred_until(Work::Repair);
+    let repairs_deferred_until = cluster.deferred_until(Work::Repair);
     if roster.is_none()
-        && repairs_wait.is_none()
+        && repairs_deferred_until.is_none()
         && let Some(loss) = lasting_loss(inputs)
     {
         plan.report(loss);
@@ -43,7 +43,7 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
     }
     for name in &observed.record.member_names(&desired.name) {
         let pod = observed.pods.get(name);
-        let of_pod = pod.and_then(|pod| pod_problem(observed, name, pod, repairs_wait));
+        let of_pod = pod.and_then(|pod| pod_problem(observed, name, pod, repairs_deferred_until));
         plan.report_all(
             of_pod.into_iter().chain(other_identity(observed, name)).map(|problem| problem.about(name, pod)),
         );
@@ -59,7 +59,7 @@ pub(crate) fn report_members(cluster: &Cluster, plan: &mut Draft) {
 
 pub(crate) fn report_cluster(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
-    plan.report_all(quota_that_waits(inputs).or_else(|| growing_volumes(inputs)));
+    plan.report_all(quota_limited_by_volume(inputs).or_else(|| growing_volumes(inputs)));
     plan.report_all(foreign_members(cluster));
     if cluster.deferred_until(Work::RollOut).is_none() {
         let wait = plan.restart_wait.take();
@@ -84,7 +84,7 @@ fn missing_objects(Inputs { desired, observed }: Inputs) -> Option<Finding> {
     let message = format!(
         "No new Pod of a member can run, because {all}. The operator restarts no member, but one that is evicted would stay down. Restore what is missing, or remove it from the spec."
     );
-    // An object that an edit has just named may follow in a moment.
+    // If an edit is rolling out, the object that it names may still be created, so no user is needed yet.
     let is_edited = observed.pods.values().any(|pod| {
         // A requested restart would hide the edit.
         Drift::of(desired, &MemberPod { restart_requested: false, ..pod.clone() }) == Some(Drift::Edited)
@@ -110,7 +110,8 @@ fn lasting_loss(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     };
     let lost: Vec<&str> = record.members.keys().filter(has_lost).map(String::as_str).collect();
     let voters = record.voters(&desired.name);
-    // A learner may have been promoted without the operator's knowledge, and without any volume there is nothing to recover.
+    // Nothing is reported while members join, because a learner may have been promoted without the operator's knowledge; nor
+    // without any volume, because then there is nothing to recover.
     let has_volume = record.members.keys().any(|name| observed.volumes.contains_key(name));
     (has_volume && record.joining.is_empty() && voters.saturating_sub(lost.len()) < quorum(voters))
         .then_some(ClusterProblem::QuorumCannotReturn { desired, lost, voters })
@@ -119,17 +120,18 @@ fn lasting_loss(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
 fn missing_class(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     let Inputs { desired, observed } = inputs;
     let of_spec = desired.spec.storage.storage_class_name.as_ref();
-    let moves = || observed.volumes.values().any(|volume| volume.is_outdated(desired));
-    let of_spec = of_spec.filter(|class| observed.objects.missing_classes.contains(*class) && moves());
+    let has_outdated_volume = || observed.volumes.values().any(|volume| volume.is_outdated(desired));
+    let of_spec =
+        of_spec.filter(|class| observed.objects.missing_classes.contains(*class) && has_outdated_volume());
     let class = observed.objects.missing_storage_class.as_ref().or(of_spec)?;
     Some(ClusterProblem::ClassMissing(class))
 }
 
 /// Reports that the members' volumes are too small for the quota of the spec.
-fn quota_that_waits(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
+fn quota_limited_by_volume(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     let Inputs { desired, observed } = inputs;
-    let own = parse_bytes(&desired.spec.quota_backend).ok()?;
-    if desired.quota_bytes >= own {
+    let spec_quota_bytes = parse_bytes(&desired.spec.quota_backend).ok()?;
+    if desired.quota_bytes >= spec_quota_bytes {
         return None;
     }
     let (name, bytes) = smallest_volume(inputs)?;
@@ -167,7 +169,7 @@ fn growing_volumes(inputs: Inputs<'_>) -> Option<ClusterProblem<'_>> {
     (!growing.is_empty()).then_some(ClusterProblem::VolumesGrowing { cluster: &desired.name, growing })
 }
 
-/// Reports members in etcd's list that Quorate did not add.
+/// Reports members in etcd's list that Quorate did not add. Without quorum, reports the recorded foreign voters as its likely cause.
 fn foreign_members<'a>(cluster: &Cluster<'a>) -> Option<ClusterProblem<'a>> {
     let Inputs { desired, observed } = cluster.inputs;
     let record = &observed.record;

@@ -26,7 +26,7 @@ pub(crate) fn pod_problem<'a>(
     observed: &'a Observed,
     name: &'a str,
     pod: &'a MemberPod,
-    repairs_wait: Option<&str>,
+    repairs_deferred_until: Option<&str>,
 ) -> Option<MemberProblem<'a>> {
     if pod.ready || pod.deleting || illness::cause_of_silence(observed, name).is_some() {
         return None;
@@ -77,13 +77,13 @@ pub(crate) fn pod_problem<'a>(
         return None;
     }
     let first_start = observed.record.cluster_id.is_none() || observed.record.joining.contains(name);
-    // A member that joins or restores a backup needs as long as its data take.
-    let is_late = observed.record.cluster_id.is_none()
+    // Only a bootstrap of several members has a time limit. A member that joins or restores a backup needs as long as its data take.
+    let is_bootstrap_overdue = observed.record.cluster_id.is_none()
         && observed.pods.len() > 1
         && pod
             .running_since
             .is_some_and(|since| observed.now.duration_since(since) >= BOOTSTRAP_GRACE_PERIOD);
-    if first_start && pod.last_exit.is_none() && !is_late {
+    if first_start && pod.last_exit.is_none() && !is_bootstrap_overdue {
         return None; // The member is starting for the first time, so nothing is wrong yet.
     }
     if let Some(report) = pod.standing_exit()
@@ -91,7 +91,7 @@ pub(crate) fn pod_problem<'a>(
     {
         return Some(MemberProblem::Exited { name, report, exit: Exit::BadFlags });
     }
-    silent_member_problem(observed, name, pod, repairs_wait)
+    silent_member_problem(observed, name, pod, repairs_deferred_until)
 }
 
 /// Reports a member that does not answer.
@@ -99,7 +99,7 @@ fn silent_member_problem<'a>(
     observed: &'a Observed,
     name: &'a str,
     pod: &'a MemberPod,
-    repairs_wait: Option<&str>,
+    repairs_deferred_until: Option<&str>,
 ) -> Option<MemberProblem<'a>> {
     // A member whose container does not run is not asked, but its Pod shows how it has ended.
     let error = match observed.survey.get(name) {
@@ -126,7 +126,7 @@ fn silent_member_problem<'a>(
             }
         }
         Some(_) | None if pod.has_fallen_silent() => {
-            let remedy = match repairs_wait {
+            let remedy = match repairs_deferred_until {
                 Some(until) => format!(
                     "The member is not replaced until {until}. To replace it sooner, run kubectl delete pvc {name} --wait=false, and then delete its Pod."
                 ),
@@ -144,8 +144,9 @@ fn silent_member_problem<'a>(
     })
 }
 
-/// Reports an unbound volume that keeps a Pod from a node. If there were a default class, Kubernetes would have set it on the claim.
-/// The scheduler does not distinguish a missing class from a slow one, and the operator may lack the permission to read classes.
+/// Reports an unbound volume that keeps a Pod from a node. A claim without a class shows that there is no default class, which
+/// Kubernetes would have set. A named class is reported only if `awaits_class`, and as missing or slow: the scheduler does not
+/// distinguish the two, and the operator may lack the permission to read classes.
 fn unbound_volume_problem<'a>(
     observed: &'a Observed,
     name: &'a str,

@@ -33,7 +33,7 @@ fn canary_remedy(pod: &MemberPod) -> CanaryRemedy {
     }
 }
 
-/// Reports members that are restarted, and those that run an older spec until a user requests their restart.
+/// Reports what remains until all members run the spec: restarts, resizes, new volumes, the canary Pod, and what they wait for.
 pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option<RollOut<'_>> {
     let Inputs { desired, observed } = inputs;
     // A downgrade and a move to new volumes also wait for the window and a slot, before any restart is due.
@@ -50,8 +50,8 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
     let recorded = observed.record.members.keys();
     let pods = recorded.clone().filter_map(|name| Some((name.as_str(), observed.pods.get(name)?)));
     let (ending, pods): (Vec<_>, Vec<_>) = pods.partition(|(_, pod)| pod.deleting);
-    // A member whose Pod is being deleted answers and is ready until its kubelet acts.
-    let last = ending
+    // The last restart is still reported while its Pod is being deleted: the member answers and is ready until its kubelet acts.
+    let last_restarting = ending
         .iter()
         .find(|(_, pod)| matches!(Drift::of(desired, pod), Some(Drift::Edited | Drift::Requested)));
     let due: Vec<(&str, RestartCause)> = pods
@@ -59,19 +59,19 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         .filter_map(|(name, pod)| Some((*name, restart_cause::find_restart_cause(inputs, name, pod)?)))
         .collect();
     let cluster = desired.name.as_str();
-    let restarts =
+    let has_due_restart =
         due.iter().any(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Requested));
     let resizing = pods.iter().find_map(|(name, pod)| Some((*name, pod.resizing.as_ref()?)));
-    if !restarts && let Some((name, why)) = resizing {
+    if !has_due_restart && let Some((name, why)) = resizing {
         return Some(RollOut::ResizePending { cluster, name, why });
     }
-    let edited = due
+    let outdated_count = due
         .iter()
         .filter(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Resources))
         .count();
-    let larger: Vec<&str> =
+    let to_resize: Vec<&str> =
         due.iter().filter(|(_, cause)| *cause == RestartCause::Resources).map(|(name, _)| *name).collect();
-    let (replaced, asked): (Vec<&str>, Vec<&str>) = due
+    let (replaced, to_restart): (Vec<&str>, Vec<&str>) = due
         .iter()
         .filter(|(_, cause)| matches!(cause, RestartCause::Edited | RestartCause::Requested))
         .map(|(name, _)| *name)
@@ -83,22 +83,22 @@ pub(crate) fn roll_out(inputs: Inputs<'_>, restart_wait: Option<Wait>) -> Option
         pod.restart_requested
             && matches!(Drift::of(desired, &unrequested()), Some(Drift::Edited | Drift::Resources))
     };
-    let done = members - edited - pods.iter().filter(|(_, pod)| lacks_edit(pod)).count();
+    let done = members - outdated_count - pods.iter().filter(|(_, pod)| lacks_edit(pod)).count();
     // The rule `restart` has reported these two waits with messages of their own.
     let wait = wait.filter(|wait| !matches!(wait, Wait::NextPod { .. } | Wait::Backup));
-    if asked.is_empty() && !replaced.is_empty() {
+    if to_restart.is_empty() && !replaced.is_empty() {
         Some(RollOut::Replaced(replaced))
-    } else if !asked.is_empty() {
-        let why = match edited {
+    } else if !to_restart.is_empty() {
+        let why = match outdated_count {
             0 => "A user has requested a restart".to_owned(),
             _ => format!("The roll-out has reached {done} of {members} members"),
         };
-        Some(RollOut::Restarts { why, names: asked, wait })
+        Some(RollOut::Restarts { why, names: to_restart, wait })
     } else if let Some(wait) = wait.filter(|wait| !wait.is_routine()) {
         Some(RollOut::Blocked { names: due.iter().map(|(name, _)| *name).collect(), wait })
-    } else if !larger.is_empty() {
-        Some(RollOut::Resizes { done, members, names: larger })
-    } else if let Some((name, _)) = last {
+    } else if !to_resize.is_empty() {
+        Some(RollOut::Resizes { done, members, names: to_resize })
+    } else if let Some((name, _)) = last_restarting {
         Some(RollOut::LastRestart(name))
     } else if let Some(moving) = pending_volume_moves(inputs) {
         Some(moving)

@@ -67,7 +67,7 @@ fn aliases_to_record(Inputs { desired, observed }: Inputs) -> BTreeSet<String> {
                     || *kind == ObjectKind::EndpointSlice && *name == names::slice(&desired.name, service)
             })
     };
-    let own = (desired.goal() == Some(Goal::Give)).then(|| desired.name.clone());
-    let wanted = desired.aliases().iter().map(|alias| alias.service.clone()).chain(own);
+    let client_service = (desired.goal() == Some(Goal::Give)).then(|| desired.name.clone());
+    let wanted = desired.aliases().iter().map(|alias| alias.service.clone()).chain(client_service);
     wanted.chain(observed.record.aliases.iter().filter(may_remain).cloned()).collect()
 }

@@ -2,8 +2,8 @@
 //!
 //! | members' Pods | the backup, in a Pod of its own | next |
 //! |---|---|---|
-//! | some | not tried | a message: the cluster must hibernate first |
-//! | none | not tried | it is tried |
+//! | some | not tested | a message: the cluster must hibernate first |
+//! | none | not tested | it is tested |
 //! | none | cannot be restored | a message; without `givesUp` the cluster wakes with its present data |
 //! | none | etcd serves it | a bootstrap is recorded, and that begins with the backup |
 //!
@@ -33,7 +33,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         Some(pod) if pod.ready => plan.replace(Some(begin_again(inputs))),
         Some(pod) => {
             plan.report_all(test_failure(inputs).map(|why| Restoring::Failed { why }));
-            // Only another attempt notices an edit of a Secret or of the bucket, and a Pod that was disrupted has no result.
+            // An ended Pod is recreated: only another attempt notices an edit of a Secret or of the bucket, and a disrupted Pod has no result.
             if pod.ended() {
                 plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
             }
@@ -89,8 +89,9 @@ impl From<Restoring> for Finding {
 /// Plans a bootstrap from a backup in the place of the present data, which stay on their volumes.
 fn begin_again(inputs: Inputs) -> Plan {
     let record = &inputs.observed.record;
-    let starts = record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
-    let bootstrap = new_bootstrap_record(inputs, (starts + 1) * INCARNATIONS, 1);
+    let earlier_restores =
+        record.bootstrap.as_ref().map_or(0, |bootstrap| bootstrap.incarnation) / INCARNATIONS;
+    let bootstrap = new_bootstrap_record(inputs, (earlier_restores + 1) * INCARNATIONS, 1);
     // The backup may need the grown quota, too.
     let grown_quota = record.grown_quota;
     let mut plan = plan_to_store(Record { bootstrap: Some(bootstrap), grown_quota, ..Record::default() });

@@ -39,9 +39,10 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         let patch = role_labels(desired, name, pod, false, pod.in_budget);
         plan.ensure.push(Ensure::Patch { kind: ObjectKind::Pod, patch });
     }
-    // A replacement that begins in this plan has counted on the member that would stop.
-    let begins = plan.replacements.iter().any(|update| update.status.phase == Some(Phase::Running));
-    if !in_service.is_empty() || begins && cluster.permits(Work::Replacement) {
+    // No member stops in a plan that begins a replacement, because its preflight has counted on all members that run.
+    let begins_replacement =
+        plan.replacements.iter().any(|update| update.status.phase == Some(Phase::Running));
+    if !in_service.is_empty() || begins_replacement && cluster.permits(Work::Replacement) {
         return;
     }
     let leader = cluster

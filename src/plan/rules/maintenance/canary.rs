@@ -7,21 +7,20 @@ use crate::facts::canary::{failure, has_passed, runs_spec, tests_current_spec};
 use crate::facts::restart_cause::find_restart_cause;
 use crate::observed::Inputs;
 
-/// Deletes the canary Pod when it is of no use any more: the spec was edited again, also in a way that only lets the Pod
-/// find a node; the Pod has ended without a result; or no member waits for it.
+/// Deletes the canary Pod when it is of no use any more: it has tested a backup; no member waits for it; the spec is verified; the spec
+/// was edited again, even if only so that the Pod finds a node; or the Pod has ended without a result.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Inputs { desired, observed } = inputs;
     let Some(pod) = observed.objects.canary_pod.as_ref().filter(|pod| !pod.deleting) else { return };
-    let current = Some(settings::hash(desired));
-    let waits = observed
-        .pods
-        .iter()
-        .any(|(name, pod)| pod.settings != current || find_restart_cause(inputs, name, pod).is_some());
+    let current_settings = Some(settings::hash(desired));
+    let has_waiting_member = observed.pods.iter().any(|(name, pod)| {
+        pod.settings != current_settings || find_restart_cause(inputs, name, pod).is_some()
+    });
     let verified = has_passed(inputs) || observed.pods.keys().any(|name| runs_spec(inputs, name));
     let has_no_result = pod.ended() && failure(pod).is_none();
-    let of_backup = pod.starts_from.is_some();
-    if of_backup || !waits || verified || !tests_current_spec(desired, pod) || has_no_result {
+    let tests_backup = pod.starts_from.is_some();
+    if tests_backup || !has_waiting_member || verified || !tests_current_spec(desired, pod) || has_no_result {
         plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
     }
 }

@@ -13,7 +13,7 @@
 //!
 //! **Invariants:**
 //! - One member at a time: the status has one record, which is written before anything is done.
-//! - Neither the leader nor a member in the Service is asked, except the only one: on request, or while etcd refuses writes.
+//! - Neither the leader nor a member in the Service is asked. A cluster's only member is the exception: on request, or while etcd refuses writes.
 //! - A failure costs nothing but the attempt, and a record ends within [`MAX_DURATION`].
 
 use jiff::{SignedDuration, Timestamp};
@@ -83,7 +83,7 @@ fn is_due(roster: &Roster, member: &Member) -> bool {
     free >= min_free && last.is_some_and(|last| observed.now.duration_since(last) >= pause)
 }
 
-/// The size that a member's volume needs, if it is smaller. etcd copies the pages in use into a new file.
+/// The size that a member's volume needs for a defragmentation; `None` if it has that. etcd copies the pages in use into a new file.
 fn needed_volume_bytes(member: &Member) -> Option<u64> {
     let (size, free) = total_and_free_bytes(member.answer?);
     let needed = size.saturating_add(size - free).saturating_add(if member.answer?.is_large() {
@@ -96,8 +96,8 @@ fn needed_volume_bytes(member: &Member) -> Option<u64> {
 
 /// Records the member that is defragmented next, if the plan has nothing else to do.
 pub(crate) fn record_next_member(cluster: &Cluster, plan: &mut Draft) {
-    let begun = cluster.roster_if_changeable().and_then(|roster| plan_to_begin(roster, plan));
-    plan.replace(begun);
+    let record_plan = cluster.roster_if_changeable().and_then(|roster| plan_to_begin(roster, plan));
+    plan.replace(record_plan);
 }
 
 fn plan_to_begin(roster: &Roster, plan: &mut Draft) -> Option<Plan> {
@@ -110,7 +110,7 @@ fn plan_to_begin(roster: &Roster, plan: &mut Draft) -> Option<Plan> {
         due.partition(|member| needed_volume_bytes(member).is_some());
     if let Some(needed) = without_space.iter().copied().filter_map(needed_volume_bytes).max() {
         // Rounded, so that the message stays the same while the database grows.
-        plan.report(State::NoSpace {
+        plan.report(Report::NoSpace {
             size: mebibytes(needed.next_multiple_of(1 << 30)),
             is_urgent: is_full(observed),
         });
@@ -120,7 +120,7 @@ fn plan_to_begin(roster: &Roster, plan: &mut Draft) -> Option<Plan> {
         .min_by_key(|member| (check_restart(roster, member).is_err(), Some(member.id) == roster.leader))?;
     if let Err(wait) = check_beginning(roster, next, plan) {
         if !wait.is_routine() {
-            plan.report(State::Waits { name: &next.name, wait });
+            plan.report(Report::Waits { name: &next.name, wait });
         }
         return None;
     }
@@ -135,7 +135,7 @@ fn plan_to_begin(roster: &Roster, plan: &mut Draft) -> Option<Plan> {
         record: Some(Record { defragmentation: Some(record), ..observed.record.clone() }),
         ..Plan::default()
     };
-    plan.report(State::Begun(&next.name));
+    plan.report(Report::Begun(&next.name));
     Some(plan)
 }
 
@@ -175,7 +175,7 @@ fn plan_leader_move(roster: &Roster, member: &Member, plan: &mut Plan) -> bool {
 /// Asks the recorded member to defragment its database, as soon as it has no clients.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let observed = cluster.inputs.observed;
-    plan.report_all(observed.record.defragmentation.as_ref().map(|record| State::Begun(&record.member)));
+    plan.report_all(observed.record.defragmentation.as_ref().map(|record| Report::Begun(&record.member)));
     let Some(roster) = cluster.roster_if_changeable() else { return };
     let Some(member) =
         roster.voters.iter().find(|member| recorded_defragmentation(observed, &member.name).is_some())
@@ -206,22 +206,23 @@ fn plan_to_end(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
         .ok()
         .is_none_or(|since: Timestamp| observed.now.duration_since(since).abs() >= MAX_DURATION);
     let is_voter = observed.record.members.contains_key(name) && !observed.record.joining.contains(name);
-    let idle = roster.and_then(|roster| Some((roster, roster.member(name).filter(|member| member.healthy)?)));
+    let healthy_member =
+        roster.and_then(|roster| Some((roster, roster.member(name).filter(|member| member.healthy)?)));
     let never_restarts = (is_replaced_instead(inputs, name)
         || waits::check_next_pod(observed, name).is_err())
         && observed.pods.get(name).is_some_and(|pod| !pod.deleting && must_restart(observed, name, pod));
-    let outcome = match (&observed.members.defragmentation, idle) {
+    let outcome = match (&observed.members.defragmentation, healthy_member) {
         _ if !is_voter || desired.stops_members() || never_restarts => None,
-        (Some(Request::Done), _) => Some(State::Done(name)),
-        (Some(Request::Failed(why)), _) => Some(State::Failed { name, why }),
-        _ if is_late => Some(State::Failed { name, why: "it has not finished within an hour" }),
+        (Some(Request::Done), _) => Some(Report::Done(name)),
+        (Some(Request::Failed(why)), _) => Some(Report::Failed { name, why }),
+        _ if is_late => Some(Report::Failed { name, why: "it has not finished within an hour" }),
         (None, Some((_, member)))
             if !is_requested(inputs, name)
                 && member.answer.is_some_and(|answer| {
                     total_and_free_bytes(answer).1 < much_free_space(desired.quota_bytes)
                 }) =>
         {
-            Some(State::Done(name))
+            Some(Report::Done(name))
         }
         (None, Some((roster, _)))
             if desired.spec.maintenance.defragment == Defragment::Disabled && !is_requested(inputs, name)
@@ -240,7 +241,7 @@ fn plan_to_end(inputs: Inputs, roster: Option<&Roster>) -> Option<Plan> {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum State<'a> {
+enum Report<'a> {
     #[error("{0} is being defragmented, and serves no client meanwhile.")]
     Begun(&'a str),
     #[error("The defragmentation of {name} waits, because {wait}.")]
@@ -255,15 +256,15 @@ enum State<'a> {
     NoSpace { size: String, is_urgent: bool },
 }
 
-impl From<State<'_>> for Finding {
-    fn from(state: State) -> Self {
+impl From<Report<'_>> for Finding {
+    fn from(state: Report) -> Self {
         match state {
-            State::Begun(name) => Self::waiting(ClusterReason::Defragmenting, state).about(name),
-            State::Done(_) => Self::waiting(ClusterReason::Defragmented, state),
-            State::NoSpace { is_urgent: true, .. } => {
+            Report::Begun(name) => Self::waiting(ClusterReason::Defragmenting, state).about(name),
+            Report::Done(_) => Self::waiting(ClusterReason::Defragmented, state),
+            Report::NoSpace { is_urgent: true, .. } => {
                 Self::stalled(ClusterReason::DefragmentationFailed, state)
             }
-            State::Failed { .. } | State::NoSpace { .. } | State::Waits { .. } => {
+            Report::Failed { .. } | Report::NoSpace { .. } | Report::Waits { .. } => {
                 Self::waiting(ClusterReason::DefragmentationFailed, state)
             }
         }

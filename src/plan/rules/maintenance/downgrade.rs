@@ -18,11 +18,11 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let release = &desired.release;
     let wanted = release.next.as_ref().map(|next| next.version.minor);
     let (call, why) = match (reported_downgrade(observed), wanted) {
-        // The status names the version before etcd is asked.
+        // etcd is asked only after the status names the lower version.
         (Downgrade::NotRequested, Some(minor)) if release.downgrade == wanted && can_go_down(observed) => {
             (Call::Downgrade(wanted), ChangeCause::Downgrade(minor))
         }
-        // On the way down etcd goes on until all members run the version of the spec.
+        // A downgrade to the version that new Pods run is not cancelled: etcd ends it when all members run that version.
         (Downgrade::To(other), _) if wanted != Some(other) && other < release.now.version.minor => {
             (Call::Downgrade(None), ChangeCause::DowngradeCancelled(other))
         }

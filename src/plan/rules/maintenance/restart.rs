@@ -119,7 +119,7 @@ fn restart_next(cluster: &Cluster, due: &[Due], plan: &mut Draft) -> Result<(), 
     Ok(())
 }
 
-/// The member that restarts next. One that cannot restart now holds up no other, nor does one that only waits for new resources.
+/// The member that restarts next. Members that cannot restart now come last, and those that only need a resize are left out.
 fn choose_next<'a>(cluster: &Cluster, due: &[Due<'a>], plan: &Plan) -> Option<Due<'a>> {
     let inputs = cluster.inputs;
     let restarts = due.iter().copied().filter(|member| member.cause != RestartCause::Resources);
@@ -168,8 +168,9 @@ fn check_delay(inputs: Inputs, Due { name, pod, cause }: Due) -> Result<(), Wait
 fn prepare_upgrade(roster: &Roster, plan: &mut Plan) -> Result<(), Wait> {
     let Inputs { desired, observed } = roster.inputs;
     let mut answers = roster.voters.iter().filter_map(|member| member.answer);
-    let changes_minor = answers.all(|answer| Minor::of(&answer.version) != Some(desired.version.minor));
-    if changes_minor && observed.comparison.reads_keys {
+    let no_voter_runs_new_minor =
+        answers.all(|answer| Minor::of(&answer.version) != Some(desired.version.minor));
+    if no_voter_runs_new_minor && observed.comparison.reads_keys {
         return Err(DisruptionBlocker::NotCompared.into());
     }
     if delays_upgrade(roster.inputs) {
@@ -204,11 +205,11 @@ fn resize_in_place(roster: &Roster, due: &[Due]) -> Option<Ensure> {
     if observed.pods.iter().any(|(other, pod)| other != name && pod.resizing.is_some()) {
         return None;
     }
-    let has = pod.unrecorded.as_ref().or(pod.resources.as_ref());
+    let current_resources = pod.unrecorded.as_ref().or(pod.resources.as_ref());
     Some(Ensure::Resize {
         pod: pod.precondition(name, ""),
         after: pod.unrecorded.is_none().then_some(pod.generation),
-        resources: diff_as_patch(&json!(has), &json!(desired.spec.resources)),
+        resources: diff_as_patch(&json!(current_resources), &json!(desired.spec.resources)),
         annotations: marks_of_resources(desired, pod),
     })
 }
@@ -242,16 +243,16 @@ fn entries_before_3_7(roster: &Roster) -> Option<u32> {
     if desired.version.minor != Minor::V3_7 || !runs("3.6.") {
         return None;
     }
-    let begun =
+    let start_index =
         observed.objects.roll_out.as_ref().and_then(|roll_out| u64::try_from(roll_out.raft_index?).ok());
-    let lowest = roster.voters.iter().filter_map(|member| Some(member.answer?.applied_index)).min()?;
+    let lowest_index = roster.voters.iter().filter_map(|member| Some(member.answer?.applied_index)).min()?;
     // Until the status has the index at which the roll-out began, there is nothing to count from.
-    let Some(begun) = begun else { return Some(1) };
-    let wanted = begun + most_entries_of_a_snapshot(&desired.spec.extra_args) + 1;
+    let Some(start_index) = start_index else { return Some(1) };
+    let wanted_index = start_index + most_entries_of_a_snapshot(&desired.spec.extra_args) + 1;
     wanted.checked_sub(lowest).filter(|lacking| *lacking > 0).and_then(|lacking| u32::try_from(lacking).ok())
 }
 
-/// Whether etcd is known to start with the current spec.
+/// Whether etcd is known to start with the current spec, from the canary Pod or from a healthy voter.
 fn is_verified(cluster: &Cluster) -> bool {
     let inputs = cluster.inputs;
     let mut voters = cluster.roster.iter().flat_map(|roster| &roster.voters);
@@ -273,7 +274,7 @@ fn create_canary(roster: &Roster) -> Option<Ensure> {
     Some(Ensure::CreateCanary { manifest })
 }
 
-/// Whether the spec requests more resources than some member's Pod has.
+/// Whether some member's Pod may have fewer resources than the spec requests.
 fn requests_more(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let wanted = desired.requests();

@@ -26,17 +26,17 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         plan.report(removal_waits());
     }
     let cannot_verify = !record.unverified_voters().is_empty() && !roster.is_some_and(Roster::all_healthy);
-    let holds = record.dispute.is_some() || observed.comparison.is_not_compared || cannot_verify;
+    let must_hold = record.dispute.is_some() || observed.comparison.is_not_compared || cannot_verify;
     // The hold ends only after a comparison, which an operator that has just started has not made yet.
-    let releases = !holds && roster.is_some_and(Roster::has_equal_voters);
+    let may_release = !must_hold && roster.is_some_and(Roster::has_equal_voters);
     for (name, pod) in observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod) && !pod.deleting) {
         let was_wiped = observed.volumes.get(name).is_some_and(|volume| volume.incarnation > 0);
-        if was_wiped && if pod.holds_old_data { releases } else { holds } {
+        if was_wiped && if pod.holds_old_data { may_release } else { must_hold } {
             plan.ensure.push(Ensure::Annotate {
                 pod: name.clone(),
                 uid: pod.uid.clone(),
                 annotation: names::HOLD_OLD_DATA,
-                value: holds.to_string(),
+                value: must_hold.to_string(),
             });
         }
     }

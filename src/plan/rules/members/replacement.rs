@@ -22,14 +22,14 @@ fn record_intent_on_deleted_volume(roster: &Roster, plan: &mut Plan) {
     };
     let intent = intent_to_record(roster, &member.name, volume);
     if volume.intent != intent {
-        let known = volumes::VolumeRecord { intent, ..volumes::VolumeRecord::of(volume) };
-        let manifest = volumes::record(desired, &member.name, volume, &known);
+        let new_record = volumes::VolumeRecord { intent, ..volumes::VolumeRecord::of(volume) };
+        let manifest = volumes::record(desired, &member.name, volume, &new_record);
         plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
     }
 }
 
-/// Starts the next incarnation of volumes whose member was removed so that they can be wiped. After that they are
-/// treated like new ones.
+/// Starts the next incarnation of each volume whose member was removed for a wipe. From then on the volume is treated like a
+/// new one.
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Some(roster) = cluster.roster_if_changeable() else { return };
     let Inputs { desired, observed } = roster.inputs;
@@ -43,7 +43,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
             // has the same name, so it cannot be created before this Pod is gone. In the meantime the member list and
             // the record can already be prepared (docs/contributing/decisions/0026).
             pod if pod.is_none_or(MemberPod::has_ended_for_good) => {
-                let known = volumes::VolumeRecord {
+                let new_record = volumes::VolumeRecord {
                     identity: None,
                     started: false,
                     state: VolumeState::Joining,
@@ -51,7 +51,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                     intent: None,
                     ..volumes::VolumeRecord::of(volume)
                 };
-                let manifest = volumes::record(desired, name, volume, &known);
+                let manifest = volumes::record(desired, name, volume, &new_record);
                 plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
             }
             Some(pod) if !pod.deleting && owns_pod(desired, pod) => {

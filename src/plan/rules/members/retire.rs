@@ -86,17 +86,18 @@ fn retire_volume(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) 
     let Inputs { desired, observed } = roster.inputs;
     // A wiped volume still contains the old data of its former member, and one that existed before its claim may
     // contain any data. A learner from before a restore may have the only copy of the last writes.
-    let voted = volume.state != VolumeState::Joining
+    let may_have_member_data = volume.state != VolumeState::Joining
         || volume.incarnation > 0
         || (volume.started && is_of_former_cluster(roster.inputs, volume));
-    let kept = voted || !volume.is_known_to_be_ours();
+    let kept = may_have_member_data || !volume.is_known_to_be_ours();
     let owned = volumes::is_owned(desired, volume);
     let due = volume.delete_after.is_some_and(|at| at <= observed.now);
     let may_delete = !kept || (due && is_fully_redundant(roster));
     let retired = volume.state == VolumeState::Retired;
-    // An adoption includes retired volumes. With the former UID they would be reported as foreign, and the next adoption would lose them.
+    // A retired volume gets this cluster's UID, too. With the UID from before an adoption it would be reported as foreign, and the
+    // next adoption would lose it.
     if kept && !(retired && is_labelled(desired, volume) && volume.owned == owned) {
-        let known = volumes::VolumeRecord {
+        let new_record = volumes::VolumeRecord {
             state: VolumeState::Retired,
             intent: None,
             // This time is set only once, so that a user can remove it to keep the volume.
@@ -107,13 +108,13 @@ fn retire_volume(roster: &Roster, name: &str, volume: &Volume, plan: &mut Plan) 
             },
             ..volumes::VolumeRecord::of(volume)
         };
-        let manifest = volumes::record(desired, name, volume, &known);
+        let manifest = volumes::record(desired, name, volume, &new_record);
         plan.ensure.push(Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest });
-        plan.report(match known.delete_after {
+        plan.report(match new_record.delete_after {
             Some(at) if at > observed.now => Retired::KeptUntil(name, at),
             Some(_) if retired => Retired::Expired(name),
             Some(_) => Retired::Deleted(name),
-            None if !voted => Retired::MayHoldOtherData(name),
+            None if !may_have_member_data => Retired::MayHoldOtherData(name),
             None => Retired::Kept(name),
         });
     } else if may_delete

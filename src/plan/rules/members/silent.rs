@@ -44,7 +44,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         !member.healthy
             && member.pod.and_then(current_silence_note).is_some_and(|note| observed.now < note.until)
     };
-    let mut ordered = roster.voters.iter().find(has_order).map(|member| member.id);
+    let mut member_with_order = roster.voters.iter().find(has_order).map(|member| member.id);
     for member in &roster.voters {
         let Some(pod) = member.pod.filter(|pod| owns_pod(desired, pod) && !pod.deleting) else { continue };
         let name = member.name.clone();
@@ -61,20 +61,23 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         }
         let Some(cause) = known_cause(roster, member) else {
             // An order has become possible, as by an edit of the spec. With its annotation cleared, the member is examined again.
-            let was_spared = current_silence_note(pod).is_some_and(|note| !note.is_order())
+            let has_note_without_order = current_silence_note(pod).is_some_and(|note| !note.is_order())
                 && !is_examined(observed, &name);
-            if was_spared && ordered.is_none() && check_seconds(roster, member, pod).is_some() {
+            if has_note_without_order
+                && member_with_order.is_none()
+                && check_seconds(roster, member, pod).is_some()
+            {
                 plan.ensure.push(annotate(String::new()));
             }
             plan.ensure.extend(withdraw_order(roster.inputs, &name, pod));
             continue;
         };
-        let before = current_silence_note(pod)
+        let earlier_note = current_silence_note(pod)
             .filter(|note| observed.now.duration_since(note.since) < PROBATION_PERIOD);
-        let since = before.map_or(observed.now, |note| note.since);
+        let since = earlier_note.map_or(observed.now, |note| note.since);
         let note = SilenceNote { cause, since, until: since, check_seconds: 0 };
         let seconds_to_order = if let Some(seconds) = check_seconds(roster, member, pod)
-            && *ordered.get_or_insert(member.id) == member.id
+            && *member_with_order.get_or_insert(member.id) == member.id
         {
             Some(seconds)
         } else {
@@ -82,7 +85,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         };
         match seconds_to_order {
             Some(_)
-                if before.is_some_and(|note| {
+                if earlier_note.is_some_and(|note| {
                     note.until > observed.now + (ORDER_VALIDITY - ORDER_RENEWAL_INTERVAL)
                 }) => {}
             Some(check_seconds) => plan.ensure.push(Ensure::Disconnect {
@@ -96,7 +99,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                     .map(|other| other.name.clone())
                     .collect(),
             }),
-            None if before.is_some() => plan.ensure.extend(withdraw_order(roster.inputs, &name, pod)),
+            None if earlier_note.is_some() => plan.ensure.extend(withdraw_order(roster.inputs, &name, pod)),
             None => plan.ensure.push(annotate(note.text())),
         }
     }
@@ -124,7 +127,7 @@ fn known_cause(roster: &Roster, member: &Member) -> Option<Illness> {
     if is_examined(observed, &member.name) { Some(cause) } else { None }
 }
 
-/// How long the guard checks before it stops etcd; `None` if it must not.
+/// For how many seconds the guard checks the member before it stops etcd; `None` if etcd must not be stopped.
 fn check_seconds(roster: &Roster, member: &Member, pod: &MemberPod) -> Option<u16> {
     let Inputs { desired, observed } = roster.inputs;
     let check = desired

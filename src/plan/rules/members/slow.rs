@@ -45,21 +45,25 @@ fn next_record(observed: &Observed) -> Option<SlowMemberStatus> {
     if observed.record.members.len() < 3 {
         return None;
     }
-    let found = measured_slow_voter(observed)
+    let measured = measured_slow_voter(observed)
         .and_then(|(slow, cause)| Some((&slow.member, new_record(observed, slow, cause)?)));
-    let Some(SlowMember { name, record, .. }) = SlowMember::recorded(observed) else { return Some(found?.1) };
-    let is_past = |time: &str| {
+    let Some(SlowMember { name, record, .. }) = SlowMember::recorded(observed) else {
+        return Some(measured?.1);
+    };
+    let is_probation_over = |time: &str| {
         time.parse().ok().is_none_or(|time: Timestamp| observed.now.duration_since(time) >= PROBATION_PERIOD)
     };
-    let with = |recovered| Some(SlowMemberStatus { recovered, ..record.clone() });
-    match (found, &record.recovered) {
-        (Some((member, _)), None) if member == name => with(None),
+    let with_recovered = |recovered| Some(SlowMemberStatus { recovered, ..record.clone() });
+    match (measured, &record.recovered) {
+        (Some((member, _)), None) if member == name => with_recovered(None),
         (Some((member, again)), Some(_)) if member == name => {
             Some(SlowMemberStatus { restart_pod_uid: record.restart_pod_uid.clone(), ..again })
         }
-        (Some((_, other)), _) if is_past(&record.since) => Some(other),
-        (_, Some(recovered)) if is_past(recovered) => None,
-        (_, None) if observed.members.vitals.fast.contains(name) => with(Some(observed.now.to_string())),
+        (Some((_, other)), _) if is_probation_over(&record.since) => Some(other),
+        (_, Some(recovered)) if is_probation_over(recovered) => None,
+        (_, None) if observed.members.vitals.fast.contains(name) => {
+            with_recovered(Some(observed.now.to_string()))
+        }
         (_, _) => Some(record.clone()),
     }
 }
@@ -68,7 +72,7 @@ fn next_record(observed: &Observed) -> Option<SlowMemberStatus> {
 fn new_record(observed: &Observed, slow: &Slow, cause: Illness) -> Option<SlowMemberStatus> {
     let id = observed.record.members.get(&slow.member)?;
     let milliseconds = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
-    // An upgrade of Quorate restarts no member.
+    // A Pod of an earlier release is not named for a restart, because an upgrade of Quorate restarts no member.
     let pod = observed.pods.get(&slow.member).filter(|pod| pod.takes_orders);
     Some(SlowMemberStatus {
         member_id: id.to_string(),
@@ -128,7 +132,7 @@ fn check_restart(roster: &Roster, member: &Member, plan: &Draft) -> Result<(), W
 /// a member whose disk syncs show that it follows the log.
 fn next_leader<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberId)> {
     let Observed { record, pods, .. } = cluster.inputs.observed;
-    let examination = &cluster.inputs.observed.members.vitals;
+    let vitals = &cluster.inputs.observed.members.vitals;
     if !record.guests.is_empty() {
         return None;
     }
@@ -140,11 +144,11 @@ fn next_leader<'a>(cluster: &'a Cluster, slow: &str) -> Option<(&'a str, MemberI
         let other = roster.next_leader(|other| other.id != id)?;
         return roster.unknown_ids.is_empty().then_some((&other.name, other.id));
     }
-    if !examination.is_slow(slow) {
+    if !vitals.is_slow(slow) {
         return None;
     }
     let is_fit = |(name, id): &(&String, &MemberId)| {
-        examination.fast.contains(*name)
+        vitals.fast.contains(*name)
             && !record.joining.contains(*name)
             && !record.is_discarded(**id)
             && pods.get(*name).is_some_and(|pod| !pod.deleting)

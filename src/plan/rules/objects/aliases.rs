@@ -6,8 +6,8 @@
 //! - a hostname resolves to an address that no Pod and no other hostname has. etcd gives a joining process the ID of the member
 //!   whose peer URL resolves like its own (`ValidateClusterAndAssignIDs`), and DNS caches outlast any withdrawal of a name. So each
 //!   hostname has a Service, and resolves to that Service's address.
-//! - no slice is created for a Service that leads to another etcd, and no hostname is published that a running guest has, but that of
-//!   the last one when the members do not need its vote.
+//! - no slice is created for a Service that leads to another etcd. The hostname of a running guest is not published, except
+//!   that of the last guest once the members do not need its vote.
 
 use quorate_api::access::Alias;
 use quorate_api::handover::Goal;
@@ -109,8 +109,9 @@ fn route_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: 
         Some(ports) if ports.is_empty() => return plan.report(AliasProblem::NoPort(service)),
         Some(_) => {}
     }
-    let has_others = observed.record.guests.is_empty() && state.others.iter().any(|other| other.ready);
-    if has_others {
+    let leads_to_other_pods =
+        observed.record.guests.is_empty() && state.others.iter().any(|other| other.ready);
+    if leads_to_other_pods {
         let are_unlisted = cluster.roster.as_ref().is_some_and(|roster| roster.unknown_ids.is_empty());
         plan.report(AliasProblem::Others {
             service,
@@ -126,7 +127,7 @@ fn route_to_members(cluster: &Cluster, alias: &Alias, state: &AliasState, plan: 
         .pods
         .values()
         .filter(|pod| owns_pod(desired, pod) && pod.voter_label && pod.ready && !pod.deleting);
-    if is_new && has_others {
+    if is_new && leads_to_other_pods {
         return;
     }
     // Some guests count the addresses behind their headless Service, so such a Service gets only endpoints with a hostname.

@@ -13,7 +13,7 @@ use crate::tls::credentials::{Auth, SecretProblem};
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let wanted = desired.spec.auth.enabled;
-    let serves = observed.record.cluster_id.is_some() && observed.listed().is_some();
+    let has_quorum = observed.record.cluster_id.is_some() && observed.listed().is_some();
     let state = match observed.credentials.auth {
         Some(Auth::Off) if wanted => "off",
         // A new user outdates the signed tokens of all clients, so after a handover the user chooses the time.
@@ -29,11 +29,14 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
     plan.report(pending_finding(wanted, state, is_closed(observed)));
     // Only a certificate that is not root's would lock the operator out. No other problem delays turning auth on.
-    let is_root =
+    let is_of_operator_secret =
         |problem: &SecretProblem| desired.secrets().is_some_and(|own| own.operator == problem.secret);
-    let may_lock_out =
-        observed.credentials.problems.iter().any(|problem| is_root(problem) && problem.ends.is_none());
-    if serves && !(wanted && may_lock_out) {
+    let may_lock_out = observed
+        .credentials
+        .problems
+        .iter()
+        .any(|problem| is_of_operator_secret(problem) && problem.ends.is_none());
+    if has_quorum && !(wanted && may_lock_out) {
         plan.ensure.push(Ensure::Auth(wanted));
     }
 }

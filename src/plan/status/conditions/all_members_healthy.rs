@@ -9,10 +9,12 @@ use crate::actions::reason::ClusterReason;
 use crate::facts::replacement::Running;
 use crate::observed::Observed;
 use crate::observed::member_volume::Intent;
-use crate::status::summary::{BesideGuests, Summary, WARNINGS, condition_from_finding, statement_of};
+use crate::status::summary::{
+    HandoverQuorum, SERVING_MEMBER_WARNINGS, Summary, condition_from_finding, statement_of,
+};
 
 pub(crate) fn all_members(summary: &Summary) -> Statement {
-    if let Some(statement) = of_whole_cluster(summary) {
+    if let Some(statement) = without_member_list(summary) {
         return statement;
     }
     let healthy = summary.healthy.len();
@@ -20,7 +22,7 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
     let worst = summary
         .findings
         .iter()
-        .find(|finding| finding.member.is_some() && !WARNINGS.contains(&finding.reason));
+        .find(|finding| finding.member.is_some() && !SERVING_MEMBER_WARNINGS.contains(&finding.reason));
     let reason = worst.map_or(Reason::MemberDown, |finding| finding.reason.into());
     statement_of(
         ALL_MEMBERS_HEALTHY,
@@ -32,22 +34,22 @@ pub(crate) fn all_members(summary: &Summary) -> Statement {
 
 /// Whether the condition's message counts the healthy members, and then describes each of the others.
 pub(crate) fn lists_unhealthy_members(summary: &Summary) -> bool {
-    of_whole_cluster(summary).is_none()
+    without_member_list(summary).is_none()
 }
 
 fn wanted_members(summary: &Summary) -> usize {
-    summary.names.len().max(summary.inputs.desired.replicas)
+    summary.member_names.len().max(summary.inputs.desired.replicas)
 }
 
 /// The condition if all members are healthy, or if an operation on the cluster explains why they are not.
-fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
-    if let Some(BesideGuests { stage, healthy, voters, count }) = summary.beside_guests() {
+fn without_member_list(summary: &Summary) -> Option<Statement> {
+    if let Some(HandoverQuorum { stage, healthy, voters, message }) = summary.quorum_with_guests() {
         let holds = healthy == voters && voters > 0;
         return Some(statement_of(
             ALL_MEMBERS_HEALTHY,
             holds,
             if holds { Reason::Healthy } else { stage.reason.into() },
-            count,
+            message,
         ));
     }
     if let Some(stopped) = &summary.stopped {
@@ -72,11 +74,11 @@ fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
     if healthy == summary.voters && summary.voters != desired.replicas && healthy > 0 {
         return Some(statement_of(ALL_MEMBERS_HEALTHY, false, Reason::Scaling, summary.describe_scaling()));
     }
-    let of = |reason: ClusterReason| summary.first_of(&[reason]);
-    if let Some(replacing) = of(ClusterReason::Replacing)
+    let finding_with = |reason: ClusterReason| summary.first_of(&[reason]);
+    if let Some(replacing) = finding_with(ClusterReason::Replacing)
         && summary.stalled().is_none()
     {
-        let rest = of(ClusterReason::MembershipRefused)
+        let rest = finding_with(ClusterReason::MembershipRefused)
             .map(|refused| format!(" {}", refused.message))
             .unwrap_or_default();
         return Some(statement_of(
@@ -92,19 +94,20 @@ fn of_whole_cluster(summary: &Summary) -> Option<Statement> {
 /// Makes the condition false while all members serve, but one is slow or short of memory. The operator has no work left that could
 /// end that, so this is applied after the condition Reconciling was derived.
 pub(super) fn with_warning(summary: &Summary, statement: Statement) -> Statement {
-    let Some(warning) = summary.first_of(&WARNINGS) else { return statement };
+    let Some(warning) = summary.first_of(&SERVING_MEMBER_WARNINGS) else { return statement };
     if !statement.status {
         return statement;
     }
     let mut statement = condition_from_finding(ALL_MEMBERS_HEALTHY, false, warning);
-    // No other condition has this message.
+    // The failed defragmentation is appended, because no other condition has its message.
     if let Some(defragmentation) = summary.first_of(&[ClusterReason::DefragmentationFailed]) {
         statement.message = format!("{} {}", statement.message, defragmentation.message);
     }
     statement
 }
 
-/// Why the members are not all healthy although all of them answer. A member with wrong data answers until it is removed.
+/// Why the members are not all healthy although all of them answer: a replacement runs or waits, or a member's data are in doubt.
+/// A member with wrong data answers until it is removed.
 pub(crate) fn in_progress(observed: &Observed) -> Option<(Reason, String)> {
     if let Some(Running { object, name, .. }) = Running::of(observed) {
         let message = format!("EtcdMemberReplacement {} for {name} is running.", object.name);

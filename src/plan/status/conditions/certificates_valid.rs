@@ -17,7 +17,7 @@ pub(crate) fn certificates_condition(summary: &Summary) -> Option<Statement> {
     if !desired.tls() {
         return None;
     }
-    // An expiry is weeks away, so it comes last.
+    // A coming expiry is weeks away, so it is reported only if nothing else is wrong.
     let broken = summary.first_of(&[
         ClusterReason::SecretDamaged,
         ClusterReason::CertificateRefused,
@@ -29,41 +29,43 @@ pub(crate) fn certificates_condition(summary: &Summary) -> Option<Statement> {
         .or_else(|| {
             Some(Finding::waiting(ClusterReason::SecretDamaged, observed.credentials.file_warning.clone()?))
         })
-        .or_else(|| users_ca(summary.inputs))
+        .or_else(|| users_ca_problem(summary.inputs))
         .or_else(|| changed_token_key(summary.inputs));
     if let Some(found) =
         broken.or(of_clients.as_ref()).or_else(|| summary.first_of(&[ClusterReason::CertificateExpiring]))
     {
         return Some(condition_from_finding(CERTIFICATES_VALID, false, found));
     }
-    let before = &desired.spec.tls.rotation.renew_before;
+    let renew_before = &desired.spec.tls.rotation.renew_before;
     if desired.secrets().is_some() {
-        let mut message = format!("The certificates of spec.tls.secrets are valid for more than {before}.");
+        let mut message =
+            format!("The certificates of spec.tls.secrets are valid for more than {renew_before}.");
         for hint in &observed.credentials.hints {
             message = format!("{message} {hint}");
         }
         return Some(statement_of(CERTIFICATES_VALID, true, Reason::Healthy, message));
     }
     let good = observed.credentials.leafs.values().filter(|leaf| matches!(leaf, LeafState::Good(_))).count();
-    let wanted = summary.names.len() + 2;
+    // One for each member, one for the operator, and one for applications.
+    let wanted = summary.member_names.len() + 2;
     if good < wanted {
         let created = summary
             .cluster
             .deferred_until(Work::Objects)
             .map_or("being created".to_owned(), |until| format!("created when {until}"));
         let message = format!(
-            "{good} of {wanted} certificates are valid for more than {before}; the others are {created}."
+            "{good} of {wanted} certificates are valid for more than {renew_before}; the others are {created}."
         );
         return Some(statement_of(CERTIFICATES_VALID, false, Reason::CertificateExpiring, message));
     }
     let SecretState::Usable(authority) = &observed.credentials.authority else { return None };
     let (reason, message) = match authority.stage {
         RotationStage::Settled => {
-            (Reason::Healthy, format!("All {good} certificates are valid for more than {before}."))
+            (Reason::Healthy, format!("All {good} certificates are valid for more than {renew_before}."))
         }
         RotationStage::Overlap(since) => (
             Reason::AuthorityRotating,
-            format!("The certificate authorities were replaced at {since}, and the new ones have signed all certificates. The old ones stay trusted for {before} after that, and until every member serves its new certificate."),
+            format!("The certificate authorities were replaced at {since}, and the new ones have signed all certificates. The old ones stay trusted for {renew_before} after that, and until every member serves its new certificate."),
         ),
         RotationStage::Retiring => (
             Reason::AuthorityRotating,
@@ -90,7 +92,7 @@ fn changed_token_key(inputs: Inputs) -> Option<Finding> {
 }
 
 /// Why the user's own CA gives EtcdUsers no certificate that works. The members are not affected.
-fn users_ca(Inputs { desired, observed }: Inputs) -> Option<Finding> {
+fn users_ca_problem(Inputs { desired, observed }: Inputs) -> Option<Finding> {
     let secret = &desired.spec.tls.ca_secret_ref.as_ref()?.name;
     let credentials = &observed.credentials;
     if let Err(why) = credentials.users_ca.as_ref()? {

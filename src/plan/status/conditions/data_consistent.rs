@@ -13,20 +13,20 @@ use crate::observed::Inputs;
 pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) -> Option<Statement> {
     let Inputs { desired, observed } = inputs;
     let record = &observed.record;
-    let of = |reason, message| {
+    let condition_with = |reason, message| {
         Some(Statement { type_: DATA_CONSISTENT, status: reason == Reason::Healthy, reason, message })
     };
     if let Some(dispute) = &record.dispute {
-        return of(Reason::DataDiffer, Disputed { inputs, dispute }.to_string());
+        return condition_with(Reason::DataDiffer, Disputed { inputs, dispute }.to_string());
     }
     if record.members.len() < 2 {
         return None;
     }
-    // The dispute of a paused cluster is not recorded.
+    // A difference can exist without a dispute, because none is recorded while the cluster is paused.
     if observed.data_differ() {
         let subject = observed.comparison.subject;
         let cluster = &desired.name;
-        return of(
+        return condition_with(
             Reason::DataDiffer,
             format!(
                 "The members' {subject} differ. See how with `kubectl quorate diff {cluster} --members`."
@@ -36,7 +36,7 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
     if observed.comparison.is_not_compared
         && let Some(error) = observed.comparison.error.as_ref()
     {
-        return of(
+        return condition_with(
             Reason::DataNotCompared,
             format!(
                 "The members' data could not be compared: {error}. The operator tries again, and until it succeeds damage is not detected and no old data expire. Check the members' load and the network between them and the operator."
@@ -49,16 +49,16 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
         last.filter(|last| observed.comparison.hashes.is_none() && last.reason == reason.to_string())
     };
     if let Some(last) = last_was(Reason::DataNotCompared) {
-        return of(Reason::DataNotCompared, last.message.clone());
+        return condition_with(Reason::DataNotCompared, last.message.clone());
     }
     if record.removal_state() == Some(RemovalCheckState::Waiting) {
-        return of(Reason::ComparingData, removal_waits().message);
+        return condition_with(Reason::ComparingData, removal_waits().message);
     }
     let unverified = record.members.iter().filter(|(_, id)| record.unverified.contains(id));
     let unverified: Vec<&str> = unverified.map(|(name, _)| name.as_str()).collect();
     if !unverified.is_empty() {
         let names = unverified.join(", ");
-        return of(
+        return condition_with(
             Reason::ComparingData,
             format!(
                 "The data of {names} are not verified yet. They are compared with the others' while all voters serve, and restarts wait for that."
@@ -66,19 +66,19 @@ pub(crate) fn consistency_condition(before: &EtcdClusterStatus, inputs: Inputs) 
         );
     }
     if let Some(cause) = observed.comparison.early {
-        return of(Reason::ComparingData, early_comparison(cause));
+        return condition_with(Reason::ComparingData, early_comparison(cause));
     }
     if let Some(last) = last_was(Reason::Healthy) {
-        return of(Reason::Healthy, last.message.clone());
+        return condition_with(Reason::Healthy, last.message.clone());
     }
     if observed.are_equal(record.members.values().copied()) {
         let mut message = "The last comparison has found the same data on all members.".to_owned();
         if let Some(request) = &observed.comparison.request {
             message.push_str(&format!(" It began after the request {:?}.", format!("{request:.64}")));
         }
-        return of(Reason::Healthy, message);
+        return condition_with(Reason::Healthy, message);
     }
-    of(Reason::ComparingData, "The members' data have not been compared yet.".to_owned())
+    condition_with(Reason::ComparingData, "The members' data have not been compared yet.".to_owned())
 }
 
 fn early_comparison(cause: EarlyComparison) -> String {

@@ -18,8 +18,8 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
     {
         return Some(statement_of(FOREIGN_VOLUMES, true, question.reason.into(), question.message));
     }
-    let of_ours = |volume: &&Volume| is_labelled(desired, volume);
-    let foreign = || observed.volumes.iter().filter(|(_, volume)| !of_ours(volume));
+    let has_our_label = |volume: &&Volume| is_labelled(desired, volume);
+    let foreign = || observed.volumes.iter().filter(|(_, volume)| !has_our_label(volume));
     let members = observed.record.member_names(&desired.name);
     // Adopted volumes are recorded before they get this cluster's label.
     let earlier: Vec<String> = foreign()
@@ -33,7 +33,7 @@ pub(crate) fn foreign_volumes(inputs: Inputs) -> Option<Statement> {
         .volumes
         .iter()
         .filter(|(name, volume)| {
-            of_ours(volume) && volume.bound && !volume.is_known_to_be_ours() && !members.contains(name)
+            has_our_label(volume) && volume.bound && !volume.is_known_to_be_ours() && !members.contains(name)
         })
         .map(|(name, _)| name.as_str())
         .collect();

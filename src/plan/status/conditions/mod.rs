@@ -25,7 +25,7 @@ use self::progress::{progress_condition, stalled_condition};
 use self::quorum_safe::quorum_safe;
 use self::ready::ready_condition;
 use self::up_to_date::up_to_date;
-use super::summary::{Summary, WARNINGS, condition_from_finding};
+use super::summary::{SERVING_MEMBER_WARNINGS, Summary, condition_from_finding};
 
 pub(super) fn all_conditions(
     before: &EtcdClusterStatus,
@@ -38,13 +38,13 @@ pub(super) fn all_conditions(
         .or_else(|| progress_condition(before, summary, &ready, &members, now));
     let quorum_safe = quorum_safe(summary, &ready);
     let all = [
-        // A cluster that is stopped on purpose is neither ready nor in trouble, and kstatus waits for a `Ready` that is False.
-        if summary.at_rest().is_none() { Some(ready) } else { None },
+        // A cluster that is stopped on purpose has no condition Ready: it is not in trouble, and kstatus would wait while Ready is False.
+        if summary.why_fully_stopped().is_none() { Some(ready) } else { None },
         Some(with_warning(summary, members)),
         Some(up_to_date(summary)),
         Some(quorum_safe),
-        // Members are not compared with each other beside guests.
-        if summary.beside_guests().is_none() {
+        // While there are guests, the handover compares the keys, and members are not compared with each other.
+        if summary.quorum_with_guests().is_none() {
             data_consistent::consistency_condition(before, summary.inputs)
         } else {
             None
@@ -74,6 +74,7 @@ pub(crate) fn worst_condition(statements: &[Statement]) -> Option<&Statement> {
         .or_else(|| of(DATA_CONSISTENT).filter(|data| !data.status && data.reason != Reason::ComparingData))
         .or_else(|| of(HANDOVER))
         .or_else(|| {
-            of(ALL_MEMBERS_HEALTHY).filter(|members| WARNINGS.map(Reason::from).contains(&members.reason))
+            of(ALL_MEMBERS_HEALTHY)
+                .filter(|members| SERVING_MEMBER_WARNINGS.map(Reason::from).contains(&members.reason))
         })
 }

@@ -8,9 +8,9 @@ use quorate_api::reason::Reason;
 use super::foreign_volumes::undecided_volumes_condition;
 use crate::actions::reason::ClusterReason;
 use crate::observed::Inputs;
-use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
+use crate::status::summary::{HandoverQuorum, Summary, condition_from_finding, statement_of};
 
-/// Reports what needs a user's action.
+/// The condition Paused for `spec.paused`, or else Stalled for what needs a user's action.
 pub(crate) fn stalled_condition(before: &EtcdClusterStatus, summary: &Summary) -> Option<Statement> {
     let desired = summary.inputs.desired;
     if desired.spec.paused {
@@ -36,19 +36,19 @@ pub(super) fn progress_condition(
     now: Timestamp,
 ) -> Option<Statement> {
     let Inputs { desired, observed } = summary.inputs;
-    if summary.stopped.is_some() && observed.pods.is_empty() && summary.refused().is_none() {
-        return summary.at_rest().map(|stopped| condition_from_finding(PAUSED, true, stopped));
+    if summary.stopped.is_some() && observed.pods.is_empty() && summary.first_refusal().is_none() {
+        return summary.why_fully_stopped().map(|stopped| condition_from_finding(PAUSED, true, stopped));
     }
     let (work, restarts_members) = current_work(summary, ready, members)?;
     let of = |type_: &str| before.conditions.iter().find(|condition| condition.type_ == type_);
     let was_overdue =
         of(STALLED).is_some_and(|stalled| stalled.reason == Reason::ProgressDeadlineExceeded.to_string());
-    // Each new Pod is progress.
-    let created =
+    // While Pods are recreated on purpose, each new one restarts the deadline.
+    let newest_pod_created =
         if restarts_members { observed.pods.values().filter_map(|pod| pod.created).max() } else { None };
     let since = of(RECONCILING)
         .map(|condition| condition.last_transition_time.0)
-        .map(|since| created.map_or(since, |at| since.max(at)));
+        .map(|since| newest_pod_created.map_or(since, |at| since.max(at)));
     if was_overdue
         || since.is_some_and(|since| now.duration_since(since).unsigned_abs() > desired.progress_deadline)
     {
@@ -61,15 +61,15 @@ pub(super) fn progress_condition(
 
 /// What the operator works on, and whether Pods are created for that on purpose.
 fn current_work(summary: &Summary, ready: &Statement, members: &Statement) -> Option<(Statement, bool)> {
-    let of = |finding| condition_from_finding(RECONCILING, true, finding);
-    if let Some(BesideGuests { stage, .. }) = summary.beside_guests() {
+    let reconciling_for = |finding| condition_from_finding(RECONCILING, true, finding);
+    if let Some(HandoverQuorum { stage, .. }) = summary.quorum_with_guests() {
         let trouble = summary.findings.iter().find(|finding| {
             finding.member.is_some() && finding.reason != ClusterReason::Recovering
                 || matches!(finding.reason, ClusterReason::ReconcileError | ClusterReason::MembershipRefused)
         });
         return trouble
             .or(Some(stage).filter(|stage| stage.reason == ClusterReason::HandingOver))
-            .map(|cause| (of(cause), true));
+            .map(|cause| (reconciling_for(cause), true));
     }
     let operations: [&[ClusterReason]; 4] = [
         &[ClusterReason::DataDiffer, ClusterReason::ComparingData],
@@ -79,6 +79,10 @@ fn current_work(summary: &Summary, ready: &Statement, members: &Statement) -> Op
     ];
     let operation = operations.into_iter().find_map(|reasons| summary.first_of(reasons));
     let problem = || [ready, members].into_iter().find(|condition| !condition.status).cloned();
-    let work = summary.refused().map(of).or_else(problem).or_else(|| operation.map(of))?;
+    let work = summary
+        .first_refusal()
+        .map(reconciling_for)
+        .or_else(problem)
+        .or_else(|| operation.map(reconciling_for))?;
     Some((work, operation.is_some()))
 }

@@ -7,22 +7,22 @@ use quorate_etcd::quorum::{margin, quorum};
 use crate::facts::rebalance;
 use crate::observed::Inputs;
 use crate::observed::topology::single_point_of_failure;
-use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
+use crate::status::summary::{ForeignQuorum, HandoverQuorum, Summary, condition_from_finding, statement_of};
 
 pub(super) fn quorum_safe(summary: &Summary, ready: &Statement) -> Statement {
     let at_risk = |message| statement_of(QUORUM_SAFE, false, Reason::OneFailureFromOutage, message);
     let safe = |message| statement_of(QUORUM_SAFE, true, Reason::Healthy, message);
     if summary.stopped.is_none()
-        && let Some((is_safe, count)) = summary.beside_foreign_voters()
+        && let Some(ForeignQuorum { has_margin, message }) = summary.quorum_with_foreign_voters()
     {
-        return if is_safe {
-            safe(count)
+        return if has_margin {
+            safe(message)
         } else {
-            statement_of(QUORUM_SAFE, false, Reason::UnknownMember, count)
+            statement_of(QUORUM_SAFE, false, Reason::UnknownMember, message)
         };
     }
-    if let Some(BesideGuests { healthy, voters, count, .. }) = summary.beside_guests() {
-        return if margin(voters, healthy) > Some(0) { safe(count) } else { at_risk(count) };
+    if let Some(HandoverQuorum { healthy, voters, message, .. }) = summary.quorum_with_guests() {
+        return if margin(voters, healthy) > Some(0) { safe(message) } else { at_risk(message) };
     }
     if let Some(stopped) = &summary.stopped {
         return condition_from_finding(QUORUM_SAFE, false, stopped);

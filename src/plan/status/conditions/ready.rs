@@ -12,7 +12,7 @@ use crate::actions::reason::{ClusterReason, PENDING_POD};
 use crate::facts::access::is_closed;
 use crate::facts::loaded_files::describe_tls_failures;
 use crate::observed::Inputs;
-use crate::status::summary::{BesideGuests, Summary, condition_from_finding, statement_of};
+use crate::status::summary::{HandoverQuorum, Summary, condition_from_finding, statement_of};
 
 /// How long members that wake up or were adopted may take to start before the quorum counts as lost.
 const STARTUP_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
@@ -37,14 +37,14 @@ fn starting_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timest
                 && now.duration_since(ready.last_transition_time.0) < STARTUP_GRACE_PERIOD
         }
     };
-    let usual = [
+    let usual_while_starting = [
         ClusterReason::Recovering,
         ClusterReason::MemberDown,
         ClusterReason::Deleting,
         ClusterReason::NameTaken,
     ];
     let is_usual = |finding: &Finding| match finding.member {
-        Some(_) => usual.contains(&finding.reason),
+        Some(_) => usual_while_starting.contains(&finding.reason),
         None => finding.reason != ClusterReason::ReconcileError,
     };
     let all_is_usual = summary.stalled().is_none() && summary.findings.iter().all(is_usual);
@@ -73,7 +73,7 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
     {
         return condition_from_finding(READY, false, pending);
     }
-    if !summary.served {
+    if !summary.has_ready_endpoint {
         let message = format!(
             "{healthy} of {voters} members are healthy, but none of their Pods is ready for clients yet."
         );
@@ -81,9 +81,10 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
     }
     let rest =
         if healthy == voters { String::new() } else { format!(" {}", summary.describe_unhealthy_members()) };
-    let with_others = summary.beside_foreign_voters().map(|(_, count)| format!("{count}{rest}"));
-    let message = match with_others.or_else(|| Some(summary.beside_guests()?.count)) {
-        Some(count) => count,
+    let with_others =
+        summary.quorum_with_foreign_voters().map(|foreign| format!("{}{rest}", foreign.message));
+    let message = match with_others.or_else(|| Some(summary.quorum_with_guests()?.message)) {
+        Some(message) => message,
         None if healthy < quorum(voters) => format!(
             "The cluster has quorum, but only {healthy} of {voters} members answer the operator.{rest}"
         ),
@@ -95,7 +96,7 @@ pub(super) fn ready_condition(before: &EtcdClusterStatus, summary: &Summary, now
 /// Why no member serves, if none does.
 fn outage_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestamp) -> Option<Statement> {
     let Inputs { desired, observed } = summary.inputs;
-    if let Some(BesideGuests { stage, .. }) = summary.beside_guests() {
+    if let Some(HandoverQuorum { stage, .. }) = summary.quorum_with_guests() {
         let serves =
             observed.pods.iter().any(|(name, pod)| pod.ready && pod.voter_label && observed.serves(name));
         let is_lost = summary.cluster.roster.is_none() && !observed.record.members.is_empty();
@@ -114,9 +115,11 @@ fn outage_condition(before: &EtcdClusterStatus, summary: &Summary, now: Timestam
         let holds_up =
             |finding: &&Finding| finding.member.is_some() || finding.reason == ClusterReason::SecretDamaged;
         let of_member = || summary.findings.iter().find(holds_up);
-        let message =
-            format!("The bootstrap of {} is under way.", counted(summary.names.len().max(1), "member"));
-        return Some(match summary.stalled().or_else(|| summary.refused()).or_else(of_member) {
+        let message = format!(
+            "The bootstrap of {} is under way.",
+            counted(summary.member_names.len().max(1), "member")
+        );
+        return Some(match summary.stalled().or_else(|| summary.first_refusal()).or_else(of_member) {
             Some(finding) => condition_from_finding(READY, false, finding),
             None => statement_of(READY, false, Reason::Bootstrapping, message),
         });
@@ -145,8 +148,8 @@ fn no_service(summary: &Summary) -> Statement {
         return condition_from_finding(READY, false, cause);
     }
     // A slow leader delays the reads of all members. The disk syncs of the others show that they still follow it.
-    let examination = &summary.inputs.observed.members.vitals;
-    let has_quorum = examination.slow.is_some() && examination.fast.len() + 1 >= needed;
+    let vitals = &summary.inputs.observed.members.vitals;
+    let has_quorum = vitals.slow.is_some() && vitals.fast.len() + 1 >= needed;
     if has_quorum && let Some(slow) = summary.first_of(&[ClusterReason::MemberSlow]) {
         return condition_from_finding(READY, false, slow);
     }
@@ -183,23 +186,24 @@ fn no_service(summary: &Summary) -> Statement {
 fn lost_quorum(summary: &Summary) -> String {
     let answering = summary.answering;
     let voters = summary.voters;
-    let count = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
+    let numbers = format!("{answering} of {voters} members answer; quorum is {}", quorum(voters));
     let of_member =
         |finding: &&Finding| finding.reason == ClusterReason::ReconcileError && finding.member.is_some();
     if let Some(refused) = summary.refusals().find(of_member) {
         let others = summary.describe_unhealthy_except(refused.member.as_ref());
-        return format!("{count}, and {} {others}", refused.message).trim_end().to_owned();
+        return format!("{numbers}, and {} {others}", refused.message).trim_end().to_owned();
     }
-    let starved = summary.inputs.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
-    let cause = if starved { ", and etcd needs more memory" } else { "" };
+    let lacks_memory =
+        summary.inputs.observed.pods.values().any(|pod| pod.out_of_memory && pod.ended_recently);
+    let cause = if lacks_memory { ", and etcd needs more memory" } else { "" };
     // No data are lost if members only lack memory, or a write is refused.
-    let backup = if starved || summary.refused().is_some() {
+    let recovery_advice = if lacks_memory || summary.first_refusal().is_some() {
         ""
     } else {
         " If too few members can return, rebuild the cluster from the remaining data: `kubectl quorate recover` shows the plan and changes nothing."
     };
     format!(
-        "{count}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{backup}",
+        "{numbers}{cause}. Missing Pods are recreated on their volumes; no member is added, removed or started empty. {}{recovery_advice}",
         summary.describe_unhealthy_members()
     )
 }

@@ -14,14 +14,18 @@ use crate::status::summary::{Summary, condition_from_finding, statement_of};
 /// Everything that the spec asks for and that is not done yet. All are listed, so that one change hides no other.
 fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
     let Inputs { desired, observed } = summary.inputs;
-    let of = |finding: &Finding| (Reason::from(finding.reason), finding.message.clone());
+    let reason_and_message = |finding: &Finding| (Reason::from(finding.reason), finding.message.clone());
     let mut waiting = Vec::from_iter(
-        summary.refused().map(|refused| (Reason::from(refused.reason), summary.all_refusals())),
+        summary.first_refusal().map(|refused| (Reason::from(refused.reason), summary.describe_refusals())),
     );
     let scales = observed.record.cluster_id.is_some() && summary.voters != desired.replicas;
     waiting.extend(scales.then(|| (Reason::Scaling, summary.describe_scaling())));
     waiting.extend(
-        summary.findings.iter().filter(|finding| finding.reason == ClusterReason::BackupRunning).map(of),
+        summary
+            .findings
+            .iter()
+            .filter(|finding| finding.reason == ClusterReason::BackupRunning)
+            .map(reason_and_message),
     );
     let pending = summary.findings.iter().filter(|finding| {
         let rolls_out = matches!(
@@ -36,13 +40,13 @@ fn pending_changes(summary: &Summary) -> Vec<(Reason, String)> {
             && matches!(finding.reason, ClusterReason::VolumeGrowing | ClusterReason::VolumeCannotGrow);
         rolls_out || waits_for_volumes || finding.reason == ClusterReason::InvalidSpec
     });
-    waiting.extend(pending.map(of));
+    waiting.extend(pending.map(reason_and_message));
     if !waiting.is_empty() {
         let is_shown = |finding: &&Finding| {
             finding.reason == ClusterReason::Hibernating
                 || finding.reason == ClusterReason::MembershipRefused && !scales
         };
-        waiting.extend(summary.findings.iter().filter(is_shown).map(of));
+        waiting.extend(summary.findings.iter().filter(is_shown).map(reason_and_message));
     }
     waiting
 }
@@ -72,7 +76,7 @@ pub(super) fn up_to_date(summary: &Summary) -> Statement {
 
 fn of_spec(summary: &Summary) -> Statement {
     let Inputs { desired, observed } = summary.inputs;
-    if let Some(guests) = summary.beside_guests() {
+    if let Some(guests) = summary.quorum_with_guests() {
         return condition_from_finding(UP_TO_DATE, false, guests.stage);
     }
     let waiting = pending_changes(summary);
@@ -89,7 +93,7 @@ fn of_spec(summary: &Summary) -> Statement {
         );
     }
     let pods = observed.pods.len();
-    let wanted = summary.names.len();
+    let wanted = summary.member_names.len();
     if pods < wanted || wanted == 0 {
         let reason =
             if observed.record.cluster_id.is_some() { Reason::Recovering } else { Reason::Bootstrapping };
@@ -135,7 +139,7 @@ fn describe_differing_volumes(summary: &Summary) -> String {
     let class = &desired.spec.storage.storage_class_name;
     let difference = |name: &String| {
         let volume = observed.volumes.get(name)?;
-        // The record begins with `-/` if the spec named no class for this volume.
+        // `asked` begins with `-/` if the spec named no class for this volume.
         let was_named = volume.asked.as_deref().is_some_and(|asked| !asked.starts_with("-/"));
         let mut has =
             Vec::from_iter((parse_bytes(&volume.requested).ok() != size).then(|| volume.requested.clone()));
@@ -144,5 +148,5 @@ fn describe_differing_volumes(summary: &Summary) -> String {
         }
         (!has.is_empty()).then(|| format!("{name} has {}", has.join(" and ")))
     };
-    summary.names.iter().filter_map(difference).collect::<Vec<_>>().join(", ")
+    summary.member_names.iter().filter_map(difference).collect::<Vec<_>>().join(", ")
 }

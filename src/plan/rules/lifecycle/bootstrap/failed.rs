@@ -32,9 +32,9 @@ pub(crate) fn rule(inputs: Inputs) -> Option<Plan> {
     };
     let (name, volume) = observed.volumes.iter().find(is_left_over)?;
     if !volume.is_known_to_be_ours() {
-        let known =
+        let retired =
             volumes::VolumeRecord { state: VolumeState::Retired, ..volumes::VolumeRecord::of(volume) };
-        let manifest = volumes::record(desired, name, volume, &known);
+        let manifest = volumes::record(desired, name, volume, &retired);
         let finding = Retired::MayHoldOtherData(name).into();
         let ensure = vec![Ensure::Apply { kind: ObjectKind::PersistentVolumeClaim, manifest }];
         return Some(Plan { ensure, findings: vec![finding], ..Plan::default() });

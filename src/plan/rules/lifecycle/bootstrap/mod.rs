@@ -27,10 +27,10 @@ use crate::steps::objects::taken_names;
 pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let inputs = cluster.inputs;
     let Some(bootstrap) = &inputs.observed.record.bootstrap else {
-        let asked = || existing_volumes::ask_about_volumes(inputs).map(stalled_plan);
+        let ask_user = || existing_volumes::ask_about_volumes(inputs).map(stalled_plan);
         // A cluster that joins guests is recorded by the rule `handover`.
-        let first = || (!cluster.permits(Work::Handover)).then(|| first_members(inputs));
-        return plan.replace(adopt_existing_volumes(inputs).or_else(asked).or_else(first));
+        let record_first_members = || (!cluster.permits(Work::Handover)).then(|| first_members(inputs));
+        return plan.replace(adopt_existing_volumes(inputs).or_else(ask_user).or_else(record_first_members));
     };
     let clean_up = || {
         let mut plan = failed::rule(inputs)?;
@@ -48,7 +48,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 }
 
 /// The plan if a user has removed the backup from the spec before a member has started from it. The cluster continues with its former
-/// data, because nobody has asked for an empty one. A Pod that can fetch the backup counts as a start: its kubelet restores the backup
+/// data, because nobody has asked for an empty cluster. Any Pod of a new member counts as a start: its kubelet may restore the backup
 /// without the operator.
 fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
@@ -58,7 +58,7 @@ fn cancelled_restore(inputs: Inputs) -> Option<Plan> {
     };
     let is_cancelled = desired.spec.start_from.is_none()
         && !observed.record.member_names(&desired.name).iter().any(has_begun);
-    let gone = || stalled_plan(Start::FormerDataGone);
+    let gone = || stalled_plan(BootstrapReport::FormerDataGone);
     // The Pod of a failed restore is deleted first, because it keeps its volume, which would be taken for a former member's.
     let resume_former_data =
         || failed::rule(inputs).or_else(|| adopt_existing_volumes(inputs)).unwrap_or_else(gone);
@@ -82,28 +82,28 @@ fn stalled_plan(why: impl Into<Finding>) -> Plan {
 /// own if the status was lost. Their members are the members of the cluster.
 fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
-    // Members that have left the cluster, or have never voted in it, do not count.
+    // Volumes of members that have left the cluster, or were added to it and never voted, are not adopted.
     let is_member = |volume: &Volume| match volume.state {
         VolumeState::Member => true,
         VolumeState::Joining => volume.identity.is_none(),
         VolumeState::Retired => false,
     };
-    let of = |uid: &str| -> BTreeMap<&String, &Volume> {
+    let member_volumes_of = |uid: &str| -> BTreeMap<&String, &Volume> {
         let of_uid = |volume: &Volume| volume.cluster_uid.as_deref() == Some(uid);
         observed.volumes.iter().filter(|(_, volume)| of_uid(volume) && is_member(volume)).collect()
     };
     let own: BTreeMap<_, _> =
-        of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
+        member_volumes_of(&desired.uid).into_iter().filter(|(_, volume)| volume.identity.is_some()).collect();
     let adopt = desired.adopt.as_ref().or_else(|| {
         if observed.record.bootstrap.is_none() { existing_volumes::uid_to_adopt(inputs) } else { None }
     });
     let (uid, volumes) = match adopt {
         _ if !own.is_empty() => (&desired.uid, own),
-        Some(adopt) => (adopt, of(adopt)),
+        Some(adopt) => (adopt, member_volumes_of(adopt)),
         None => return None,
     };
     if volumes.is_empty() {
-        return Some(stalled_plan(Start::NothingToAdopt { cluster: &desired.name, uid }));
+        return Some(stalled_plan(BootstrapReport::NothingToAdopt { cluster: &desired.name, uid }));
     }
     let members: BTreeMap<String, MemberId> =
         volumes.iter().filter_map(|(name, volume)| Some(((*name).clone(), volume.identity?.1))).collect();
@@ -112,7 +112,7 @@ fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
     let cluster_id = clusters.iter().next().copied();
     if members.len() != volumes.len() || clusters.len() != 1 {
         let volumes = volumes.keys().map(|name| name.as_str()).collect();
-        return Some(stalled_plan(Start::MixedVolumes { volumes, uid }));
+        return Some(stalled_plan(BootstrapReport::MixedVolumes { volumes, uid }));
     }
     let serials = members.keys().filter_map(|name| names::serial(&desired.name, name)).collect();
     let record = &observed.record;
@@ -136,7 +136,7 @@ fn adopt_existing_volumes(inputs: Inputs) -> Option<Plan> {
 fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Plan> {
     let Inputs { desired, observed } = inputs;
     let names = observed.record.member_names(&desired.name);
-    let refusal = names.iter().find_map(|name| {
+    let fatal_failure = names.iter().find_map(|name| {
         let pod = observed.pods.get(name)?;
         let report = pod.fatal_failure().and(pod.last_exit.as_ref())?;
         Some(BootstrapFailure::Member(name, report))
@@ -149,21 +149,21 @@ fn repeated_bootstrap(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<Pla
         .collect();
     let deleted_volume = || {
         // A volume that was never bound had no member. The rule `pods` recreates it if the spec has another storage class.
-        let gone = |name: &&String| {
+        let is_deleting = |name: &&String| {
             observed.volumes.get(*name).is_some_and(|volume| volume.deleting && volume.bound)
         };
-        names.iter().find(gone).map(|name| BootstrapFailure::VolumeDeleting(name))
+        names.iter().find(is_deleting).map(|name| BootstrapFailure::VolumeDeleting(name))
     };
-    let why = refusal
+    let why = fatal_failure
         .or_else(deleted_volume)
         .or_else(|| (clusters.len() > 1).then_some(BootstrapFailure::ClusterIdsDiffer))?;
     if (bootstrap.incarnation + 1) % INCARNATIONS == 0 {
-        return Some(stalled_plan(Start::FailedTooOften(why)));
+        return Some(stalled_plan(BootstrapReport::FailedTooOften(why)));
     }
     let replicas = i32::try_from(bootstrap.serials.len()).unwrap_or_default();
     let bootstrap = new_bootstrap_record(inputs, bootstrap.incarnation + 1, replicas);
     let mut plan = plan_to_store(Record { bootstrap: Some(bootstrap), ..Record::default() });
-    plan.report(Start::Repeated(why));
+    plan.report(BootstrapReport::Repeated(why));
     Some(plan)
 }
 
@@ -184,7 +184,7 @@ fn record_formed_cluster(inputs: Inputs) -> Option<Plan> {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Start<'a> {
+enum BootstrapReport<'a> {
     #[error(
         "spec.startFrom was removed, but the volumes with the former data are gone. Nothing is started empty. Name a backup in spec.startFrom again; for an empty cluster, delete the EtcdCluster, with spec.deletionProtection false, and recreate it."
     )]
@@ -201,14 +201,14 @@ enum Start<'a> {
     FailedTooOften(BootstrapFailure<'a>),
 }
 
-impl From<Start<'_>> for Finding {
-    fn from(start: Start) -> Self {
+impl From<BootstrapReport<'_>> for Finding {
+    fn from(start: BootstrapReport) -> Self {
         match start {
-            Start::FormerDataGone => Self::stalled(ClusterReason::RestoreFailed, start),
-            Start::NothingToAdopt { .. } => Self::stalled(ClusterReason::NothingToAdopt, start),
-            Start::MixedVolumes { .. } => Self::stalled(ClusterReason::ForeignVolume, start),
-            Start::Repeated(_) => Self::waiting(ClusterReason::BootstrapRestarted, start),
-            Start::FailedTooOften(_) => Self::stalled(ClusterReason::BootstrapRestarted, start),
+            BootstrapReport::FormerDataGone => Self::stalled(ClusterReason::RestoreFailed, start),
+            BootstrapReport::NothingToAdopt { .. } => Self::stalled(ClusterReason::NothingToAdopt, start),
+            BootstrapReport::MixedVolumes { .. } => Self::stalled(ClusterReason::ForeignVolume, start),
+            BootstrapReport::Repeated(_) => Self::waiting(ClusterReason::BootstrapRestarted, start),
+            BootstrapReport::FailedTooOften(_) => Self::stalled(ClusterReason::BootstrapRestarted, start),
         }
     }
 }

@@ -33,12 +33,14 @@ pub(crate) fn pre_bound(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<P
     if bootstrap.adopted.as_ref() == Some(&first.cluster_uid) {
         return Some(adopt_pre_bound_volumes(inputs, &stamps));
     }
-    let agree = stamps.iter().all(|(name, stamp)| {
+    let stamps_agree = stamps.iter().all(|(name, stamp)| {
         (stamp.member.as_str(), &stamp.cluster_uid, &stamp.cluster_id)
             == (*name, &first.cluster_uid, &first.cluster_id)
     });
-    let is_whole = agree && stamps.len() == names.len();
-    if is_whole && desired.spec.storage.existing_volumes == ExistingVolumes::Adopt && desired.adopt.is_none()
+    let is_complete = stamps_agree && stamps.len() == names.len();
+    if is_complete
+        && desired.spec.storage.existing_volumes == ExistingVolumes::Adopt
+        && desired.adopt.is_none()
     {
         let bootstrap =
             Some(BootstrapStatus { adopted: Some(first.cluster_uid.clone()), ..bootstrap.clone() });
@@ -51,9 +53,10 @@ pub(crate) fn pre_bound(inputs: Inputs, bootstrap: &BootstrapStatus) -> Option<P
     let may_follow = |name: &String| {
         stamps.contains_key(name.as_str()) || observed.pods.get(name).is_some_and(has_not_started)
     };
-    let is_whole = agree && names.iter().all(may_follow);
+    let may_be_complete = stamps_agree && names.iter().all(may_follow);
     let claims = stamps.into_keys().collect::<Vec<_>>().join(", ");
-    let question = if is_whole { Question::PreBound(claims) } else { Question::PreBoundToOthers(claims) };
+    let question =
+        if may_be_complete { Question::PreBound(claims) } else { Question::PreBoundToOthers(claims) };
     Some(Plan { findings: vec![question.into()], ..Plan::default() })
 }
 
@@ -67,7 +70,7 @@ fn adopt_pre_bound_volumes(Inputs { desired, observed }: Inputs, stamps: &BTreeM
         let Some(volume) = observed.volumes.get(*name).filter(|volume| volume.identity.is_none()) else {
             continue;
         };
-        let known = VolumeRecord {
+        let adopted = VolumeRecord {
             identity: stored_identity(stamp),
             started: true,
             state: VolumeState::Member,
@@ -76,7 +79,7 @@ fn adopt_pre_bound_volumes(Inputs { desired, observed }: Inputs, stamps: &BTreeM
         };
         plan.ensure.push(Ensure::Apply {
             kind: ObjectKind::PersistentVolumeClaim,
-            manifest: record(desired, name, volume, &known),
+            manifest: record(desired, name, volume, &adopted),
         });
     }
     let mut refused =

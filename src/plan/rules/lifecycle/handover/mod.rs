@@ -13,7 +13,7 @@
 //! # Invariants
 //!
 //! - H-1: no member bootstraps a cluster, and none is added under another cluster ID.
-//! - H-2: no guest is stopped. One is removed only with Take, when it is the named one, is silent, has no Pod, and does not answer the leader.
+//! - H-2: the operator stops no guest. One is removed only with Take, when it is the named one, is silent, has no Pod, and does not answer the leader.
 //! - H-3: with Try, a member is promoted only if the guests alone keep quorum.
 //! - H-4: one learner at a time. It is promoted only after it has the guests' keys, and each guest has dialled it.
 //! - H-5: a guest is removed only after all that answer were found to have the same keys.
@@ -100,7 +100,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     }
 }
 
-/// Records the guests' cluster, if nothing stands against it.
+/// Records the guests' cluster, if nothing is refused or stalled and the guests' keys were compared. Otherwise reports why not.
 fn begin_handover(inputs: Inputs, plan: &mut Draft) {
     let Inputs { desired, observed } = inputs;
     let refusals = refusal::before_first_member(desired, &observed.guests);
@@ -135,9 +135,9 @@ fn comparison_stage(inputs: Inputs<'_>) -> Stage<'_> {
 fn decision_to_record(roster: &Roster) -> Option<Record> {
     let record = &roster.inputs.observed.record;
     let next = unwanted_learner(roster).map(|(learner, _)| learner).or_else(|| next_leaving_voter(roster));
-    let differs = roster.learners.iter().find(|learner| has_other_data(roster, learner));
-    let replay = record.replay.or_else(|| Some((differs?.id, applied_index(roster))));
-    // A leaving member that is back in the Service stays, also when it loses its Pod later.
+    let learner_with_other_data = roster.learners.iter().find(|learner| has_other_data(roster, learner));
+    let replay = record.replay.or_else(|| Some((learner_with_other_data?.id, lowest_applied_index(roster))));
+    // `leaving` is cleared once that member is back in the Service, so that it is not removed when it loses its Pod later.
     let serves = |member: &Member| member.healthy && member.pod.is_some_and(|pod| pod.voter_label);
     let earlier =
         record.leaving.filter(|id| !roster.voters.iter().any(|member| member.id == *id && serves(member)));
@@ -145,7 +145,7 @@ fn decision_to_record(roster: &Roster) -> Option<Record> {
     (new != *record).then_some(new)
 }
 
-fn applied_index(roster: &Roster) -> u64 {
+fn lowest_applied_index(roster: &Roster) -> u64 {
     roster.inputs.observed.serving().map(|answer| answer.applied_index).min().unwrap_or_default()
 }
 
@@ -164,7 +164,7 @@ fn entries_to_discard(roster: &Roster, learner: &Member) -> Option<u64> {
     let Inputs { desired, observed } = roster.inputs;
     let (_, found_at) = observed.record.replay.filter(|(id, _)| *id == learner.id)?;
     let entries = if desired.version.minor == quorate_etcd::version::Minor::V3_5 { 105_001 } else { 15_001 };
-    Some((found_at + entries).saturating_sub(applied_index(roster)))
+    Some((found_at + entries).saturating_sub(lowest_applied_index(roster)))
 }
 
 /// Whether the voters agree, and the learner has other keys.
@@ -175,10 +175,10 @@ fn has_other_data(roster: &Roster, learner: &Member) -> bool {
     of_voters.len() == 1 && keys.get(&learner.id).is_some_and(|hash| !of_voters.contains(hash))
 }
 
-/// Checks that all guests and members that answer have the same keys, and that the comparison has included the member `with`.
-fn check_equal_keys(roster: &Roster, with: Option<MemberId>) -> Result<(), Finding> {
+/// Checks that all guests and members that answer have the same keys, and that the comparison has included the member `including`.
+fn check_equal_keys(roster: &Roster, including: Option<MemberId>) -> Result<(), Finding> {
     let keys = roster.inputs.observed.guests.keys.as_ref();
-    let Some(keys) = keys.filter(|keys| with.is_none_or(|id| keys.contains_key(&id))) else {
+    let Some(keys) = keys.filter(|keys| including.is_none_or(|id| keys.contains_key(&id))) else {
         return Err(comparison_stage(roster.inputs).into());
     };
     refusal::refusal_for_differing_keys(keys).map_or(Ok(()), |refusal| Err(refusal.into()))
@@ -312,8 +312,9 @@ fn remove_guests(roster: &Roster, plan: &mut Plan) {
         return plan.report(finding);
     }
     let (Some(next), Some(successor)) = (roster.guests.last(), roster.voters.first()) else { return };
-    // Only the leader knows whether a guest is gone. Otherwise the leadership does not move sooner than it must, because the guests may
-    // belong to an EtcdCluster that wants the leadership, too.
+    // A leading guest hands over if the next guest is down, since only the leader knows whether that one is gone; if it is itself the
+    // next; or if the members outnumber the guests. The leadership moves no sooner, because the guests may belong to an EtcdCluster
+    // that wants it, too.
     let must_yield = |guest: &&Guest| {
         !next.healthy || guest.listed.id == next.listed.id || roster.voters.len() > roster.guests.len()
     };

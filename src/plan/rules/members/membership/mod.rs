@@ -31,7 +31,7 @@
 //! - I-2: a reconcile has at most one step. While a voter is down, the list is changed only to remove that voter, or to
 //!   complete an even number of voters.
 //! - I-4: a learner is promoted only after its ID is recorded on its volume and in the status.
-//! - A removed etcd ends at once and fails the requests that it has. So a healthy voter is stopped first, unless it is one of two.
+//! - A removed etcd ends at once and fails its open requests. So a healthy voter is stopped first, unless the cluster has only two voters.
 //! - A leader is removed only after the leadership has moved to another member.
 //! - I-10: the name of a removed member is never used again, because numbers only rise. Only a member that is replaced on
 //!   its own volume keeps its name.
@@ -120,12 +120,12 @@ fn move_leadership_from_discarded(roster: &Roster, plan: &mut Plan) {
 /// Moves one voter to the peer URL of the spec, once all listen there (I-15).
 fn update_peer_url(roster: &Roster, plan: &mut Plan) {
     let desired = roster.inputs.desired;
-    let moved = |entry: &ListedMember| {
+    let with_outdated_url = |entry: &ListedMember| {
         let name = desired.member_of(&entry.peer_urls)?;
         let url = desired.peer_url(&name);
         (!entry.peer_urls.contains(&url)).then_some((entry.id, name, url))
     };
-    let Some((id, name, url)) = roster.listed.iter().find_map(moved) else { return };
+    let Some((id, name, url)) = roster.listed.iter().find_map(with_outdated_url) else { return };
     plan.report(Scaling::PeerUrls);
     let ports = desired.peer_ports();
     let listens = |member: &Member| member.pod.is_some_and(|pod| pod.peer_ports == ports);
@@ -145,11 +145,13 @@ fn update_peer_url(roster: &Roster, plan: &mut Plan) {
 /// A voter that was away may get the whole database when it returns. In a cluster without writes it then does not serve
 /// until one more entry is written (seen on 3.6.16 and 3.7.3).
 fn nudge_returned_voter(roster: &Roster, plan: &mut Plan) {
-    let returns = |member: &&Member| {
+    let needs_nudge = |member: &&Member| {
         let since = member.pod.filter(|pod| !pod.deleting).and_then(|pod| pod.running_since);
-        let runs = since.map(|since| roster.inputs.observed.now.duration_since(since));
-        // After a while, once a minute is enough. Observations are up to 4 s apart while a member does not answer.
-        let is_time = |runs: jiff::SignedDuration| runs < MAX_RUNTIME_FOR_NUDGE || runs.as_secs() % 60 < 5;
+        let runtime = since.map(|since| roster.inputs.observed.now.duration_since(since));
+        // After `MAX_RUNTIME_FOR_NUDGE`, once a minute is enough. The window is 5 s, because observations are up to 4 s apart while a
+        // member does not answer.
+        let is_time =
+            |runtime: jiff::SignedDuration| runtime < MAX_RUNTIME_FOR_NUDGE || runtime.as_secs() % 60 < 5;
         // A slow member needs no further entry, because measuring its latency writes some.
         let is_slow = roster.inputs.observed.members.vitals.is_slow(&member.name);
         !member.healthy
@@ -157,9 +159,9 @@ fn nudge_returned_voter(roster: &Roster, plan: &mut Plan) {
             && !member.pod.is_some_and(|pod| {
                 pod.ready && may_be_defragmenting(roster.inputs.observed, &member.name, pod)
             })
-            && runs.is_some_and(|runs| runs >= MIN_RUNTIME_FOR_NUDGE && is_time(runs))
+            && runtime.is_some_and(|runtime| runtime >= MIN_RUNTIME_FOR_NUDGE && is_time(runtime))
     };
-    if let Some(member) = roster.voters.iter().find(returns) {
+    if let Some(member) = roster.voters.iter().find(needs_nudge) {
         plan_membership_change(roster, plan, vec![Call::Nudge(1)], ChangeCause::NudgeVoter(&member.name));
     }
 }
@@ -168,7 +170,8 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
     let is_even = voters.is_multiple_of(2);
-    // With an even number of voters one more is a repair. Otherwise growth waits until all voters are healthy.
+    // With an even number of voters, adding one is a repair, which needs only a margin of one afterwards (I-1). Otherwise growth waits
+    // until all voters are healthy.
     let safe =
         if is_even { roster.healthy_voter_count() + 1 > quorum(voters + 1) } else { roster.all_healthy() };
     if !safe {
@@ -186,7 +189,7 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
     }
     new_volumes(roster.inputs, joiners, plan);
     let limit = learners_at_once(roster);
-    let new: Vec<&str> = joiners
+    let to_add: Vec<&str> = joiners
         .names
         .iter()
         .filter(|name| roster.member(name).is_none())
@@ -196,13 +199,13 @@ fn scale_up(roster: &Roster, joiners: &Joiners, plan: &mut Plan) {
         .collect();
     // Two members are added together, so that the Pod of the first one knows the second one.
     let pair_is_known = joiners.lacking == 0 || limit == 1;
-    if !new.is_empty() && pair_is_known {
-        let calls = new.iter().map(|name| Call::AddLearner(desired.peer_url(name))).collect();
+    if !to_add.is_empty() && pair_is_known {
+        let calls = to_add.iter().map(|name| Call::AddLearner(desired.peer_url(name))).collect();
         plan_membership_change(
             roster,
             plan,
             calls,
-            ChangeCause::Join { voters, wanted: desired.replicas, names: &new },
+            ChangeCause::Join { voters, wanted: desired.replicas, names: &to_add },
         );
         return;
     }

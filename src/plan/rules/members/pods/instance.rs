@@ -89,26 +89,27 @@ impl<'a> Instance<'a> {
         !self.joins || has_caught_up()
     }
 
-    /// Whether clients may reach the member: it is a recorded voter in the member list and answers as that member, its
-    /// data are not being compared, and it does not leave next. `None` if the member list is unknown.
+    /// Whether clients may reach the member: it is a recorded voter in the member list, does not answer as another member, is up, and
+    /// its data are neither being compared nor discarded. It must neither leave next nor be kept out of the Service. `None` if the
+    /// member list is unknown.
     pub(super) fn serves(&self, volume: &Volume) -> Option<bool> {
         let roster = self.roster?;
         let observed = self.inputs.observed;
-        let known =
+        let is_recorded =
             volume.identity.is_some_and(|(_, id)| observed.record.members.get(self.name) == Some(&id));
         let votes = roster.voters.iter().any(|member| member.name == self.name);
-        let is_compared = !matches!(volume.intent, Some(Intent::Compare(_)));
+        let awaits_no_comparison = !matches!(volume.intent, Some(Intent::Compare(_)));
         let answer = observed.survey.get(self.name).and_then(|answer| answer.as_ref().ok());
-        let is_another =
+        let answers_as_another =
             answer.is_some_and(|answer| Some((answer.cluster_id, answer.member_id)) != volume.identity);
-        let differs = self.listed.is_some_and(|listed| listed.discarded);
-        let is_withdrawn = differs || self.leaves || self.stays_out_of_service();
-        // A label that the operator has removed returns when the member serves. It is removed only on the leader's evidence.
+        let is_discarded = self.listed.is_some_and(|listed| listed.discarded);
+        let is_withdrawn = is_discarded || self.leaves || self.stays_out_of_service();
+        // A Pod loses the label only if the leader does not hear its member, and gets it back only when the member serves.
         let is_up = match self.pod {
             Some(pod) if pod.voter_label => !observed.inquiries.is_unheard(self.name),
             Some(_) | None => observed.serves(self.name),
         };
-        Some(known && votes && !is_another && is_compared && !is_withdrawn && is_up)
+        Some(is_recorded && votes && !answers_as_another && awaits_no_comparison && !is_withdrawn && is_up)
     }
 
     /// Whether the member is the only voter. Its Pod then gets the Service's label only by a patch, which names the Pod's UID. A request

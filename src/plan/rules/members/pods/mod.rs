@@ -83,8 +83,8 @@ pub(crate) fn grow_stopped_volumes(cluster: &Cluster, plan: &mut Draft) {
     );
 }
 
-/// Members that will join, and whose Pods are created before they are in etcd's member list. There are some only where etcd allows
-/// one learner at a time, so that the second member does not join more slowly there.
+/// Members that will join, and whose Pods are created before they are in etcd's member list. That happens only where etcd allows
+/// one learner at a time, so that the second member is ready when its turn comes.
 fn waiting_for_their_turn(roster: &Roster) -> Vec<String> {
     if learners_at_once(roster) > 1 || !roster.all_healthy() || roster.learners.is_empty() {
         return Vec::new();
@@ -131,9 +131,9 @@ fn update_labels(member: &Instance, pod: &MemberPod, volume: &Volume, plan: &mut
     }
     let starts_alone = member.has_quorum_alone() && member.serves_from_start(volume);
     let serves = member.serves(volume).unwrap_or(pod.voter_label || starts_alone);
-    let counts = pod.in_budget || member.must_be_counted();
-    if (serves, counts) != (pod.voter_label, pod.in_budget) {
-        let patch = pods::role_labels(member.inputs.desired, member.name, pod, serves, counts);
+    let in_budget = pod.in_budget || member.must_be_counted();
+    if (serves, in_budget) != (pod.voter_label, pod.in_budget) {
+        let patch = pods::role_labels(member.inputs.desired, member.name, pod, serves, in_budget);
         plan.ensure.push(Ensure::Patch { kind: ObjectKind::Pod, patch });
     }
 }
@@ -164,7 +164,8 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
     if observed.record.cluster_id.is_none() && access::awaits_revocations(member.inputs) {
         return None;
     }
-    // The member may have data even if its volume is not marked yet: etcd may have ended before the operator saw it run.
+    // No Pod gets an etcd that is too old (I-13), whether or not its volume is marked as started: etcd may have written data and
+    // ended before the operator saw it run.
     if !member.joins && desired.release.is_too_old(observed) {
         return None;
     }
@@ -207,7 +208,7 @@ fn pod_manifest(member: &Instance, volume: &Volume) -> Option<Value> {
 fn backup_to_start_from<'a>(member: &Instance<'a>, volume: &Volume) -> Option<&'a StartFrom> {
     let Inputs { desired, observed } = member.inputs;
     let bootstrap = observed.record.bootstrap.as_ref()?;
-    // Several members could restore different backups.
+    // Only a bootstrap of one member starts from a backup, because several members could restore different ones.
     let bootstraps = observed.record.cluster_id.is_none() && bootstrap.serials.len() == 1;
     if bootstraps && !volume.started && volume.identity.is_none() {
         desired.spec.start_from.as_ref()
@@ -264,15 +265,16 @@ fn handle_existing_pod(member: &Instance, pod: &MemberPod, volume: &Volume, plan
     }
 }
 
-/// Whether a volume was never bound, and has another storage class than the spec.
+/// Whether an unused volume of this cluster was never bound, and has another storage class than the spec or is otherwise outdated.
 fn has_wrong_class(inputs: Inputs, volume: &Volume) -> bool {
     let Inputs { desired, observed } = inputs;
     let wanted = desired.spec.storage.storage_class_name.as_ref();
-    let missing = observed.objects.missing_storage_class.is_some()
+    let is_class_missing = observed.objects.missing_storage_class.is_some()
         && observed.objects.missing_storage_class == volume.storage_class;
     // An empty class is never the default one, so the spec had it before, and has it no longer.
-    let empty = volume.storage_class.as_deref() == Some("");
-    let differs = volume.storage_class.as_ref() != wanted && (wanted.is_some() || missing || empty);
+    let is_class_empty = volume.storage_class.as_deref() == Some("");
+    let differs =
+        volume.storage_class.as_ref() != wanted && (wanted.is_some() || is_class_missing || is_class_empty);
     let own = is_labelled(desired, volume);
     // A user has named another class for this member.
     let has_own_class = match volume.asked.as_deref() {
@@ -307,8 +309,9 @@ fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<
     if pod.lacks_guard {
         return delete(PodDeletion::GuardNotMounted);
     }
-    let is_known = observed.record.dispute.is_some() && pod.failure() == Some(Failure::PeersDiffer);
-    if pod.checked && (is_known || matches!(volume.intent, Some(Intent::Compare(_)))) {
+    let fails_for_known_dispute =
+        observed.record.dispute.is_some() && pod.failure() == Some(Failure::PeersDiffer);
+    if pod.checked && (fails_for_known_dispute || matches!(volume.intent, Some(Intent::Compare(_)))) {
         return delete(PodDeletion::DataComparison);
     }
     if has_wrong_class(member.inputs, volume) {
@@ -321,25 +324,26 @@ fn deletion_step(member: &Instance, pod: &MemberPod, volume: &Volume) -> Option<
             initial.into_iter().map(|(_, url)| url).collect::<BTreeSet<_>>() != pod.initial
         });
     // A delayed reconcile may create the Pod of the former member on a volume that is to be wiped.
-    let is_of_former = pod.member_id.zip(member.listed).is_some_and(|(id, listed)| id != listed.id);
-    if has_stale_member_list || member.joins && is_of_former {
+    let is_of_former_member = pod.member_id.zip(member.listed).is_some_and(|(id, listed)| id != listed.id);
+    if has_stale_member_list || member.joins && is_of_former_member {
         return delete(PodDeletion::MemberListChanged);
     }
     if pod.defragments && !pod.drains && pod.failure() == Some(Failure::DiskFull) {
         return delete(PodDeletion::NoSpaceToDefragment);
     }
-    // A member also counts as unable to start if etcd runs, but has not served in time after its start, such as when its peers
-    // refuse it. Until then it may vote, even if only the operator cannot reach it, and also if etcd ended a moment ago: one that
-    // cannot start ends again, and is deleted then. A member that has served may be busy, or only its kubelet may be silent.
-    let reading = (member.desired().database_bytes / STARTUP_BYTES_PER_SECOND).cast_signed();
-    let allowed = STARTUP_TIMEOUT + jiff::SignedDuration::from_secs(reading);
-    let may_come_up = pod.running_since.is_none_or(|since| observed.now.duration_since(since) < allowed);
+    // A running etcd counts as unable to start if it has not served within the startup limit, such as when its peers refuse it. Within
+    // the limit it may vote, even if the operator cannot reach it or it has just restarted; one that cannot start ends again, and is
+    // deleted then. One that has served does not count as unable: it may be busy, or only its kubelet may be silent.
+    let reading_seconds = (member.desired().database_bytes / STARTUP_BYTES_PER_SECOND).cast_signed();
+    let startup_limit = STARTUP_TIMEOUT + jiff::SignedDuration::from_secs(reading_seconds);
+    let may_come_up =
+        pod.running_since.is_none_or(|since| observed.now.duration_since(since) < startup_limit);
     let may_vote = may_come_up
         || pod.has_served()
         || pod.has_fallen_silent()
         || !safety::may_stop_starting(member.inputs, name);
     let cannot_start = !pod.running || !may_vote;
-    // Labels and annotations are no part of the template, and can keep a Pod from a node, too.
+    // The drift is checked as well, because labels and annotations are no part of the template, but can keep a Pod from a node.
     let outdated = pod.template.as_deref() != Some(pods::template_hash(member.desired()).as_str())
         || Drift::of(member.desired(), pod) == Some(Drift::Edited);
     // A new Pod would not free any space on the volume, and the report of the old one prevents that the member is

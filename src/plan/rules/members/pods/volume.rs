@@ -15,7 +15,7 @@ use crate::manifests::volume as volumes;
 use crate::observed::Inputs;
 use crate::observed::member_volume::{Volume, VolumeState};
 
-/// Returns the member's volume if it can run a Pod. Creates it if the member never had one.
+/// Returns the member's volume if it can run a Pod. A missing one is created only during the bootstrap.
 pub(crate) fn ensure_volume<'a>(member: &Instance<'a>, plan: &mut Plan) -> Option<&'a Volume> {
     let Inputs { desired, observed } = member.inputs;
     let name = member.name;
@@ -83,15 +83,16 @@ pub(crate) fn update_volume_record(member: &Instance, volume: &Volume, plan: &mu
             .extend(patch.map(|patch| Ensure::Patch { kind: ObjectKind::PersistentVolumeClaim, patch }));
         return;
     }
-    // A larger size is requested separately, because a quota may refuse it, and then the record must be written all the
-    // same.
+    // A larger size is requested only when the record is otherwise unchanged, because a quota may refuse it, and the record must be
+    // written all the same.
     let grows = unchanged;
     let requested = volume.requested.clone();
     let incarnation = volume.incarnation;
     let delete_after = None;
     let size = if grows { size } else { requested };
-    let known = volumes::VolumeRecord { identity, started, state, size, incarnation, intent, delete_after };
-    let manifest = volumes::record(desired, name, volume, &known);
+    let new_record =
+        volumes::VolumeRecord { identity, started, state, size, incarnation, intent, delete_after };
+    let manifest = volumes::record(desired, name, volume, &new_record);
     plan.ensure.push(if grows {
         Ensure::Grow { manifest }
     } else {
@@ -125,20 +126,21 @@ fn check_reported_identity(member: &Instance, plan: &mut Plan) -> Option<(Cluste
 /// The size to request: that of the spec or for a larger quota, if the volume can grow to it.
 fn size_to_request(inputs: Inputs, name: &str, volume: &Volume, plan: &mut Plan) -> String {
     let Inputs { desired, observed } = inputs;
-    let has = parse_bytes(&volume.requested).unwrap_or(u64::MAX);
-    let of_spec_bytes = parse_bytes(&desired.spec.storage.size).unwrap_or(has);
+    let requested_bytes = parse_bytes(&volume.requested).unwrap_or(u64::MAX);
+    let of_spec_bytes = parse_bytes(&desired.spec.storage.size).unwrap_or(requested_bytes);
     let needed = of_spec_bytes.max(quota_growth::needed_volume_bytes(inputs).unwrap_or(0));
-    if volume.refused_bytes == Some(has) && needed <= has {
+    if volume.refused_bytes == Some(requested_bytes) && needed <= requested_bytes {
         return size_after_refusal(name, volume, needed, plan);
     }
-    let for_quota = quota_growth::needed_volume_bytes(inputs).filter(|bytes| *bytes > has).map(mebibytes);
+    let for_quota =
+        quota_growth::needed_volume_bytes(inputs).filter(|bytes| *bytes > requested_bytes).map(mebibytes);
     let of_spec = Some(desired.spec.storage.size.clone()).filter(|size| volume.is_smaller_than(size));
     let is_for_quota = for_quota.is_some();
-    let larger = |size: &String| parse_bytes(size).unwrap_or_default();
+    let bytes_of = |size: &String| parse_bytes(size).unwrap_or_default();
     if !volume.bound {
         return volume.requested.clone();
     }
-    let Some(wanted) = for_quota.into_iter().chain(of_spec).max_by_key(larger) else {
+    let Some(wanted) = for_quota.into_iter().chain(of_spec).max_by_key(bytes_of) else {
         return volume.requested.clone();
     };
     let class = volume.storage_class.as_deref().unwrap_or_default();

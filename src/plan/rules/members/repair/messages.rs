@@ -11,8 +11,9 @@ use crate::observed::replacement::Replacement;
 /// Pause before a failed repair is repeated.
 pub(crate) const REPAIR_RETRY_INTERVAL: SignedDuration = SignedDuration::from_mins(10);
 
-pub(super) fn common_cause(found: &[Diagnosis]) -> Finding {
-    let each: Vec<String> = found.iter().map(|one| format!("{}: {}", one.member.name, one.why)).collect();
+pub(super) fn common_cause(diagnoses: &[Diagnosis]) -> Finding {
+    let each: Vec<String> =
+        diagnoses.iter().map(|diagnosis| format!("{}: {}", diagnosis.member.name, diagnosis.why)).collect();
     let message = format!(
         "Several members have bad data at once, so there is a common cause: {}. None of them is replaced automatically. Check their storage, then replace one after the other: kubectl quorate replace.",
         each.join("; ")
@@ -27,8 +28,8 @@ pub(super) enum Obstacle<'a> {
     Manual { command: String },
     #[error(". The operator waits until all {voters} voters are healthy.")]
     NotAllHealthy { voters: usize, is_edit: bool },
-    #[error(", but without it only {beside} of {voters} voters would be healthy, and quorum is {}. Bring the others back first.", quorum(*.voters))]
-    NoQuorum { beside: usize, voters: usize },
+    #[error(", but without it only {healthy_others} of {voters} voters would be healthy, and quorum is {}. Bring the others back first.", quorum(*.voters))]
+    NoQuorum { healthy_others: usize, voters: usize },
     #[error(", but the last replacement {} has failed: {} The operator retries after {} minutes.", .0.name, .0.status.message.as_deref().unwrap_or_default(), REPAIR_RETRY_INTERVAL.as_mins())]
     FailedLately(&'a Replacement),
     #[error(
@@ -48,13 +49,13 @@ pub(super) enum Obstacle<'a> {
     )]
     AnotherDown { voters: usize },
     #[error(
-        ", but {recent} members were replaced for that within an hour, and spec.repair.maxPerHour is {most}. Look for a common cause. Then wait, raise the limit, or replace it yourself: {command}."
+        ", but {recent} members were replaced for that within an hour, and spec.repair.maxPerHour is {max_per_hour}. Look for a common cause. Then wait, raise the limit, or replace it yourself: {command}."
     )]
-    RateLimit { recent: usize, most: i32, command: String },
+    RateLimit { recent: usize, max_per_hour: i32, command: String },
 }
 
 impl Obstacle<'_> {
-    pub(super) fn against(self, Diagnosis { member, why, .. }: &Diagnosis) -> Finding {
+    pub(super) fn into_finding(self, Diagnosis { member, why, .. }: &Diagnosis) -> Finding {
         let state = match self {
             Self::Manual { .. }
             | Self::NotAllHealthy { .. }

@@ -6,15 +6,17 @@
 //! - A member that is only down is replaced after `spec.repair.unhealthyAfter`, with a new volume. Its Pod must be
 //!   down, too, all other voters must be healthy, and `maxPerHour` must allow it. It is not replaced if it is slow,
 //!   lacks memory or disk space, cannot run with the current spec, or if only the operator cannot reach it. If its
-//!   kubelet does not report either, no other member may be connected with it.
+//!   kubelet is silent too, it is replaced only if no other member is connected to it.
 //! - A healthy member is replaced if its volume is being deleted or the spec asks for another kind of volume, if it must
 //!   leave its node (`facts/unfit_node.rs`), or if it shares a node or zone whose failure would stop writes (`facts/rebalance.rs`). The new
 //!   member joins first.
-//! - With `spec.repair.slowMembers: Replace` the same holds for a member that stays slow, as far as `maxPerHour` allows.
-//! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find. A copy
-//!   of wrong data does not count. None is replaced in a tie either (`facts/witnesses`).
-//! - The other healthy voters must have quorum. Only one member is replaced at a time, and every unfinished
-//!   EtcdMemberReplacement counts.
+//! - With `spec.repair.slowMembers: Replace`, a member that stays slow is replaced in the same way, as far as `maxPerHour` allows.
+//! - If two members have bad data at once, none is replaced: they have a common cause, which only a user can find. A member
+//!   that has copied wrong data from another is not a second case.
+//! - Nobody is replaced while the comparison of data is tied (`facts/witnesses`).
+//! - The other healthy voters must have quorum.
+//! - No repair is created while one of the same member, or an urgent one, is unfinished. The rule `replacement_status` runs
+//!   one EtcdMemberReplacement at a time.
 
 mod messages;
 
@@ -46,29 +48,40 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     if observed.record.is_tie() || witnesses::discarded_voter_to_remove(roster).is_some() {
         return;
     }
-    let mut found: Vec<Diagnosis> =
+    let mut diagnoses: Vec<Diagnosis> =
         roster.voters.iter().filter_map(|member| diagnose_member(roster.inputs, member)).collect();
     if let Some((member, crowded)) = rebalance::member_to_move(roster)
-        && !found.iter().any(|one| one.member.id == member.id)
+        && !diagnoses.iter().any(|diagnosis| diagnosis.member.id == member.id)
     {
         let volume = ReplacementVolume::New;
         let why = Symptom::SharesPlace(crowded);
-        found.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
+        diagnoses.push(Diagnosis { member, cause: ReplacementCause::SharesPlace, volume, why });
     }
-    found.retain(|one| {
-        one.cause != ReplacementCause::StorageEdited || waits::check_edit(roster.inputs).is_ok()
+    diagnoses.retain(|diagnosis| {
+        diagnosis.cause != ReplacementCause::StorageEdited || waits::check_edit(roster.inputs).is_ok()
     });
-    let is_chosen = observed.record.dispute.as_ref().is_some_and(|dispute| dispute.chosen.is_some());
-    let is_explained =
-        |one: &Diagnosis| one.member.discarded && (is_chosen || !observed.record.is_witness(one.member.id));
-    // Members with bad data come first, then those that are only down, and healthy ones last.
-    found.sort_by_key(|one| (one.member.healthy, one.cause != ReplacementCause::BadData, is_explained(one)));
-    if found.iter().filter(|one| one.cause == ReplacementCause::BadData && !is_explained(one)).count() > 1 {
-        found.retain(|one| one.cause != ReplacementCause::Down);
-        plan.report(common_cause(&found));
+    let user_resolved_dispute =
+        observed.record.dispute.as_ref().is_some_and(|dispute| dispute.chosen.is_some());
+    // The member's data are discarded by the user's choice, or they were never verified and may be a copy of wrong data.
+    let has_known_cause = |diagnosis: &Diagnosis| {
+        diagnosis.member.discarded
+            && (user_resolved_dispute || !observed.record.is_witness(diagnosis.member.id))
+    };
+    // Unhealthy members come before healthy ones. Within each group bad data come first, and among those the unexplained.
+    diagnoses.sort_by_key(|diagnosis| {
+        (diagnosis.member.healthy, diagnosis.cause != ReplacementCause::BadData, has_known_cause(diagnosis))
+    });
+    if diagnoses
+        .iter()
+        .filter(|diagnosis| diagnosis.cause == ReplacementCause::BadData && !has_known_cause(diagnosis))
+        .count()
+        > 1
+    {
+        diagnoses.retain(|diagnosis| diagnosis.cause != ReplacementCause::Down);
+        plan.report(common_cause(&diagnoses));
         return;
     }
-    let Some(next) = found.first() else { return };
+    let Some(next) = diagnoses.first() else { return };
     let is_of_member =
         |replacement: &Replacement| replacement.spec.member_id == Some(next.member.id.to_string());
     let unfinished = observed
@@ -76,7 +89,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         .replacements
         .iter()
         .filter(|replacement| replacement.cause.is_repair() && !replacement.phase().is_over());
-    // The replacement of a healthy member waits for those of unhealthy ones.
+    // Wait for an unfinished repair of this member, or any urgent one.
     if unfinished.clone().any(|replacement| is_of_member(replacement) || is_urgent(roster, replacement)) {
         if unfinished.clone().any(is_of_member) {
             plan.member_in_repair = Some(next.member.name.clone());
@@ -84,18 +97,18 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         return;
     }
     let finds_no_node = next.member.pod.is_some_and(|pod| pod.unschedulable.is_some());
-    let is_examined = observed.inquiries.silent_nodes.is_some()
+    let has_node_answers = observed.inquiries.silent_nodes.is_some()
         && (!finds_no_node || observed.inquiries.matches_no_node.is_some());
-    if next.cause == ReplacementCause::Down && !is_examined {
+    if next.cause == ReplacementCause::Down && !has_node_answers {
         return;
     }
     if let Some(obstacle) = find_obstacle(roster, next) {
-        plan.report(obstacle.against(next));
+        plan.report(obstacle.into_finding(next));
         return;
     }
     plan.member_in_repair = Some(next.member.name.clone());
     let manifest = replacement_manifest(roster.inputs, next);
-    // Many clusters may have the same edit.
+    // A storage edit may reach many clusters at once, so the move needs a slot.
     plan.ensure.push(if next.cause == ReplacementCause::StorageEdited {
         Ensure::Move { manifest }
     } else {
@@ -104,27 +117,27 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 }
 
 /// The reason why the member is not replaced now.
-fn find_obstacle<'a>(roster: &Roster<'a>, found: &Diagnosis) -> Option<Obstacle<'a>> {
+fn find_obstacle<'a>(roster: &Roster<'a>, diagnosis: &Diagnosis) -> Option<Obstacle<'a>> {
     let Inputs { desired, observed } = roster.inputs;
-    let member = found.member;
+    let member = diagnosis.member;
     let voters = roster.voters.len();
     let command = format!("kubectl quorate replace {} {}", desired.name, member.name);
     if desired.spec.repair.mode == RepairMode::Manual {
         return Some(Obstacle::Manual { command });
     }
-    let joins_first = found.cause.strategy() == ReplacementStrategy::AddFirst;
+    let joins_first = diagnosis.cause.strategy() == ReplacementStrategy::AddFirst;
     if joins_first && safety::check_disruption(roster, Disruption::Choice).is_err() {
         let is_edit = member.volume.is_some_and(|volume| volume.is_outdated(desired));
         return Some(Obstacle::NotAllHealthy { voters, is_edit });
     }
     if !joins_first && safety::check_disruption(roster, Disruption::Absence(member)).is_err() {
-        return Some(Obstacle::NoQuorum { beside: roster.healthy_voters_except(member), voters });
+        return Some(Obstacle::NoQuorum { healthy_others: roster.healthy_voters_except(member), voters });
     }
     if let Some(failed) = failed_lately(observed, member) {
         return Some(Obstacle::FailedLately(failed));
     }
-    if found.cause != ReplacementCause::Down {
-        let is_slow = matches!(found.why, Symptom::SlowSince(_));
+    if diagnosis.cause != ReplacementCause::Down {
+        let is_slow = matches!(diagnosis.why, Symptom::SlowSince(_));
         return if is_slow { rate_limit(roster.inputs, command) } else { None };
     }
     if observed.inquiries.matches_no_node == Some(true)
@@ -151,16 +164,16 @@ fn rate_limit(Inputs { desired, observed }: Inputs, command: String) -> Option<O
         .iter()
         .filter(|replacement| counts_toward_hourly_limit(observed, replacement));
     let recent = recent.count();
-    let most = desired.spec.repair.max_per_hour;
-    (i32::try_from(recent).unwrap_or(i32::MAX) >= most).then_some(Obstacle::RateLimit {
+    let max_per_hour = desired.spec.repair.max_per_hour;
+    (i32::try_from(recent).unwrap_or(i32::MAX) >= max_per_hour).then_some(Obstacle::RateLimit {
         recent,
-        most,
+        max_per_hour,
         command,
     })
 }
 
-/// Whether a Pod finds no node because of raised resources. The scheduler's message alone does not show that: it names every full
-/// node, also if the node of the member's volume is dead.
+/// Whether a Pod is unschedulable because it requests more than any healthy member has. The scheduler's message alone does not show
+/// that: it names every full node, also if the node of the member's volume is dead.
 fn requests_too_much(roster: &Roster, pod: &MemberPod) -> bool {
     let mut healthy = roster.voters.iter().filter(|member| member.healthy).filter_map(|member| member.pod);
     pod.finds_no_room() && healthy.all(|other| has_fewer_resources(other, &pod.requests))
@@ -197,27 +210,28 @@ fn why_it_may_still_run<'a>(observed: &'a Observed, member: &Member) -> Option<D
     Some(Doubt::NoMetrics(others().find_map(|(_, peers)| peers.as_ref().err()).map(String::as_str)))
 }
 
-fn replacement_manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value {
+fn replacement_manifest(inputs: Inputs, diagnosis: &Diagnosis) -> serde_json::Value {
     let Inputs { desired, observed } = inputs;
-    let name = &found.member.name;
-    let incarnation = found.member.volume.map_or(0, |volume| volume.incarnation);
+    let name = &diagnosis.member.name;
+    let incarnation = diagnosis.member.volume.map_or(0, |volume| volume.incarnation);
     let taken = |number: &u32| {
         let wanted = format!("{name}-r{number}");
         observed.objects.replacements.iter().any(|replacement| replacement.name == wanted)
     };
-    let most = u32::try_from(observed.objects.replacements.len()).unwrap_or_default();
-    let number = (incarnation + 1..=incarnation + 1 + most).find(|number| !taken(number)).unwrap_or_default();
+    let existing = u32::try_from(observed.objects.replacements.len()).unwrap_or_default();
+    let number =
+        (incarnation + 1..=incarnation + 1 + existing).find(|number| !taken(number)).unwrap_or_default();
     let mut labels = labels(desired);
     labels.insert(names::CREATED_BY.to_owned(), names::REPAIR.into());
     labels.insert(names::MEMBER.to_owned(), name.as_str().into());
     let mut annotations = BTreeMap::from([
-        (names::WHY, found.why.to_string()),
-        (names::COUNTED, (found.cause == ReplacementCause::Down).to_string()),
-        (names::APART, (found.cause == ReplacementCause::SharesPlace).to_string()),
+        (names::WHY, diagnosis.why.to_string()),
+        (names::COUNTED, (diagnosis.cause == ReplacementCause::Down).to_string()),
+        (names::APART, (diagnosis.cause == ReplacementCause::SharesPlace).to_string()),
     ]);
-    if let Some(cause) = found.failure() {
+    if let Some(cause) = diagnosis.failure() {
         annotations.insert(names::CAUSE, cause.to_string());
-        annotations.extend(found.member.pod.and_then(|pod| Some((names::NODE, pod.node.clone()?))));
+        annotations.extend(diagnosis.member.pod.and_then(|pod| Some((names::NODE, pod.node.clone()?))));
     }
     json!({
         "apiVersion": "quorate.dev/v1alpha1",
@@ -231,10 +245,10 @@ fn replacement_manifest(inputs: Inputs, found: &Diagnosis) -> serde_json::Value 
         },
         "spec": {
             "clusterRef": {"name": desired.name},
-            // The ID belongs to this member only; its name may be used again.
-            "memberID": found.member.id.to_string(),
-            "strategy": found.cause.strategy(),
-            "volume": found.volume,
+            // A member that is replaced on its own volume keeps the name, so only the ID identifies it.
+            "memberID": diagnosis.member.id.to_string(),
+            "strategy": diagnosis.cause.strategy(),
+            "volume": diagnosis.volume,
         },
     })
 }

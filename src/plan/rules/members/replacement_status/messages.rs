@@ -90,14 +90,14 @@ pub(crate) struct Accepted<'a> {
     pub(crate) strategy: ReplacementStrategy,
     pub(crate) volume: ReplacementVolume,
     /// How many of the other voters are healthy.
-    pub(crate) beside: usize,
-    pub(crate) others: usize,
+    pub(crate) healthy_others: usize,
+    pub(crate) other_voters: usize,
     pub(crate) no_node: Option<NoNode>,
 }
 
 impl fmt::Display for Accepted<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        let Self { name, why, strategy, volume, beside, others, no_node } = self;
+        let Self { name, why, strategy, volume, healthy_others, other_voters, no_node } = self;
         let how = match (strategy, volume) {
             (ReplacementStrategy::AddFirst, _) => "another member joins, then it leaves",
             (_, ReplacementVolume::Keep) => {
@@ -111,7 +111,7 @@ impl fmt::Display for Accepted<'_> {
         let wait = wait.unwrap_or_default();
         write!(
             formatter,
-            "{name} is replaced{why}: {how}. {beside} of the {others} other voters are healthy.{wait}"
+            "{name} is replaced{why}: {how}. {healthy_others} of the {other_voters} other voters are healthy.{wait}"
         )
     }
 }

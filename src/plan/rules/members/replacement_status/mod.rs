@@ -40,7 +40,7 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
     let roster = if cluster.permits(Work::Handover) { None } else { cluster.roster.as_ref() };
     let deferred = cluster.deferred_until(Work::Replacement);
     let Inputs { desired, observed } = inputs;
-    let mut busy =
+    let mut one_is_running =
         observed.objects.replacements.iter().any(|replacement| replacement.phase() == Phase::Running);
     let mut replacements: Vec<&Replacement> =
         observed.objects.replacements.iter().filter(|replacement| !replacement.deleting).collect();
@@ -62,12 +62,12 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
                 member: roster
                     .and_then(|roster| find_named_member(roster, replacement).ok())
                     .map(|member| (member.name.clone(), member.id)),
-                ..assess_pending(inputs, roster, replacement, busy, deferred)
+                ..assess_pending(inputs, roster, replacement, one_is_running, deferred)
                     .unwrap_or_else(|why| Assessment::refused(replacement, &why))
             },
             Phase::Complete | Phase::Rejected | Phase::Failed => continue,
         };
-        busy |= assessment.phase == Phase::Running;
+        one_is_running |= assessment.phase == Phase::Running;
         let status = new_status(replacement, &assessment, observed.now);
         if status != replacement.status {
             plan.replacements.push(StatusUpdate {
@@ -90,40 +90,45 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
 
 /// Deletes finished repairs. The newest are kept for users, and all that count for `maxPerHour`.
 fn delete_old_repairs(observed: &Observed, plan: &mut Plan) {
-    let over = observed
+    let finished = observed
         .objects
         .replacements
         .iter()
         .filter(|replacement| replacement.cause.is_repair() && replacement.phase().is_over());
-    let over: Vec<&Replacement> = over.filter(|replacement| !replacement.deleting).collect();
-    let old = over.len().saturating_sub(MAX_KEPT_REPAIRS);
-    let old =
-        over.into_iter().take(old).filter(|replacement| !counts_toward_hourly_limit(observed, replacement));
+    let finished: Vec<&Replacement> = finished.filter(|replacement| !replacement.deleting).collect();
+    let excess = finished.len().saturating_sub(MAX_KEPT_REPAIRS);
+    let old = finished
+        .into_iter()
+        .take(excess)
+        .filter(|replacement| !counts_toward_hourly_limit(observed, replacement));
     plan.old_repairs.extend(old.map(|replacement| replacement.name.clone()));
 }
 
-/// Whether a running replacement must wait again, because another member needs an urgent repair. Either only a learner
-/// has joined so far; or the new member already votes, but an increase of `spec.replicas` has counted it as one of its
-/// own, so that another member would have to join first. It does not wait for a repair whose work it does itself.
+/// Whether a running replacement goes back to Pending, because an urgent repair is ready to start. That is possible while the old
+/// member is listed, and the new one either does not vote yet, or was counted toward an increase of `spec.replicas`, so that another
+/// member would have to join first. It does not yield to a repair whose work it does itself, nor if it is urgent itself.
 fn waits_again(inputs: Inputs, roster: Option<&Roster>, replacement: &Replacement) -> bool {
     let Inputs { desired, observed } = inputs;
     let (Some(roster), Some(running)) = (roster, Running::of(observed)) else { return false };
-    let waits = |other: &Replacement| {
-        let does_as_much = match running.how {
+    let takes_precedence = |other: &Replacement| {
+        let does_its_work = match running.how {
             How::NewVolume => true,
             How::SameVolume => other.spec.volume == ReplacementVolume::Keep,
             How::AddFirst => false,
         };
         let can_start = find_named_member(roster, other).is_ok_and(|member| {
-            let is_covered = member.id == running.id && does_as_much;
+            let is_covered = member.id == running.id && does_its_work;
             !is_covered && !is_left_to_a_user(roster, other, member)
         });
         is_urgent(roster, other) && other.phase() == Phase::Pending && !other.deleting && can_start
     };
     let new = new_member(roster, &running);
     let votes = new_member_votes(roster, &running, new.as_deref());
-    let begun = running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
-    !is_urgent(roster, replacement) && observed.objects.replacements.iter().any(waits) && !begun
+    let has_gone_too_far =
+        running.member(roster).is_none() || (votes && roster.voters.len() > desired.replicas);
+    !is_urgent(roster, replacement)
+        && observed.objects.replacements.iter().any(takes_precedence)
+        && !has_gone_too_far
 }
 
 /// The status of a replacement whose EtcdCluster does not exist; `None` if it stays as it is. Kubernetes

@@ -35,7 +35,7 @@ pub(crate) fn assess_pending(
     inputs: Inputs,
     roster: Option<&Roster>,
     replacement: &Replacement,
-    busy: bool,
+    one_is_running: bool,
     deferred: Option<&str>,
 ) -> Result<Assessment, Rejection> {
     let Inputs { desired, observed } = inputs;
@@ -50,15 +50,15 @@ pub(crate) fn assess_pending(
     };
     let member = match (find_named_member(roster, replacement), replacement.member_id()) {
         (Err(MemberLookupError::NotAMember { .. }), Some(id)) => {
-            return Ok(already_gone(replacement, id, busy));
+            return Ok(already_gone(replacement, id, one_is_running));
         }
         (found, _) => found.map_err(Rejection::Member)?,
     };
-    // The running replacement may wait for this member, and gives way only to an urgent repair of it.
-    if busy && is_superseded(inputs, member, replacement) {
+    // A superseded repair is rejected at once: the running replacement may wait for this member, and yields only to an urgent repair of it.
+    if one_is_running && is_superseded(inputs, member, replacement) {
         return Err(no_longer_needed(member));
     }
-    if busy {
+    if one_is_running {
         return Ok(Assessment::pending(Wait::AnotherReplacement));
     }
     let settled = roster.voters.len() == desired.replicas && roster.learners.is_empty();
@@ -80,19 +80,20 @@ pub(crate) fn assess_pending(
     if replacement.spec.strategy == ReplacementStrategy::Auto && is_late(observed, member) {
         return Ok(Assessment::pending(Wait::Late(&member.name)));
     }
-    // A repair waits where a user's replacement would be rejected with advice. Every replacement waits while a voter
+    // A failed preflight rejects a user's replacement with advice, but lets a repair wait. Every replacement waits while a voter
     // may only be late.
-    let waits = replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
-    let refused = |why: Rejection| {
-        if waits { Ok(Assessment::pending(Wait::Preflight(&why))) } else { Err(why) }
+    let may_pass_later =
+        replacement.cause.is_repair() || roster.voters.iter().any(|voter| is_late(observed, voter));
+    let wait_or_reject = |why: Rejection| {
+        if may_pass_later { Ok(Assessment::pending(Wait::Preflight(&why))) } else { Err(why) }
     };
-    run_preflight_checks(roster, replacement, member).or_else(refused)
+    run_preflight_checks(roster, replacement, member).or_else(wait_or_reject)
 }
 
 /// A replacement whose member has left already. A user's replacement ends only after the running one, which may be adding the
 /// successor. A repair ends at once, because the next repair would wait for it.
-fn already_gone(replacement: &Replacement, id: &str, busy: bool) -> Assessment {
-    if busy && !replacement.cause.is_repair() {
+fn already_gone(replacement: &Replacement, id: &str, one_is_running: bool) -> Assessment {
+    if one_is_running && !replacement.cause.is_repair() {
         return Assessment::pending(Wait::AnotherReplacement);
     }
     let has_settings = replacement.spec.storage.is_some() || replacement.spec.placement.is_some();
@@ -135,8 +136,9 @@ fn run_preflight_checks(
     }
     let voters = roster.voters.len();
     let joins_first = strategy == ReplacementStrategy::AddFirst;
-    let beside = may_be_replaced(name, member.healthy, roster.healthy_voter_count(), voters, joins_first)
-        .map_err(Rejection::Quorum)?;
+    let healthy_others =
+        may_be_replaced(name, member.healthy, roster.healthy_voter_count(), voters, joins_first)
+            .map_err(Rejection::Quorum)?;
     if volume == ReplacementVolume::Keep && !has_usable_volume(roster.inputs, name) {
         return Err(Rejection::VolumeUnusable(name.clone()));
     }
@@ -147,7 +149,8 @@ fn run_preflight_checks(
     };
     check_storage(roster, replacement)?;
     let why = replacement.why.as_deref();
-    let accepted = Accepted { name, why, strategy, volume, beside, others: voters - 1, no_node };
+    let accepted =
+        Accepted { name, why, strategy, volume, healthy_others, other_voters: voters - 1, no_node };
     let mut assessment = Assessment::new(Phase::Running, "Preflight", accepted);
     assessment.resolved = Some(Resolved { strategy, volume });
     Ok(assessment)

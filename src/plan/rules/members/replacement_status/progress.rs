@@ -41,13 +41,17 @@ pub(crate) fn assess_running(
         assessment.message = Progress::FailedMeanwhile(running.name).to_string();
         return assessment;
     }
-    let held = observed.pods.get(running.name).is_some_and(|pod| pod.is_overdue(observed.now));
+    let is_pod_overdue = observed.pods.get(running.name).is_some_and(|pod| pod.is_overdue(observed.now));
     if assessment.phase == Phase::Running
         && running.how == How::SameVolume
-        && (held || !has_usable_volume(inputs, running.name))
+        && (is_pod_overdue || !has_usable_volume(inputs, running.name))
     {
         assessment.volume = Some(ReplacementVolume::New);
-        let why = if held { Progress::VolumeHeld(running.name) } else { Progress::VolumeGone(running.name) };
+        let why = if is_pod_overdue {
+            Progress::VolumeHeld(running.name)
+        } else {
+            Progress::VolumeGone(running.name)
+        };
         assessment.message = why.to_string();
     } else if assessment.phase == Phase::Running && is_overdue(observed, replacement) {
         handle_timeout(roster, &running, &mut assessment);
@@ -57,8 +61,8 @@ pub(crate) fn assess_running(
 
 const STEPS: [&str; 6] = ["Preflight", "Stop", "RemoveOld", "AddLearner", "CatchUp", "Done"];
 
-/// If the member was to leave last, but has lost its data or its volume, it leaves first. Returns which volume the new
-/// member gets then.
+/// If the member was to leave last, but is down or has bad data now, it may have to leave first. Returns which volume the new member
+/// gets then; `None` if the order stays.
 fn failed_meanwhile(roster: &Roster, replacement: &Running) -> Option<ReplacementVolume> {
     let old = replacement
         .member(roster)
@@ -160,18 +164,19 @@ fn assess_current_phase(roster: &Roster, replacement: &Running, new: Option<&str
     if let Some(why) = learner.pod.and_then(|pod| pod.unschedulable.as_deref()) {
         return running("CatchUp", Progress::Unschedulable { learner: &learner.name, why });
     }
-    let newest = roster
+    let newest_index = roster
         .voters
         .iter()
         .filter_map(|member| Some(member.answer?.applied_index))
         .max()
         .unwrap_or_default();
-    let has = learner.answer.map_or(0, |answer| answer.applied_index);
-    let percent = has.saturating_mul(100).checked_div(newest).unwrap_or_default().min(100);
+    let learner_index = learner.answer.map_or(0, |answer| answer.applied_index);
+    let percent = learner_index.saturating_mul(100).checked_div(newest_index).unwrap_or_default().min(100);
     // The progress is rounded to steps of ten, because each change is a write.
-    let rough = percent / 10 * 10;
-    let mut assessment = running("CatchUp", Progress::Copying { learner: &learner.name, percent: rough });
-    assessment.progress = Some(format!("{rough}%"));
+    let rounded_percent = percent / 10 * 10;
+    let mut assessment =
+        running("CatchUp", Progress::Copying { learner: &learner.name, percent: rounded_percent });
+    assessment.progress = Some(format!("{rounded_percent}%"));
     assessment
 }
 
@@ -183,7 +188,8 @@ fn is_overdue(observed: &Observed, replacement: &Replacement) -> bool {
     begun.is_some_and(|begun| observed.now.duration_since(begun.max(replacement.created)) > limit)
 }
 
-/// After the time limit the replacement is undone while that is possible; otherwise it continues with another volume.
+/// After the time limit the replacement is undone if the old member is still listed. Otherwise one on the same volume continues with
+/// a new volume, and any other fails.
 fn handle_timeout(roster: &Roster, replacement: &Running, assessment: &mut Assessment) {
     let timeout = if replacement.member(roster).is_some() {
         assessment.phase = Phase::Failed;
@@ -192,7 +198,7 @@ fn handle_timeout(roster: &Roster, replacement: &Running, assessment: &mut Asses
         assessment.volume = Some(ReplacementVolume::New);
         Timeout::Retried
     } else {
-        // No other member could be replaced while this replacement runs.
+        // The replacement ends, because no other member could be replaced while it runs.
         assessment.phase = Phase::Failed;
         Timeout::Abandoned(replacement.name)
     };

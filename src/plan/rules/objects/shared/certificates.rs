@@ -122,8 +122,8 @@ pub(crate) fn refresh_in_pods(cluster: &Cluster, plan: &mut Draft) {
         };
         let ours = owns_pod(desired, pod) && !pod.deleting;
         let annotated = pod.certificates.as_ref() == Some(&stored.version);
-        let older = pod.created.is_some_and(|created| created < stored.issued);
-        if ours && !annotated && older {
+        let predates_certificates = pod.created.is_some_and(|created| created < stored.issued);
+        if ours && !annotated && predates_certificates {
             plan.ensure.push(Ensure::Annotate {
                 pod: name.clone(),
                 uid: pod.uid.clone(),

@@ -38,14 +38,14 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         let planned = plan.ensure.len();
         let removal = network::without_former_keys(observed, kind, &manifest);
         ensure_object(observed, kind, manifest, plan);
-        // The patch names the resourceVersion, which an apply would change.
+        // Former keys are removed only if nothing else is written: the patch names the resourceVersion, which an apply would change.
         if plan.ensure.len() == planned {
             plan.ensure.extend(removal.map(|patch| Ensure::Patch { kind, patch }));
         }
     }
 }
 
-/// Reports the Secret for applications. No member mounts it, so this rule comes after those whose restarts it would block.
+/// Reports problems of the user's Secret for applications. No member mounts it, so this rule runs last, where it blocks no restart.
 pub(crate) fn report_client_secret(cluster: &Cluster, plan: &mut Draft) {
     let Inputs { desired, observed } = cluster.inputs;
     let problems =

@@ -19,7 +19,7 @@ use crate::tls::chains::Chain;
 use crate::tls::loaded_files::LoadedFiles;
 use crate::tls::user_certificates::{Use, are_usable};
 
-/// Notes on each Pod what its etcd has loaded. Nothing is written while the Secrets keep these files.
+/// Notes on each Pod what its etcd has loaded. A Pod is annotated only if its note changes.
 pub(super) fn note_loaded_files(Inputs { desired, observed }: Inputs<'_>) -> Vec<Ensure> {
     let files = &observed.objects.files;
     let Some(in_secrets) = &files.in_secrets else { return Vec::new() };
