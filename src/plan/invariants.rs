@@ -242,7 +242,8 @@ fn is_replaced(observed: &Observed, member: Option<&ListedMember>) -> bool {
     })
 }
 
-/// I-1 and I-8: a voter is stopped for its removal only if it is to leave and does not lead, while at least three voters exist and all serve.
+/// I-1 and I-8: a voter is stopped for its removal only if it is to leave and does not lead, while at least three voters
+/// exist and all serve.
 fn check_drain(desired: &Desired, observed: &Observed, precondition: &Precondition) -> Option<Violation> {
     let listed = observed.listed().unwrap_or_default();
     let healthy = healthy_member_ids(observed);

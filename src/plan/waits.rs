@@ -105,7 +105,8 @@ pub(crate) fn check_no_edit_waits(inputs: Inputs) -> Result<(), Wait> {
     if is_due || inputs.desired.release.next.is_some() { Err(Wait::RollOut) } else { Ok(()) }
 }
 
-/// Checks that the maintenance window is open and the cluster has a slot. Members need both to restart or move for an edit that is not urgent.
+/// Checks that the maintenance window is open and the cluster has a slot. Members need both to restart or move for an edit
+/// that is not urgent.
 pub(crate) fn check_edit(inputs: Inputs) -> Result<(), Wait> {
     let holders = &inputs.observed.checks.slot_holders;
     if awaits_window(inputs) {

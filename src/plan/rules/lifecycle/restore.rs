@@ -33,7 +33,8 @@ pub(crate) fn rule(cluster: &Cluster, plan: &mut Draft) {
         Some(pod) if pod.ready => plan.replace(Some(begin_again(inputs))),
         Some(pod) => {
             plan.report_all(test_failure(inputs).map(|why| Restoring::Failed { why }));
-            // An ended Pod is recreated: only another attempt notices an edit of a Secret or of the bucket, and a disrupted Pod has no result.
+            // An ended Pod is recreated: only another attempt notices an edit of a Secret or of the bucket, and a disrupted
+            // Pod has no result.
             if pod.ended() {
                 plan.ensure.push(Ensure::DeleteCanary { uid: pod.uid.clone() });
             }

@@ -13,7 +13,8 @@
 //!
 //! **Invariants:**
 //! - One member at a time: the status has one record, which is written before anything is done.
-//! - Neither the leader nor a member in the Service is asked. A cluster's only member is the exception: on request, or while etcd refuses writes.
+//! - Neither the leader nor a member in the Service is asked. A cluster's only member is the exception: on request, or while
+//!   etcd refuses writes.
 //! - A failure costs nothing but the attempt, and a record ends within [`MAX_DURATION`].
 
 use jiff::{SignedDuration, Timestamp};

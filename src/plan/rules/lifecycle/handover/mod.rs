@@ -13,7 +13,8 @@
 //! # Invariants
 //!
 //! - H-1: no member bootstraps a cluster, and none is added under another cluster ID.
-//! - H-2: the operator stops no guest. One is removed only with Take, when it is the named one, is silent, has no Pod, and does not answer the leader.
+//! - H-2: the operator stops no guest. One is removed only with Take, when it is the named one, is silent, has no Pod, and
+//!   does not answer the leader.
 //! - H-3: with Try, a member is promoted only if the guests alone keep quorum.
 //! - H-4: one learner at a time. It is promoted only after it has the guests' keys, and each guest has dialled it.
 //! - H-5: a guest is removed only after all that answer were found to have the same keys.
