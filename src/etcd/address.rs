@@ -36,7 +36,8 @@ impl Address {
     }
 }
 
-/// The client URL that leads to one member alone. A member may also advertise a Service or a load balancer, and etcd sorts the URLs.
+/// The client URL on the host of the member's first peer URL, which leads to that member alone; else its first client URL. A member may
+/// also advertise a Service or a load balancer, and etcd sorts the URLs.
 pub fn own_client_url<'a>(peer_urls: &[String], client_urls: &'a [String]) -> Option<&'a String> {
     let host = |url: &String| Address::of_url(url).map(|address| address.name);
     client_urls.iter().find(|url| host(url) == peer_urls.first().and_then(host)).or(client_urls.first())

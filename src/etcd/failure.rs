@@ -15,6 +15,7 @@ use std::ops::RangeInclusive;
 /// How a container ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exit<'a> {
+    /// The exit code.
     pub exit: Option<i32>,
     /// The signal that ended it, if any.
     pub signal: Option<i32>,
@@ -215,7 +216,7 @@ const LOG_PATTERNS: [(&str, Failure); 60] = [
 ];
 
 impl Failure {
-    /// Classifies how a container ended; `None` if it ended as requested.
+    /// Classifies how a container ended; `None` if it ended as requested, or if nothing is known of an end.
     pub fn of(exit: &Exit<'_>) -> Option<Self> {
         let Exit { exit: code, signal, cause, sentence, lines, out_of_memory } = *exit;
         if let Some(cause) = cause {
@@ -258,9 +259,9 @@ impl Failure {
 
     /// The newest known line decides: a Go panic repeats zap's line without its error.
     fn of_lines(lines: &[String]) -> Option<Self> {
-        let known = lines.iter().rev().find_map(|line| of_line(line));
+        let known_failure = lines.iter().rev().find_map(|line| of_line(line));
         let unrepaired = || lines.iter().any(|line| line.contains(UNREPAIRED));
-        known.or_else(|| unrepaired().then_some(Self::DiskFull))
+        known_failure.or_else(|| unrepaired().then_some(Self::DiskFull))
     }
 
     /// A stable name for records and metrics.
@@ -367,7 +368,7 @@ fn plain_log_message(line: &str) -> Option<String> {
     Some(field("error").map_or(message.clone(), |error| format!("{message}: {error}")))
 }
 
-/// The last line. If only a signal's registers follow it, the line before them.
+/// The last line that is not Go's `[signal …]` line with the registers; the last line if there is no other.
 fn last_message(lines: &[String]) -> Option<String> {
     let is_message = |line: &&String| !line.starts_with("[signal ");
     lines.iter().rev().find(is_message).or(lines.last()).cloned()

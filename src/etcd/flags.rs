@@ -30,11 +30,11 @@ pub const SMALL_DATABASE: u64 = 32 << 20;
 /// After this many entries etcd makes a snapshot; only then can it delete older WAL segments.
 const SNAPSHOT_COUNT: &str = "snapshot-count";
 /// etcd defragments its database at start if that frees so many MiB.
-const DEFRAGMENTATION: &str = "bootstrap-defrag-threshold-megabytes";
+const DEFRAGMENTATION_FLAG: &str = "bootstrap-defrag-threshold-megabytes";
 /// The highest snapshot count: etcd's default since 3.6, and plenty, since a usual entry has 1 KB, not 1 MB.
-const MAX_ENTRIES: u64 = 10_000;
+const MAX_SNAPSHOT_COUNT: u64 = 10_000;
 /// The lowest snapshot count for a small volume. Lower values slow down a busy member: it writes nothing else for the 10 ms of a snapshot.
-const MIN_ENTRIES: u64 = 100;
+const MIN_SNAPSHOT_COUNT: u64 = 100;
 /// The fewest entries that are planned to be in memory, even if the memory limit is too low for any log.
 const MIN_ENTRIES_IN_MEMORY: u64 = 20;
 /// From 3.6 on, etcd shortens the log in its memory after this many entries (`memorySnapshotCount` in server/etcdserver/server.go).
@@ -43,9 +43,9 @@ pub const CATCH_UP: &str = "snapshot-catchup-entries";
 /// etcd's default for [`CATCH_UP`]. A member that lacks more entries gets the leader's database.
 pub const CATCH_UP_ENTRIES: u64 = 5000;
 /// etcd's default for `--max-request-bytes`.
-pub(crate) const LARGEST_ENTRY: u64 = 3 << 19;
+pub(crate) const LARGEST_ENTRY_BYTES: u64 = 3 << 19;
 /// What an entry is assumed to take however small requests are, with the structures around it.
-const SMALLEST_ENTRY: u64 = 4 << 10;
+const SMALLEST_ENTRY_BYTES: u64 = 4 << 10;
 /// The most entries kept for a member that lags. It replays this many in seconds; with more, a copy of the database is usually faster.
 const MAX_CATCH_UP_ENTRIES: u64 = 100_000;
 /// The WAL segments with the last snapshot, the current one and the preallocated one: 64 MB each.
@@ -214,19 +214,21 @@ pub fn log_limits(
     memory_bytes: Option<u64>,
     extra: &BTreeMap<String, String>,
 ) -> Vec<String> {
-    let largest =
-        extra.get("max-request-bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(LARGEST_ENTRY);
-    let entries = |room: u64| room / 2 / SMALLEST_ENTRY.max(largest);
-    let on_volume = volume_and_quota.map(|(volume, quota)| {
+    let largest_entry_bytes =
+        extra.get("max-request-bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(LARGEST_ENTRY_BYTES);
+    let entries = |free_bytes: u64| free_bytes / 2 / SMALLEST_ENTRY_BYTES.max(largest_entry_bytes);
+    let count_for_volume = volume_and_quota.map(|(volume, quota)| {
         entries(volume.saturating_sub(quota).saturating_sub(WAL_SEGMENT_BYTES))
-            .clamp(MIN_ENTRIES, MAX_ENTRIES)
+            .clamp(MIN_SNAPSHOT_COUNT, MAX_SNAPSHOT_COUNT)
     });
-    let in_memory = memory_bytes.map(|bytes| entries(bytes).max(MIN_ENTRIES_IN_MEMORY));
+    let entries_in_memory = memory_bytes.map(|bytes| entries(bytes).max(MIN_ENTRIES_IN_MEMORY));
     let trims = |all: u64| minor > Minor::V3_5 && all >= 2 * TRIMMED_ENTRIES;
-    let fits = in_memory.map(|all| if trims(all) { all } else { all / 2 }.min(MAX_ENTRIES));
-    let count = on_volume.into_iter().chain(fits).min();
-    let kept =
-        in_memory.zip(count).map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
+    let count_for_memory =
+        entries_in_memory.map(|all| if trims(all) { all } else { all / 2 }.min(MAX_SNAPSHOT_COUNT));
+    let count = count_for_volume.into_iter().chain(count_for_memory).min();
+    let kept = entries_in_memory
+        .zip(count)
+        .map(|(all, count)| all - if trims(all) { TRIMMED_ENTRIES } else { count });
     let kept =
         kept.and_then(|kept| unless_set(minor, extra, CATCH_UP, &kept.min(MAX_CATCH_UP_ENTRIES).to_string()));
     let count = if extra.contains_key(SNAPSHOT_COUNT) {
@@ -266,8 +268,8 @@ pub fn much_free_space(quota_bytes: u64) -> u64 {
 }
 
 /// Whether these arguments make etcd defragment its database at start, as in Pods of 0.1.0 (format 1).
-pub fn is_defragmented(arguments: &[String]) -> bool {
-    arguments.iter().any(|argument| argument.contains(DEFRAGMENTATION) && !argument.ends_with("=0"))
+pub fn defragments_at_start(arguments: &[String]) -> bool {
+    arguments.iter().any(|argument| argument.contains(DEFRAGMENTATION_FLAG) && !argument.ends_with("=0"))
 }
 
 /// The quota in bytes that these arguments set.
@@ -275,12 +277,12 @@ pub fn quota(arguments: &[String]) -> Option<u64> {
     arguments.iter().find_map(|argument| argument.strip_prefix("--quota-backend-bytes="))?.parse().ok()
 }
 
-/// After how many entries a member makes a snapshot at the latest.
+/// The most entries between two snapshots of a member: the user's `--snapshot-count`, or else the highest that Quorate sets.
 pub fn most_entries_of_a_snapshot(extra: &BTreeMap<String, String>) -> u64 {
-    extra.get(SNAPSHOT_COUNT).and_then(|count| count.parse().ok()).unwrap_or(MAX_ENTRIES)
+    extra.get(SNAPSHOT_COUNT).and_then(|count| count.parse().ok()).unwrap_or(MAX_SNAPSHOT_COUNT)
 }
 
-/// The interval of the leader's heartbeats, up to a second.
+/// The interval of the leader's heartbeats, clamped to between 100 ms and a second.
 pub fn heartbeat(extra: &BTreeMap<String, String>) -> std::time::Duration {
     let millis = extra.get("heartbeat-interval").and_then(|millis| millis.parse().ok()).unwrap_or(100);
     std::time::Duration::from_millis(u64::clamp(millis, 100, 1000))
@@ -376,10 +378,13 @@ mod tests {
             (100 * GIB, 8 * GIB, 10_000),
         ] {
             assert_eq!(count(volume, quota, &[]), Some(wanted));
-            assert!(2 * quota + wanted * LARGEST_ENTRY + WAL_SEGMENT_BYTES <= volume, "{volume} {quota}");
+            assert!(
+                2 * quota + wanted * LARGEST_ENTRY_BYTES + WAL_SEGMENT_BYTES <= volume,
+                "{volume} {quota}"
+            );
         }
         // There is no room for a log, and no value would help.
-        assert_eq!(count(GIB, 972 << 20, &[]), Some(MIN_ENTRIES));
+        assert_eq!(count(GIB, 972 << 20, &[]), Some(MIN_SNAPSHOT_COUNT));
     }
 
     #[test]

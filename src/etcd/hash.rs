@@ -166,7 +166,7 @@ pub fn compare(hashes: &Hashes) -> Comparison {
     })
 }
 
-/// How often one process of etcd has got the leader's database.
+/// How many raft snapshots (copies of the leader's database) one process of etcd has received.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Copies {
     /// When the process started, in seconds of the Unix epoch.

@@ -82,9 +82,9 @@ impl Metrics {
             .0
             .range(name.to_owned()..)
             .map_while(|(series, value)| Some((series.strip_prefix(name)?, value)));
-        let is_meant =
+        let has_label =
             |labels: &str| (labels.is_empty() || labels.starts_with('{')) && labels.contains(label);
-        of_name.filter(|(labels, _)| is_meant(labels)).map(|(_, value)| value).sum()
+        of_name.filter(|(labels, _)| has_label(labels)).map(|(_, value)| value).sum()
     }
 
     pub fn copies(&self) -> Option<Copies> {
@@ -150,11 +150,11 @@ impl Metrics {
 
     /// The buckets of a histogram. `labels` are those before `le`, such as `To="a",`.
     pub fn histogram(&self, name: &str, labels: &str) -> Histogram {
-        let begin = format!("{name}_bucket{{{labels}le=\"");
+        let series_prefix = format!("{name}_bucket{{{labels}le=\"");
         let bucket = |(series, count): (&String, &f64)| {
-            Some((series.strip_prefix(&begin)?.strip_suffix("\"}")?.parse().ok()?, *count))
+            Some((series.strip_prefix(&series_prefix)?.strip_suffix("\"}")?.parse().ok()?, *count))
         };
-        let mut buckets: Vec<(f64, f64)> = self.0.range(begin.clone()..).map_while(bucket).collect();
+        let mut buckets: Vec<(f64, f64)> = self.0.range(series_prefix.clone()..).map_while(bucket).collect();
         buckets.sort_by(|one, other| one.0.total_cmp(&other.0));
         Histogram(buckets)
     }

@@ -18,7 +18,7 @@ pub enum Needed {
     /// The other healthy voters have no quorum.
     Quorum {
         /// The number of other healthy voters.
-        beside: usize,
+        healthy_others: usize,
         /// How many voters must be healthy.
         quorum: usize,
     },
@@ -34,8 +34,11 @@ pub enum Needed {
 impl fmt::Display for Needed {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         match self {
-            Self::Quorum { beside, quorum } => {
-                write!(formatter, "without it only {beside} voters would be healthy, and quorum is {quorum}")
+            Self::Quorum { healthy_others, quorum } => {
+                write!(
+                    formatter,
+                    "without it only {healthy_others} voters would be healthy, and quorum is {quorum}"
+                )
             }
             Self::OtherDown { healthy, voters } => write!(
                 formatter,
@@ -45,22 +48,27 @@ impl fmt::Display for Needed {
     }
 }
 
-/// Checks whether the healthy voters `beside` one have quorum in a list of `list` voters.
-pub fn others_have_quorum(beside: usize, list: usize) -> Result<(), Needed> {
-    let quorum = quorum(list);
-    if beside < quorum { Err(Needed::Quorum { beside, quorum }) } else { Ok(()) }
+/// Checks that `healthy_others`, the healthy voters other than one, have quorum in a list of `list_size` voters.
+pub fn others_have_quorum(healthy_others: usize, list_size: usize) -> Result<(), Needed> {
+    let quorum = quorum(list_size);
+    if healthy_others < quorum { Err(Needed::Quorum { healthy_others, quorum }) } else { Ok(()) }
 }
 
-/// Checks whether a cluster can do without a voter. The others must have quorum in a list of `list` voters, and a healthy
+/// Checks whether a cluster can do without a voter. The others must have quorum in a list of `list_size` voters, and a healthy
 /// voter leaves only while all are healthy. Returns the number of other healthy voters. `healthy` counts all healthy
 /// voters, including this one.
-pub fn can_do_without(is_healthy: bool, healthy: usize, voters: usize, list: usize) -> Result<usize, Needed> {
-    let beside = healthy.saturating_sub(usize::from(is_healthy));
+pub fn can_do_without(
+    is_healthy: bool,
+    healthy: usize,
+    voters: usize,
+    list_size: usize,
+) -> Result<usize, Needed> {
+    let healthy_others = healthy.saturating_sub(usize::from(is_healthy));
     if is_healthy && healthy < voters {
         return Err(Needed::OtherDown { healthy, voters });
     }
-    others_have_quorum(beside, list)?;
-    Ok(beside)
+    others_have_quorum(healthy_others, list_size)?;
+    Ok(healthy_others)
 }
 
 /// Checks whether a voter may be replaced. With `joins_first` (strategy `AddFirst`) the new member joins before the old
@@ -90,8 +98,8 @@ pub fn may_be_replaced(
         Needed::OtherDown { healthy, voters } => format!(
             "{name} is healthy, but only {healthy} of {voters} voters are. A healthy member is replaced only while all others are healthy. Bring the others back first."
         ),
-        Needed::Quorum { beside, quorum } => format!(
-            "Without {name} only {beside} of {voters} voters would be healthy, and quorum is {quorum}. Bring the others back first."
+        Needed::Quorum { healthy_others, quorum } => format!(
+            "Without {name} only {healthy_others} of {voters} voters would be healthy, and quorum is {quorum}. Bring the others back first."
         ),
     })
 }

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::flags::LARGEST_ENTRY;
+use crate::flags::LARGEST_ENTRY_BYTES;
 
 /// The most keys in a page. Larger pages are hardly faster.
 pub const MOST_KEYS: u64 = 512;
@@ -16,7 +16,8 @@ const MEMORY_DIVISOR: u64 = 4;
 /// The memory limit that is assumed for a member that has none.
 const DEFAULT_MEMORY_BYTES: u64 = 2 << 30;
 /// An unknown limit is assumed to be the size of the data, within these bounds.
-const ASSUMED_LIMIT_RANGE: (u64, u64) = (256 << 20, 768 << 20);
+const MIN_ASSUMED_LIMIT: u64 = 256 << 20;
+const MAX_ASSUMED_LIMIT: u64 = 768 << 20;
 
 /// The settings that limit the pages of a cluster. The default stands for an etcd whose settings are unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,8 +50,7 @@ impl ReadLimits {
 
     /// Limits for unknown settings where no user waits, as in the check of a backup. They also spare members with very little memory.
     pub fn cautious(used_bytes: u64) -> Self {
-        Self::default()
-            .with_member(Some(used_bytes.clamp(ASSUMED_LIMIT_RANGE.0 / 2, ASSUMED_LIMIT_RANGE.1)), None)
+        Self::default().with_member(Some(used_bytes.clamp(MIN_ASSUMED_LIMIT / 2, MAX_ASSUMED_LIMIT)), None)
     }
 
     /// The most keys in one page, for a database in which so many bytes are in use.
@@ -61,7 +61,7 @@ impl ReadLimits {
             return MOST_KEYS;
         }
         // Values that were written before the flag was lowered keep their size.
-        let largest_value = self.request_bytes.unwrap_or_default().max(LARGEST_ENTRY);
+        let largest_value = self.request_bytes.unwrap_or_default().max(LARGEST_ENTRY_BYTES);
         (answer_bytes / largest_value).saturating_sub(1).clamp(1, MOST_KEYS)
     }
 
@@ -77,8 +77,9 @@ impl ReadLimits {
         MOST_KEYS
     }
 
+    /// The most bytes in one answer: half of the memory that it may take, because etcd holds each value twice.
     fn answer_bytes(self, used_bytes: u64) -> u64 {
-        self.memory_bytes.unwrap_or(used_bytes.clamp(ASSUMED_LIMIT_RANGE.0, ASSUMED_LIMIT_RANGE.1))
+        self.memory_bytes.unwrap_or(used_bytes.clamp(MIN_ASSUMED_LIMIT, MAX_ASSUMED_LIMIT))
             / MEMORY_DIVISOR
             / 2
     }

@@ -123,15 +123,21 @@ impl Examination {
             .filter(|last| last.iter().all(is_severe))
             .or(last(REQUIRED_SAMPLES))
             .unwrap_or_default();
-        let found: Vec<Option<Slow>> = last.iter().map(|sample| find_slow_member(sample, limits)).collect();
-        let is = |name: &str, slow: &Option<Slow>| slow.as_ref().is_some_and(|slow| slow.member == name);
-        self.slow =
-            found.last().cloned().flatten().filter(|last| found.iter().all(|one| is(&last.member, one)));
+        let slow_per_sample: Vec<Option<Slow>> =
+            last.iter().map(|sample| find_slow_member(sample, limits)).collect();
+        let is_member =
+            |name: &str, slow: &Option<Slow>| slow.as_ref().is_some_and(|slow| slow.member == name);
+        self.slow = slow_per_sample
+            .last()
+            .cloned()
+            .flatten()
+            .filter(|last| slow_per_sample.iter().all(|one| is_member(&last.member, one)));
         let is_measured = |name: &str, sample: &Sample| {
             sample.len() > 1 && sample.get(name).is_some_and(|own| own.sync.is_some() && !own.is_occupied)
         };
         let is_fast = |name: &&String| {
-            last.iter().all(|sample| is_measured(name, sample)) && !found.iter().any(|one| is(name, one))
+            last.iter().all(|sample| is_measured(name, sample))
+                && !slow_per_sample.iter().any(|one| is_member(name, one))
         };
         self.fast = last.iter().flat_map(Sample::keys).filter(is_fast).cloned().collect();
         let names = samples.last().into_iter().flat_map(Sample::keys);
@@ -150,8 +156,8 @@ impl Examination {
     }
 }
 
-/// Whether a Go runtime that holds this many bytes is short of memory. Garbage may fill four fifths of the limit
-/// (`GOMEMLIMIT`), but Go exceeds that only with what is in use.
+/// Whether a Go runtime that holds this many bytes is short of memory, which it is from 85 % of the limit on. Garbage may fill four
+/// fifths of the limit (`GOMEMLIMIT`), but Go exceeds that only with what is in use.
 pub fn is_near_limit(bytes: u64, limit: u64) -> bool {
     bytes >= limit / 20 * 17
 }
@@ -193,12 +199,12 @@ pub fn find_slow_member(sample: &Sample, limits: &MemberLimits) -> Option<Slow> 
     {
         return of(Bottleneck::Network, found);
     }
-    if let Some(found) =
+    if let Some(found @ (member, vitals, ..)) =
         outlier(MIN_SLOW_LATENCY, |vitals| Some(vitals.answer.saturating_sub(vitals.connect)))
     {
         // A member that is too slow to send its metrics uses little.
-        let used = found.1.millicores.unwrap_or_default();
-        return match limits.of(found.0).millicores {
+        let used = vitals.millicores.unwrap_or_default();
+        return match limits.of(member).millicores {
             Some(limit) if used >= limit / 5 * 4 => of(Bottleneck::CpuLimit, found),
             Some(_) | None if used < STARVED_MILLICORES => of(Bottleneck::Cpu, found),
             Some(_) | None => None,

@@ -90,7 +90,8 @@ pub struct Desired {
     pub deleting: bool,
     /// Whether the EtcdCluster was deleted, but its finalizer holds it until its members have left the guests' member list.
     pub is_held: bool,
-    /// Whether the cluster began by joining guests. Only then are all peer URLs without TLS, as `handover.autoTLS` needs.
+    /// Whether the cluster began by joining guests; also true while no bootstrap is recorded. Only then are all peer URLs without TLS,
+    /// as `handover.autoTLS` needs.
     pub began_by_joining: bool,
     /// `status.plainPeerPort`.
     pub plain_peer_port: Option<u16>,
@@ -125,8 +126,9 @@ impl Desired {
             return Err(first);
         }
         let version = release.now.version;
-        let grown = object.status.as_ref().and_then(|status| status.grown_quota);
-        let grown = grown.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
+        let grown_quota_bytes = object.status.as_ref().and_then(|status| status.grown_quota);
+        let grown_quota_bytes =
+            grown_quota_bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
         let deleting = object.metadata.deletion_timestamp.is_some();
         let is_held = deleting && object.finalizers().iter().any(|finalizer| finalizer == names::HANDOVER);
 
@@ -140,7 +142,7 @@ impl Desired {
             image: etcd_image(&spec, installation, version),
             version,
             release,
-            quota_bytes: quota_bytes.max(grown),
+            quota_bytes: quota_bytes.max(grown_quota_bytes),
             lower_quota: None,
             progress_deadline,
             adopt: object

@@ -12,20 +12,20 @@ use super::roster::Roster;
 ///   etcd refuses writes until then.
 /// - NOSPACE of a current member or guest, when all databases are below their quota again.
 ///
-/// Alarms are left alone while none of this cluster's members votes.
+/// Alarms are left alone while none of this cluster's members votes. So is an alarm with the ID 0, which names no member.
 pub(crate) fn resolved_alarm(roster: &Roster) -> Option<(MemberId, Alarm)> {
     if roster.voters.is_empty() {
         return None;
     }
     let quorum = roster.inputs.observed.serving().find_map(|answer| answer.quorum.as_ref())?;
     let are_equal = roster.guests.is_empty() && roster.has_equal_voters();
-    let is_over = |(id, alarm): &(MemberId, Alarm)| match (roster.lists(*id), alarm) {
+    let is_resolved = |(id, alarm): &(MemberId, Alarm)| match (roster.lists(*id), alarm) {
         (true, Alarm::NoSpace) => has_space(roster),
         (true, Alarm::Corrupt) => false,
         (false, Alarm::NoSpace) => id.0 != 0,
         (false, Alarm::Corrupt) => id.0 != 0 && are_equal,
     };
-    quorum.alarms.iter().copied().find(is_over)
+    quorum.alarms.iter().copied().find(is_resolved)
 }
 
 /// Whether each database is below nine tenths of both its current quota and the quota that members get next.

@@ -109,20 +109,24 @@ pub(crate) fn first_unverified_name(inputs: Inputs) -> Option<String> {
             is_listed(inputs, service, name, false)
                 || state.others.iter().any(|other| other.ready && other.hostname.as_deref() == Some(name))
         };
-        let mut former = alias
+        let mut former_names = alias
             .hostnames
             .iter()
             .map(String::as_str)
             .filter(|name| shares_last_name(inputs) || !is_in_use(name));
-        let is_recent = inputs.observed.record.guests.len() == 1
+        let slice_changed_recently = inputs.observed.record.guests.len() == 1
             && last_change(slice(inputs, service))
                 .is_some_and(|at| inputs.observed.now < at + DNS_CACHE_TIME);
-        let missing = former.find(|name| is_recent || !state.resolved.contains(*name));
+        let unverified_name =
+            former_names.find(|name| slice_changed_recently || !state.resolved.contains(*name));
         let lacks_test_name = !alias.hostnames.is_empty() && !state.resolved.contains(TEST_NAME);
-        missing.or(lacks_test_name.then_some(TEST_NAME)).map(|hostname| format!("{hostname}.{service}"))
+        unverified_name
+            .or(lacks_test_name.then_some(TEST_NAME))
+            .map(|hostname| format!("{hostname}.{service}"))
     })
 }
 
+/// When the slice was last written, by its `managedFields`.
 fn last_change(slice: Option<&Value>) -> Option<Timestamp> {
     let writers = slice?.pointer("/metadata/managedFields")?.as_array()?;
     writers.iter().filter_map(|writer| writer.get("time")?.as_str()?.parse().ok()).max()

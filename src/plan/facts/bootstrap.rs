@@ -13,13 +13,15 @@ use crate::observed::Inputs;
 
 pub(crate) fn new_bootstrap_record(inputs: Inputs, incarnation: i32, replicas: i32) -> BootstrapStatus {
     let Inputs { desired, observed } = inputs;
-    let used = observed.volumes.keys().chain(observed.pods.keys());
-    let first =
-        used.filter_map(|name| names::serial(&desired.name, name)).max().map_or(0, |highest| highest + 1);
-    let first = first.max(observed.record.next_serial);
+    let used_names = observed.volumes.keys().chain(observed.pods.keys());
+    let first_serial = used_names
+        .filter_map(|name| names::serial(&desired.name, name))
+        .max()
+        .map_or(0, |highest| highest + 1);
+    let first_serial = first_serial.max(observed.record.next_serial);
     BootstrapStatus {
         incarnation,
-        serials: (first..first + replicas).collect(),
+        serials: (first_serial..first_serial + replicas).collect(),
         token: bootstrap_token(desired, incarnation),
         beside: volumes_of_earlier_clusters(inputs).map(|(name, _)| name.clone()).collect(),
         adopted: observed.record.bootstrap.as_ref().and_then(|bootstrap| bootstrap.adopted.clone()),
@@ -37,8 +39,8 @@ pub(crate) fn bootstrap_token(desired: &Desired, incarnation: i32) -> String {
 /// The number of the next new member, above all numbers that are known to be used.
 pub(crate) fn next_serial(inputs: Inputs, members: &BTreeMap<String, MemberId>) -> i32 {
     let Inputs { desired, observed } = inputs;
-    let used = observed.pods.keys().chain(members.keys());
-    let highest = used.filter_map(|name| names::serial(&desired.name, name)).max();
+    let used_names = observed.pods.keys().chain(members.keys());
+    let highest = used_names.filter_map(|name| names::serial(&desired.name, name)).max();
     let by_names = highest.map_or(0, |highest| highest + 1);
     observed.record.next_serial.max(by_names).max(next_serial_by_volumes(inputs))
 }

@@ -22,32 +22,32 @@ use crate::observed::Inputs;
 /// The budget that the cluster needs now.
 pub(crate) fn wanted_budget(inputs: Inputs, roster: Option<&Roster>) -> Budget {
     let Inputs { desired, observed } = inputs;
-    let mut counted = pods_in_budget(inputs);
+    let mut counted_pods = pods_in_budget(inputs);
     let may_be_missing = match roster {
         None => {
-            counted.extend(recorded_voters(inputs));
+            counted_pods.extend(recorded_voters(inputs));
             let voters = observed.record.voters(&desired.name);
-            tolerated_failures(voters).max(allowance_for_only_member(&counted, voters, voters))
+            tolerated_failures(voters).max(allowance_for_only_member(&counted_pods, voters, voters))
         }
         Some(roster) => {
-            let joins = roster.learners.iter().filter(|member| is_about_to_vote(roster, member));
-            counted.extend(roster.voters.iter().chain(joins).map(|member| member.name.clone()));
-            let now = roster.voters.len();
-            let next = if is_promotion_next(roster) {
-                next_size(now, wanted_voters(roster))
+            let next_voters = roster.learners.iter().filter(|member| is_about_to_vote(roster, member));
+            counted_pods.extend(roster.voters.iter().chain(next_voters).map(|member| member.name.clone()));
+            let voters_now = roster.voters.len();
+            let voters_next = if is_promotion_next(roster) {
+                next_size(voters_now, wanted_voters(roster))
             } else {
-                now - next_leaving_voters(roster).len()
+                voters_now - next_leaving_voters(roster).len()
             };
-            tolerated_failures(now)
-                .min(tolerated_failures(next))
-                .max(allowance_for_only_member(&counted, now, next))
+            tolerated_failures(voters_now)
+                .min(tolerated_failures(voters_next))
+                .max(allowance_for_only_member(&counted_pods, voters_now, voters_next))
         }
     };
     let may_be_missing = if desired.forbids_evictions() { 0 } else { may_be_missing };
     let hibernated = desired.stops_members() && observed.pods.is_empty();
     Budget {
-        min_available: if hibernated { 0 } else { counted.len().saturating_sub(may_be_missing) },
-        labelled: is_labelled(inputs, roster),
+        min_available: if hibernated { 0 } else { counted_pods.len().saturating_sub(may_be_missing) },
+        labelled: can_select_by_budget_label(inputs, roster),
     }
 }
 
@@ -80,16 +80,20 @@ pub(crate) fn permits_evictions(roster: &Roster) -> bool {
     wanted_budget(roster.inputs, Some(roster)).min_available < pods_in_budget(roster.inputs).len()
 }
 
-/// Whether a learner can be promoted next.
+/// Whether a learner has caught up, and its volume has its IDs. It is then promoted soon, so the budget must count it.
 pub(crate) fn is_about_to_vote(roster: &Roster, learner: &Member) -> bool {
-    let own = Some((roster.cluster_id, learner.id));
-    let known = learner.volume.is_some_and(|volume| volume.identity == own);
-    known && roster.has_caught_up(learner)
+    let own_ids = Some((roster.cluster_id, learner.id));
+    let volume_has_ids = learner.volume.is_some_and(|volume| volume.identity == own_ids);
+    volume_has_ids && roster.has_caught_up(learner)
 }
 
 /// The only member of a cluster may be missing while its node is drained, because the drain would never end otherwise.
-fn allowance_for_only_member(counted: &BTreeSet<String>, now: usize, next: usize) -> usize {
-    usize::from((counted.len(), now, next) == (1, 1, 1))
+fn allowance_for_only_member(
+    counted_pods: &BTreeSet<String>,
+    voters_now: usize,
+    voters_next: usize,
+) -> usize {
+    usize::from((counted_pods.len(), voters_now, voters_next) == (1, 1, 1))
 }
 
 /// How many of `voters` may be missing without losing quorum.
@@ -111,9 +115,9 @@ fn recorded_voters(inputs: Inputs<'_>) -> impl Iterator<Item = String> {
     names.into_iter().filter(|name| !observed.record.joining.contains(name))
 }
 
-/// Whether the budget can select Pods by `quorate.dev/in-budget`: it already does, or the Pods of all voters have that label. A budget
-/// of 0.1.0 (format 1) selects by `quorate.dev/role`.
-fn is_labelled(inputs: Inputs, roster: Option<&Roster>) -> bool {
+/// Whether the budget can select Pods by `quorate.dev/in-budget`. Only a budget of 0.1.0 (format 1), which selects by
+/// `quorate.dev/role`, cannot, for as long as the Pod of a voter lacks the new label.
+fn can_select_by_budget_label(inputs: Inputs, roster: Option<&Roster>) -> bool {
     let Inputs { desired, observed } = inputs;
     let budget = observed.objects.children.get(&(ObjectKind::PodDisruptionBudget, desired.name.clone()));
     let role_selector =

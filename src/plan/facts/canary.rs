@@ -19,7 +19,7 @@ use crate::manifests::pod::template_hash;
 use crate::observed::Inputs;
 use crate::observed::drift::was_made_from;
 use crate::observed::guard_report::GuardReport;
-use crate::observed::member_pod::{MemberPod, READY};
+use crate::observed::member_pod::{MemberPod, READY_TIMEOUT};
 
 /// Whether the status records that the current spec has worked in the canary Pod.
 pub(crate) fn has_passed(Inputs { desired, observed }: Inputs) -> bool {
@@ -44,9 +44,10 @@ pub(crate) fn runs_spec(inputs: Inputs, name: &str) -> bool {
     let runs_other_version = answer
         .and_then(|answer| Minor::of(&answer.version))
         .is_some_and(|minor| minor != desired.version.minor);
-    let current = settings::hash(desired);
-    let runs =
-        |pod: &MemberPod| pod.settings.as_ref() == Some(&current) && pod.ready && pod.resizing.is_none();
+    let wanted_settings = settings::hash(desired);
+    let runs = |pod: &MemberPod| {
+        pod.settings.as_ref() == Some(&wanted_settings) && pod.ready && pod.resizing.is_none()
+    };
     // An edit of the placement or of how the image is pulled restarts no member, but every restart applies it.
     let has_template = |pod: &MemberPod| {
         pod.template.as_ref().is_none_or(|has| *has == template_hash(desired) || was_made_from(desired, pod))
@@ -66,9 +67,9 @@ pub(crate) fn has_fewer_resources(pod: &MemberPod, wanted: &BTreeMap<String, Qua
 /// Whether a canary Pod tests the current spec. One that is not ready must have the current placement, too. A Pod whose node cannot
 /// mount the guard does not count; the next Pod gets a copy of the guard.
 pub(crate) fn tests_current_spec(desired: &Desired, pod: &MemberPod) -> bool {
-    let current = Some(settings::hash(desired));
+    let wanted_settings = Some(settings::hash(desired));
     let is_current = pod.ready || pod.template.as_deref() == Some(&template_hash(desired));
-    pod.settings == current && is_current && !pod.lacks_guard
+    pod.settings == wanted_settings && is_current && !pod.lacks_guard
 }
 
 const SIGTERM: i32 = 15;
@@ -113,6 +114,6 @@ pub fn failure(pod: &MemberPod) -> Option<String> {
         .map(|why| untested(why.to_owned()))
         .or_else(|| {
             (pod.is_late && !pod.ready && pod.starts_from.is_none())
-                .then(|| format!("its Pod is not ready after {} minutes", READY.as_mins()))
+                .then(|| format!("its Pod is not ready after {} minutes", READY_TIMEOUT.as_mins()))
         })
 }

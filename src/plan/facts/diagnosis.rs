@@ -31,8 +31,8 @@ pub(crate) struct Diagnosis<'a> {
     pub(crate) why: Symptom<'a>,
 }
 
-/// Whether a repair replaces an unhealthy member, or one whose data are discarded. A healthy member with discarded data counts only
-/// while all voters are healthy, because it cannot leave before.
+/// Whether a repair is for bad data or for a member that is down, and that member is not a healthy voter now. The repair of a healthy
+/// voter whose data are discarded is urgent, too, but only while all voters are healthy, because it cannot leave before.
 pub(crate) fn is_urgent(roster: &Roster, replacement: &Replacement) -> bool {
     let id: Option<MemberId> = replacement.spec.member_id.as_ref().and_then(|id| id.parse().ok());
     let can_wait = |member: &Member| member.healthy && !(member.discarded && roster.all_healthy());
@@ -62,13 +62,14 @@ pub(crate) fn is_needed(inputs: Inputs, member: &Member, replacement: &Replaceme
     if replacement.cause == ReplacementCause::SharesPlace {
         return rebalance::is_needed(inputs, member);
     }
-    diagnose_member(inputs, member).is_some_and(|found| found.cause.strategy() == replacement.spec.strategy)
+    diagnose_member(inputs, member)
+        .is_some_and(|diagnosis| diagnosis.cause.strategy() == replacement.spec.strategy)
 }
 
 /// Whether a repair was created for a healthy member that now needs an urgent repair instead.
 pub(crate) fn is_superseded(inputs: Inputs, member: &Member, replacement: &Replacement) -> bool {
     let leaves_first =
-        |found: Diagnosis| matches!(found.cause, ReplacementCause::BadData | ReplacementCause::Down);
+        |diagnosis: Diagnosis| matches!(diagnosis.cause, ReplacementCause::BadData | ReplacementCause::Down);
     matches!(
         replacement.cause,
         ReplacementCause::Moves | ReplacementCause::StorageEdited | ReplacementCause::SharesPlace

@@ -52,14 +52,14 @@ pub(crate) fn ask_about_volumes(inputs: Inputs) -> Option<Finding> {
         desired.spec.start_from.as_ref().and_then(|from| from.gives_up.as_ref()?.parse::<ClusterId>().ok());
     let is_discarded = volumes_of_earlier_clusters(inputs)
         .any(|(_, volume)| volume.identity.map(|(cluster, _)| cluster) == discarded_id);
-    let kept: Vec<&str> = volumes_of_earlier_clusters(inputs)
+    let kept_volumes: Vec<&str> = volumes_of_earlier_clusters(inputs)
         .filter(|(_, volume)| !will_be_deleted(volume))
         .map(|(name, _)| name.as_str())
         .collect();
-    if !kept.is_empty() && !desired.ignores_existing_volumes && !is_discarded {
+    if !kept_volumes.is_empty() && !desired.ignores_existing_volumes && !is_discarded {
         let uids: Vec<&str> = candidate_uids(inputs).into_iter().map(String::as_str).collect();
         let name = &desired.name;
-        let volumes = kept.join(", ");
+        let volumes = kept_volumes.join(", ");
         return Some(Finding::from(match uids.len() {
             0 => Question::OldVolumes { name, volumes },
             1 => Question::Volumes { name, volumes },

@@ -15,13 +15,14 @@ pub(crate) fn listed_foreign_members(roster: &Roster) -> Vec<ForeignMember> {
     for_status(roster.listed.iter().filter(|entry| roster.unknown_ids.contains(&entry.id)))
 }
 
-/// The foreign members while no member reads with quorum. Adding a foreign member may have cost the quorum before it was recorded.
+/// The foreign members while no member reads with quorum: those in the only member's own list, or else the recorded ones. Adding a
+/// foreign member may have cost the quorum before it was recorded.
 pub(crate) fn without_quorum(Inputs { desired, observed }: Inputs) -> Vec<ForeignMember> {
     let is_foreign = |entry: &&ListedMember| {
         desired.member_of(&entry.peer_urls).is_none() && !desired.is_guest(&entry.peer_urls)
     };
-    let found = for_status(observed.guests.without_quorum.iter().filter(is_foreign));
-    if found.is_empty() { observed.record.foreign.clone() } else { found }
+    let listed_foreign = for_status(observed.guests.without_quorum.iter().filter(is_foreign));
+    if listed_foreign.is_empty() { observed.record.foreign.clone() } else { listed_foreign }
 }
 
 fn for_status<'a>(foreign: impl Iterator<Item = &'a ListedMember>) -> Vec<ForeignMember> {

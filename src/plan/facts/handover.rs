@@ -18,10 +18,10 @@ pub(crate) fn has_not_begun(Inputs { desired, observed }: Inputs) -> bool {
 /// Whether one more member should join.
 pub(crate) fn wants_another_member(roster: &Roster) -> bool {
     let desired = roster.inputs.desired;
-    let own = roster.voters.len();
+    let own_voters = roster.voters.len();
     match desired.goal() {
-        Some(Goal::Take) => own < desired.replicas,
-        Some(Goal::Try) => own == 0 || own < desired.replicas && guests_keep_quorum(roster),
+        Some(Goal::Take) => own_voters < desired.replicas,
+        Some(Goal::Try) => own_voters == 0 || own_voters < desired.replicas && guests_keep_quorum(roster),
         Some(Goal::Give) | None => false,
     }
 }
@@ -31,7 +31,7 @@ pub(crate) fn guests_keep_quorum(roster: &Roster) -> bool {
     roster.healthy_guests() > roster.voters.len() + 1
 }
 
-/// The voter that leaves next: one that has lost its data, or any voter if the goal is `Give`.
+/// The voter that leaves next: one that has lost its data, or any voter if the goal is `Give` and enough guests are healthy.
 pub(crate) fn next_leaving_voter<'a>(roster: &'a Roster<'a>) -> Option<&'a Member<'a>> {
     let Inputs { desired, observed } = roster.inputs;
     let handover = desired.spec.handover.as_ref()?;
@@ -42,7 +42,8 @@ pub(crate) fn next_leaving_voter<'a>(roster: &'a Roster<'a>) -> Option<&'a Membe
         let is_stopped =
             observed.record.leaving == Some(member.id) && member.pod.is_none_or(|pod| pod.deleting);
         let is_lost = member.is_down() && (is_stopped || member.why_it_never_votes().is_some());
-        // A healthy member that is needed for quorum runs until it is removed, as beside a single guest.
+        // A healthy member that is needed for quorum, as with a single guest, runs until it is removed. So quorum is counted in the
+        // list without it.
         let list = roster.voter_count().saturating_sub(usize::from(member.healthy));
         (can_give || is_lost) && safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok()
     };

@@ -17,7 +17,7 @@ pub(crate) fn unfinished_work(inputs: Inputs) -> Option<&'static str> {
     let Inputs { desired, observed } = inputs;
     let pods: Vec<_> = observed.pods.iter().filter(|(_, pod)| owns_pod(desired, pod)).collect();
     let record = &observed.record;
-    let edited = |(name, pod): &(&String, &MemberPod)| {
+    let awaits_restart_for_edit = |(name, pod): &(&String, &MemberPod)| {
         !pod.deleting && restart_cause::find_restart_cause(inputs, name, pod) == Some(RestartCause::Edited)
     };
     // Without the member list, as during an election, a learner that was just added shows only by its volume. That matters until the
@@ -33,7 +33,7 @@ pub(crate) fn unfinished_work(inputs: Inputs) -> Option<&'static str> {
         Some("the cluster has spec.replicas members")
     } else if observed.objects.canary_pod.is_some()
         || desired.release.next.is_some()
-        || pods.iter().any(edited)
+        || pods.iter().any(awaits_restart_for_edit)
     {
         Some("all members run this spec")
     } else if observed.inquiries.awaits_backup {

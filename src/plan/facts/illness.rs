@@ -74,6 +74,7 @@ impl<'a> SlowMember<'a> {
         measured_slow_voter(observed).is_some_and(|(found, _)| found.member == self.name)
     }
 
+    /// Whether the slow member should restart now, or why not.
     pub(crate) fn restart(self, observed: &Observed, pod: &MemberPod) -> SlowRestart {
         let Some(uid) = &self.record.restart_pod_uid else {
             return if pod.takes_orders { SlowRestart::Done } else { SlowRestart::EarlierRelease };
@@ -148,11 +149,11 @@ pub(crate) fn is_suspect(observed: &Observed, name: &str) -> bool {
 pub(crate) fn avoided_member(inputs: Inputs<'_>) -> Option<&str> {
     let observed = inputs.observed;
     let record = &inputs.observed.record;
-    let stopped = observed.pods.iter().filter(|(name, _)| record.members.contains_key(*name));
-    let stopped =
-        stopped.filter_map(|(name, pod)| Some((disconnected_lately(observed, pod)?, name.as_str())));
+    let disconnected = observed.pods.iter().filter(|(name, _)| record.members.contains_key(*name));
+    let disconnected =
+        disconnected.filter_map(|(name, pod)| Some((disconnected_lately(observed, pod)?, name.as_str())));
     let slow = SlowMember::recorded(observed).filter(|slow| slow.loses_clients(inputs));
-    let name = slow.map(|slow| slow.name).or_else(|| Some(stopped.max()?.1))?;
+    let name = slow.map(|slow| slow.name).or_else(|| Some(disconnected.max()?.1))?;
     let others = || record.members.keys().filter(|other| *other != name && !record.joining.contains(*other));
     let stays = |other: &String| {
         observed.serves(other)

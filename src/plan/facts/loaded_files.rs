@@ -55,23 +55,23 @@ pub fn chain_ends(inputs: Inputs<'_>) -> impl Iterator<Item = (Use, Timestamp)> 
 /// period a restart for another cause may load the new CA. A member that has loaded the Secrets' CAs is never listed, so restarts end.
 pub(crate) fn awaiting_renewed_ca(inputs: Inputs<'_>) -> BTreeMap<&str, Timestamp> {
     let files = &inputs.observed.objects.files;
-    let soon = inputs.observed.now + inputs.desired.lifetimes.renew_before;
+    let renewal_horizon = inputs.observed.now + inputs.desired.lifetimes.renew_before;
     let outdated_end = |member: &RunningMember, chain: &Chain| {
         let loaded = member.files.bundle_for(chain)?;
-        let offered = files.in_secrets.as_ref()?.bundle_for(chain)?;
+        let in_secret = files.in_secrets.as_ref()?.bundle_for(chain)?;
         let end = chain.accepted_until(loaded)?;
         // The later CA may also be a successor with another key, which signs nothing yet.
-        let has_later_ca = offered
+        let has_later_ca = in_secret
             .iter()
             .any(|(id, expires)| *expires > end && loaded.get(id).is_none_or(|known| known < expires));
-        (end <= soon && has_later_ca).then_some(end)
+        (end <= renewal_horizon && has_later_ca).then_some(end)
     };
     let first_end =
         |member: &RunningMember| files.chains.iter().filter_map(|chain| outdated_end(member, chain)).min();
     running_members(inputs).filter_map(|member| Some((member.name, first_end(&member)?))).collect()
 }
 
-/// Whether the member is restarted for a renewed CA. Both the loaded and the new CAs must accept the present certificates.
+/// Whether the member is restarted for a renewed CA. Both the loaded and the new CAs must accept the current certificates.
 pub(crate) fn restarts_for_renewed_ca(inputs: Inputs<'_>, name: &str, pod: &MemberPod) -> bool {
     let Inputs { desired, observed } = inputs;
     let credentials = &observed.credentials;

@@ -12,10 +12,10 @@ use crate::observed::Inputs;
 pub(crate) fn next_quota(inputs: Inputs) -> Option<u64> {
     let Inputs { desired, observed } = inputs;
     let limit = parse_bytes(desired.spec.maintenance.grow_quota_to.as_ref()?).ok()?;
-    let used = observed.known_answers().map(|(_, answer)| answer.db_used_bytes).max()?;
-    let used = u64::try_from(used).unwrap_or_default();
+    let used_bytes = observed.known_answers().map(|(_, answer)| answer.db_used_bytes).max()?;
+    let used_bytes = u64::try_from(used_bytes).unwrap_or_default();
     let mut quota = desired.quota_bytes;
-    while quota < limit && used >= quota / 10 * 8 {
+    while quota < limit && used_bytes >= quota / 10 * 8 {
         quota = (quota / 2 * 3).clamp(quota + 1, limit);
     }
     (quota > desired.quota_bytes).then_some(quota)
@@ -29,8 +29,8 @@ pub(crate) fn quota_to_record(inputs: Inputs) -> Option<u64> {
         let mut volumes = observed.record.members.keys().filter_map(|name| observed.volumes.get(name));
         volumes.all(|volume| volume.bytes().is_some_and(|bytes| bytes >= volume_for(*quota)))
     };
-    let before = if desired.grown_quota().is_some() { observed.record.grown_quota } else { None };
-    next_quota(inputs).filter(fits).or(before)
+    let recorded_quota = if desired.grown_quota().is_some() { observed.record.grown_quota } else { None };
+    next_quota(inputs).filter(fits).or(recorded_quota)
 }
 
 /// The size in bytes that every volume needs for the quota, if that has grown or is to grow.

@@ -21,7 +21,7 @@ use crate::desired::Desired;
 use crate::observed::member_volume::Volume;
 use crate::observed::node::NodeState;
 use crate::observed::replacement::{Replacement, ReplacementCause};
-use crate::observed::topology::{Places, full, shared_by_all};
+use crate::observed::topology::{Places, full, shared_if_all_healthy};
 use crate::observed::{Inputs, Observed};
 
 /// Pause after a failure, because free capacity seldom appears sooner.
@@ -30,18 +30,18 @@ const RETRY_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 /// Whether a member may be replaced now in order to spread the members. Only then does the operator search for nodes.
 pub fn is_wanted(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
-    let settled =
+    let has_wanted_size =
         observed.record.voters(&desired.name) == desired.replicas && observed.record.joining.is_empty();
-    let busy = |replacement: &Replacement| {
+    let holds_back = |replacement: &Replacement| {
         has_failed_recently(observed, replacement) || !replacement.phase().is_over()
     };
     let names = observed.record.member_names(&desired.name);
     is_automatic(desired)
         && names.iter().all(|name| observed.serves(name))
-        && settled
+        && has_wanted_size
         && !maintenance::is_closed(inputs)
-        && !observed.objects.replacements.iter().any(busy)
-        && shared_by_all(inputs).is_some()
+        && !observed.objects.replacements.iter().any(holds_back)
+        && shared_if_all_healthy(inputs).is_some()
 }
 
 fn is_automatic(desired: &Desired) -> bool {
@@ -76,7 +76,7 @@ pub(crate) fn member_to_move<'a>(roster: &'a Roster<'a>) -> Option<(&'a Member<'
     if candidates.is_empty() || !is_wanted(roster.inputs) {
         return None;
     }
-    let shared = shared_by_all(roster.inputs)?;
+    let shared = shared_if_all_healthy(roster.inputs)?;
     let mut members = shared.members.iter().rev().filter_map(|name| roster.member(name));
     let leaver = members.find(|member| Some(member.id) != roster.leader)?;
     // A user has chosen the size of the volume or the node, so the member stays.
@@ -104,14 +104,14 @@ fn node_fits(desired: &Desired, full: &Places, name: &str, node: &NodeState) -> 
 
 /// Whether this member still shares a node or zone with others.
 pub(crate) fn is_needed(inputs: Inputs, member: &Member) -> bool {
-    shared_by_all(inputs).is_some_and(|shared| shared.members.contains(&member.name.as_str()))
+    shared_if_all_healthy(inputs).is_some_and(|shared| shared.members.contains(&member.name.as_str()))
 }
 
 /// Nodes and zones that a Pod must avoid, if its volume was created for a replacement that spreads the members.
 pub(crate) fn places_to_avoid(inputs: Inputs, volume: &Volume) -> Places {
-    let leaver = Running::waiting_for(inputs.observed, volume)
+    let running = Running::waiting_for(inputs.observed, volume)
         .filter(|replacement| replacement.object.cause == ReplacementCause::SharesPlace);
-    leaver.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
+    running.map(|replacement| full(inputs, replacement.name)).unwrap_or_default()
 }
 
 /// The place that a member shares, and the other members there.

@@ -102,21 +102,21 @@ pub fn before_first_member(desired: &Desired, guests: &Guests) -> Vec<Refusal> {
     if let Some(wrong) = wrong_id(desired, entry.cluster_id) {
         return vec![wrong];
     }
-    let mut found = match &guests.inspection {
+    let mut refusals = match &guests.inspection {
         Some(Ok(inspection)) => refusals_from_inspection(desired, guests, *inspection),
         Some(Err(why)) => vec![Refusal::Unreachable(why.clone())],
         None => vec![Refusal::Unreachable("they were not examined".to_owned())],
     };
     let Some(quorum) = &entry.quorum else {
-        found.push(Refusal::Unreachable("a read with quorum fails".to_owned()));
-        return found;
+        refusals.push(Refusal::Unreachable("a read with quorum fails".to_owned()));
+        return refusals;
     };
     let foreign = quorum.members.iter().filter(|member| !desired.is_guest(&member.peer_urls));
-    found.extend(foreign.map(|member| Refusal::NotAGuest(member.peer_urls.join(", "))));
-    found.extend(guests.distrust.clone().map(Refusal::Distrust));
-    found.extend(check_guests(desired, guests, &quorum.members));
-    found.extend(guests.keys.as_ref().and_then(refusal_for_differing_keys));
-    found
+    refusals.extend(foreign.map(|member| Refusal::NotAGuest(member.peer_urls.join(", "))));
+    refusals.extend(guests.distrust.clone().map(Refusal::Distrust));
+    refusals.extend(check_guests(desired, guests, &quorum.members));
+    refusals.extend(guests.keys.as_ref().and_then(refusal_for_differing_keys));
+    refusals
 }
 
 /// The reason that blocks every change of a recorded cluster, if there is one.
@@ -165,23 +165,23 @@ fn refusals_from_inspection(desired: &Desired, guests: &Guests, inspection: Insp
     let access = &guests.access;
     let lacks_certificate = access.prefers_tls
         && access.identity.as_ref().is_some_and(|identity| identity.certificate.is_empty());
-    let found = [
+    let refusals = [
         inspection.holds_object.then_some(Refusal::OwnEtcd),
         (inspection.auth != desired.spec.auth.enabled).then_some(Refusal::Auth { is_on: inspection.auth }),
         inspection.tokens.filter(|tokens| (*tokens == Tokens::Signed) != signs).map(Refusal::Tokens),
         lacks_certificate.then_some(Refusal::NoClientCertificate),
         inspection.has_v2_keys.then_some(Refusal::V2Keys),
     ];
-    found.into_iter().flatten().collect()
+    refusals.into_iter().flatten().collect()
 }
 
 fn check_guests(desired: &Desired, guests: &Guests, listed: &[ListedMember]) -> Vec<Refusal> {
-    let mut found = Vec::new();
+    let mut refusals = Vec::new();
     for member in listed.iter().filter(|member| desired.is_guest(&member.peer_urls)) {
         let refusal = check_guest(desired, guests, member).err();
-        found.extend(refusal.filter(|refusal| !found.contains(refusal)));
+        refusals.extend(refusal.filter(|refusal| !refusals.contains(refusal)));
     }
-    found
+    refusals
 }
 
 fn check_guest(desired: &Desired, guests: &Guests, member: &ListedMember) -> Result<(), Refusal> {

@@ -122,15 +122,16 @@ pub(crate) fn wanted_voters(roster: &Roster) -> usize {
 pub(crate) fn replaced_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'r Member<'r>> {
     let Inputs { desired, observed } = roster.inputs;
     let voters = roster.voters.len();
-    let asked =
+    let being_replaced =
         Running::of(observed).and_then(|replacement| Some((replacement.how, replacement.member(roster)?)));
-    if let Some((How::SameVolume | How::NewVolume, member)) = asked {
+    if let Some((How::SameVolume | How::NewVolume, member)) = being_replaced {
         let waits = must_wait_for_other_bad_data(roster);
         let leave = Disruption::Leave { member, list: voters };
         return (!waits && safety::check_disruption(roster, leave).is_ok()).then_some(member);
     }
-    let marked = || roster.voters.iter().find(|member| member.intent() == Some(Intent::Leave(member.id)));
-    let replaced = asked.map(|(_, member)| member).or_else(marked)?;
+    let marked_to_leave =
+        || roster.voters.iter().find(|member| member.intent() == Some(Intent::Leave(member.id)));
+    let replaced = being_replaced.map(|(_, member)| member).or_else(marked_to_leave)?;
     let leave = Disruption::Leave { member: replaced, list: voters - 1 };
     (voters > desired.replicas && safety::check_disruption(roster, leave).is_ok()).then_some(replaced)
 }
@@ -171,12 +172,12 @@ pub(crate) fn intent_to_record(roster: &Roster, name: &str, volume: &Volume) -> 
         Intent::Leave(_) => roster.voters.len() > desired.replicas,
         Intent::Compare(id) => !is_compared(roster, *id),
     };
-    let kept = || volume.intent.filter(is_for_this_volume).filter(stays);
-    let discarded = || wipe_of_discarded(roster).filter(is_for_this_volume);
+    let recorded_intent = || volume.intent.filter(is_for_this_volume).filter(stays);
+    let discard_intent = || wipe_of_discarded(roster).filter(is_for_this_volume);
     replacement
         .filter(is_for_this_volume)
-        .or_else(discarded)
-        .or_else(kept)
+        .or_else(discard_intent)
+        .or_else(recorded_intent)
         .or_else(|| comparison_intent(roster, name))
 }
 
@@ -224,8 +225,9 @@ pub(crate) fn is_given_up(roster: &Roster, volume: &Volume) -> bool {
 /// Whether a volume is no longer needed: it has the settings of a replacement that is over, and etcd has never run on it. A wiped
 /// volume does not count, because it has had a member, and the next member keeps its settings.
 pub(crate) fn is_left_over(observed: &Observed, volume: &Volume) -> bool {
-    let special = volume.own_size || !volume.node_selector.is_empty() || volume.replaces.is_some();
-    special && !volume.started && volume.incarnation == 0 && !is_asked_for(observed, volume)
+    let has_replacement_settings =
+        volume.own_size || !volume.node_selector.is_empty() || volume.replaces.is_some();
+    has_replacement_settings && !volume.started && volume.incarnation == 0 && !is_asked_for(observed, volume)
 }
 
 /// Whether a volume was created for the running replacement.
@@ -250,7 +252,7 @@ pub(crate) fn find_named_member<'r>(
     replacement: &Replacement,
 ) -> Result<&'r Member<'r>, MemberLookupError> {
     let spec = &replacement.spec;
-    let found: Vec<&Member> = match (replacement.member_id(), &spec.member, &spec.node) {
+    let candidates: Vec<&Member> = match (replacement.member_id(), &spec.member, &spec.node) {
         (Some(id), _, _) => roster.members().filter(|member| id.parse() == Ok(member.id)).collect(),
         (_, Some(name), _) => roster.members().filter(|member| member.name == *name).collect(),
         (_, _, Some(node)) => {
@@ -261,7 +263,7 @@ pub(crate) fn find_named_member<'r>(
     };
     let what =
         [&spec.member, &spec.member_id, &spec.node].into_iter().flatten().next().cloned().unwrap_or_default();
-    match found.as_slice() {
+    match candidates.as_slice() {
         [member] if roster.learners.iter().any(|learner| learner.id == member.id) => {
             Err(MemberLookupError::Learner(member.name.clone()))
         }

@@ -107,6 +107,6 @@ fn awaits_expansion(Inputs { observed, .. }: Inputs, name: &str, pod: &MemberPod
 fn trusts_old_cas(inputs: Inputs, name: &str) -> bool {
     let credentials = &inputs.observed.credentials;
     let retiring = matches!(&credentials.authority, SecretState::Usable(authority) if authority.stage == RotationStage::Retiring);
-    let seen = credentials.presented.get(name);
-    retiring && seen.is_some_and(|seen| seen.current && seen.accepts_old == Some(true))
+    let presented = credentials.presented.get(name);
+    retiring && presented.is_some_and(|presented| presented.current && presented.accepts_old == Some(true))
 }

@@ -119,6 +119,7 @@ impl<'a> Roster<'a> {
         self.voters.len() + self.guests.iter().filter(|guest| !guest.listed.learner).count()
     }
 
+    /// Number of healthy guests. A learner is never among them.
     pub(crate) fn healthy_guests(&self) -> usize {
         self.guests.iter().filter(|guest| guest.healthy).count()
     }
@@ -143,7 +144,7 @@ impl<'a> Roster<'a> {
         self.healthy_voter_count() >= quorum(self.voter_count())
     }
 
-    /// Whether the voters had the same data at their last comparison.
+    /// Whether the voters had the same data at their last comparison. Always true for a single voter.
     pub(crate) fn has_equal_voters(&self) -> bool {
         self.voters.len() == 1 || self.inputs.observed.are_equal(self.voters.iter().map(|voter| voter.id))
     }
@@ -170,9 +171,9 @@ impl<'a> Roster<'a> {
 
     /// The voter that gets the leadership: the first healthy candidate whose data are not discarded. An ill voter is the last choice.
     pub(crate) fn next_leader(&self, is_candidate: impl Fn(&Member) -> bool) -> Option<&Member<'a>> {
-        let fit =
+        let candidates =
             self.voters.iter().filter(|member| member.healthy && !member.discarded && is_candidate(member));
-        fit.min_by_key(|member| is_suspect(self.inputs.observed, &member.name))
+        candidates.min_by_key(|member| is_suspect(self.inputs.observed, &member.name))
     }
 
     /// How many log entries the learner lacks; `None` if it does not answer.
@@ -189,9 +190,9 @@ impl<'a> Roster<'a> {
     /// Whether a learner can be promoted. Its volume must already be marked as that of a voter, with the member's ID.
     /// Then every later start treats it as one, and the guard never starts it without its data (I-4).
     pub(crate) fn is_promotable(&self, learner: &Member) -> bool {
-        let own = Some((self.cluster_id, learner.id));
+        let own_ids = Some((self.cluster_id, learner.id));
         let is_volume_marked = learner.volume.is_some_and(|volume| {
-            volume.state == VolumeState::Member && volume.started && volume.identity == own
+            volume.state == VolumeState::Member && volume.started && volume.identity == own_ids
         });
         is_volume_marked && self.has_caught_up(learner)
     }
@@ -277,8 +278,7 @@ impl<'a> Member<'a> {
         self.has_bad_data() || !self.healthy && self.volume.is_none_or(|volume| volume.deleting)
     }
 
-    /// The reason why this learner will never vote, if there is one: its data are lost, or the guard refuses to start
-    /// etcd on them.
+    /// The reason why this learner will never vote, if there is one: its data are lost or discarded, or etcd can never start on them.
     pub(crate) fn why_it_never_votes(&self) -> Option<LearnerRemovalCause> {
         if self.discarded {
             return Some(LearnerRemovalCause::Discarded);

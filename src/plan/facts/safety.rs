@@ -26,11 +26,11 @@ use crate::observed::{Inputs, Observed};
 /// What a rule wants to do to voters.
 #[derive(Clone, Copy)]
 pub(crate) enum Disruption<'a> {
-    /// A replaced voter begins to leave. The others must have quorum in a list of `list` voters.
+    /// A voter begins to leave. The others must have quorum in a list of `list` voters.
     Leave { member: &'a Member<'a>, list: usize },
     /// A voter does not vote, and is still in the list.
     Absence(&'a Member<'a>),
-    /// Any one of the healthy voters is chosen to leave.
+    /// A healthy voter is to leave, no matter which one. All voters must be healthy.
     Choice,
     /// A voter is removed on weaker evidence: it is only down, or its Pod has not gone yet. It must be the only one that
     /// is not healthy.
@@ -126,7 +126,7 @@ fn check_restart(
     let Inputs { desired, observed } = roster.inputs;
     let voters = &roster.voters;
     // The Pod of a removed member cannot end while its disk hangs.
-    let settled = roster.learners.is_empty()
+    let is_membership_settled = roster.learners.is_empty()
         && roster.unknown_ids.is_empty()
         && roster.guests.is_empty()
         && voters.len() == observed.record.members.len()
@@ -135,7 +135,7 @@ fn check_restart(
             .iter()
             .all(|(name, pod)| roster.member(name).is_some() || pod.is_overdue(observed.now))
         && voters.iter().all(|member| member.recorded && member.pod.is_some());
-    require(settled, DisruptionBlocker::Unsettled)?;
+    require(is_membership_settled, DisruptionBlocker::Unsettled)?;
     let is_withdrawn = |member: &Member| {
         withdrawn.is_some_and(|withdrawn| withdrawn.id == member.id)
             || avoided_member(roster.inputs) == Some(&member.name)
@@ -147,15 +147,15 @@ fn check_restart(
                 && (pod.voter_label || is_withdrawn(member))
         })
     };
-    let mut needed = voters.iter().filter(|member| must_serve(member));
-    require(needed.all(|member| member.healthy && serves(member)), DisruptionBlocker::NotServing)?;
+    let mut required_voters = voters.iter().filter(|member| must_serve(member));
+    require(required_voters.all(|member| member.healthy && serves(member)), DisruptionBlocker::NotServing)?;
     require(have_settled(roster, withdrawn), DisruptionBlocker::NotServing)?;
     require(roster.leader.is_some(), DisruptionBlocker::NoLeader)?;
     // etcd compares the data when it starts, and may exit on a member whose data are right. The alarm of a full database does not
     // block a restart, because a larger quota needs one.
-    let differ = observed.record.dispute.is_some();
-    let corrupt = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
-    require(!differ && !corrupt, DisruptionBlocker::DataDiffer)?;
+    let has_dispute = observed.record.dispute.is_some();
+    let has_corrupt_alarm = observed.alarms().iter().any(|(_, alarm)| *alarm == Alarm::Corrupt);
+    require(!has_dispute && !has_corrupt_alarm, DisruptionBlocker::DataDiffer)?;
     // If members restart without a comparison, one after another could copy a damaged leader. But no restart waits for a
     // comparison that cannot happen, as during a defragmentation.
     let cannot_compare = observed.comparison.is_not_compared || observed.record.defragmentation.is_some();

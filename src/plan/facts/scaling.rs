@@ -90,17 +90,17 @@ fn replaced_for_good(observed: &Observed) -> Option<&str> {
 
 fn waits_for_a_member(roster: &Roster, name: &str, volume: &Volume) -> bool {
     let Inputs { desired, observed } = roster.inputs;
-    let fresh = is_ours(desired, volume)
+    let is_unused = is_ours(desired, volume)
         && volume.state == VolumeState::Joining
         && volume.identity.is_none()
         && !volume.deleting
         && !is_left_over(observed, volume);
     // The volume can be used when the Pod of its old member is gone. On a lost node that may never happen.
-    let held = observed.pods.get(name).is_some_and(|pod| pod.is_overdue(observed.now));
-    fresh || (!held && is_given_up(roster, volume))
+    let has_stuck_pod = observed.pods.get(name).is_some_and(|pod| pod.is_overdue(observed.now));
+    is_unused || (!has_stuck_pod && is_given_up(roster, volume))
 }
 
-/// How many learners etcd allows at the same time: two since 3.6, if all members run it.
+/// How many learners may join at the same time: two if all members run etcd 3.6 or later and there are no guests; otherwise one.
 pub(crate) fn learners_at_once(roster: &Roster) -> usize {
     let desired = roster.inputs.desired;
     let has_old_etcd =
@@ -139,7 +139,7 @@ pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
         let learner = roster.learners.iter().find(|member| member.name == *name)?;
         roster.is_promotable(learner).then_some(learner.id)
     };
-    let settled = |name: &String| {
+    let has_node_and_volume = |name: &String| {
         let on_a_node = observed.pods.get(name).is_some_and(|pod| pod.node.is_some() && !pod.deleting);
         let volume = observed.volumes.get(name);
         // A wiped volume is bound already, and its Pod needs the new member's ID, so it is created later.
@@ -152,7 +152,7 @@ pub(crate) fn ready_to_vote(roster: &Roster, joiners: &Joiners) -> Vec<MemberId>
     let one_at_a_time = learners_at_once(roster) == 1;
     let ready: Option<Vec<MemberId>> = match joiners.names.as_slice() {
         _ if joiners.lacking > 0 => None,
-        [first, second] if one_at_a_time && settled(second) && connected(first) => {
+        [first, second] if one_at_a_time && has_node_and_volume(second) && connected(first) => {
             promotable(first).map(|id| vec![id])
         }
         [_, _] if one_at_a_time => None,
@@ -208,8 +208,8 @@ pub(crate) fn next_leaving_voters<'a>(roster: &'a Roster<'a>) -> Vec<&'a Member<
     {
         return Vec::new();
     }
-    // A member that is replaced, or that the operator is about to replace, leaves before those that stay otherwise, and the
-    // leader last.
+    // Members that are being replaced, or that the operator is about to replace, leave first. Among those, and among the others, the
+    // leader comes last.
     let replaced = Running::of(observed).map(|replacement| replacement.id);
     let repaired = observed.objects.replacements.iter().filter(|replacement| {
         replacement.cause.is_repair() && !replacement.deleting && !replacement.phase().is_over()

@@ -91,11 +91,12 @@ pub fn frees_temporary_slot(inputs: Inputs) -> bool {
 fn cannot_wait(inputs: Inputs) -> bool {
     let Inputs { desired, observed } = inputs;
     let fails = |pod: &MemberPod| {
-        let lasts =
+        let is_unready_for_long =
             pod.ready_changed.is_some_and(|at| observed.now.duration_since(at) >= RESTART_LOOP_THRESHOLD);
-        let ends = pod.ended_recently && pod.fatal_failure().is_none() && (lasts || pod.out_of_memory);
+        let keeps_exiting =
+            pod.ended_recently && pod.fatal_failure().is_none() && (is_unready_for_long || pod.out_of_memory);
         let cannot_start = !pod.may_wait && (pod.finds_no_room() || pod.lacks_image().is_some());
-        !pod.ready && !pod.deleting && (ends || cannot_start || pod.awaits_sidecar)
+        !pod.ready && !pod.deleting && (keeps_exiting || cannot_start || pod.awaits_sidecar)
     };
     !desired.spec.paused
         && outdated_pods(inputs)

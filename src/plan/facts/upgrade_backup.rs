@@ -26,11 +26,14 @@ pub(crate) fn awaited_backup(inputs: Inputs) -> Option<AwaitedBackup> {
     if maintenance::delays_roll_outs(inputs) && !observed.pods.iter().any(is_urgent) {
         return None;
     }
-    let begun = observed.objects.roll_out.as_ref().filter(|before| before.target == settings::hash(desired));
-    let asked = begun.and_then(|begun| Some(begun.backup.as_ref()?.revision));
-    let revision = asked.or_else(|| observed.known_answers().map(|(_, answer)| answer.revision).max())?;
-    let (schedule, last) = observed.inquiries.schedules.as_ref()?.iter().max_by_key(|(_, last)| **last)?;
-    Some(AwaitedBackup { schedule: schedule.clone(), revision, done: *last >= Some(revision) })
+    let roll_out =
+        observed.objects.roll_out.as_ref().filter(|before| before.target == settings::hash(desired));
+    let requested_revision = roll_out.and_then(|roll_out| Some(roll_out.backup.as_ref()?.revision));
+    let revision =
+        requested_revision.or_else(|| observed.known_answers().map(|(_, answer)| answer.revision).max())?;
+    let (schedule, last_revision) =
+        observed.inquiries.schedules.as_ref()?.iter().max_by_key(|(_, last_revision)| **last_revision)?;
+    Some(AwaitedBackup { schedule: schedule.clone(), revision, done: *last_revision >= Some(revision) })
 }
 
 /// Whether new Pods must keep the current version. Otherwise a Pod that is recreated after a drain, a repair or a hibernation would

@@ -54,15 +54,15 @@ pub(super) fn member_affinity(
     }
     if !avoids.zones.is_empty() {
         let rules = affinity.node_affinity.get_or_insert_default();
-        let own = rules.required_during_scheduling_ignored_during_execution.take();
+        let user_selector = rules.required_during_scheduling_ignored_during_execution.take();
         rules.required_during_scheduling_ignored_during_execution =
-            Some(NodeSelector { node_selector_terms: terms_excluding_places(own, avoids) });
+            Some(NodeSelector { node_selector_terms: terms_excluding_zones(user_selector, avoids) });
     }
     affinity
 }
 
 /// Adds the exclusion of the avoided zones to each term, because a node needs to match only one of the terms.
-fn terms_excluding_places(own: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm> {
+fn terms_excluding_zones(user_selector: Option<NodeSelector>, avoids: &Places) -> Vec<NodeSelectorTerm> {
     let exclude = |mut term: NodeSelectorTerm| {
         term.match_expressions.get_or_insert_default().push(NodeSelectorRequirement {
             key: ZONE.to_owned(),
@@ -71,10 +71,10 @@ fn terms_excluding_places(own: Option<NodeSelector>, avoids: &Places) -> Vec<Nod
         });
         term
     };
-    match own {
+    match user_selector {
         None => vec![exclude(NodeSelectorTerm::default())],
-        Some(own) => {
-            let terms = own.node_selector_terms.into_iter();
+        Some(user_selector) => {
+            let terms = user_selector.node_selector_terms.into_iter();
             terms.map(|term| if has_rules(&term) { exclude(term) } else { term }).collect()
         }
     }
@@ -176,18 +176,19 @@ fn selector_without_member(mut selector: LabelSelector, replaced: Option<&str>) 
 
 /// Quorate's topology spread constraints and the user's. None of them counts the member that is being replaced.
 pub(super) fn spread_constraints(desired: &Desired, pod: Scheduling) -> Vec<TopologySpreadConstraint> {
-    let own = &desired.spec.placement.topology_spread_constraints;
+    let user_constraints = &desired.spec.placement.topology_spread_constraints;
     // The apiserver refuses two constraints with the same key and action.
     let is_not_duplicate = |ours: &TopologySpreadConstraint| {
-        !own.iter().any(|own| {
-            own.topology_key == ours.topology_key && own.when_unsatisfiable == ours.when_unsatisfiable
+        !user_constraints.iter().any(|theirs| {
+            theirs.topology_key == ours.topology_key && theirs.when_unsatisfiable == ours.when_unsatisfiable
         })
     };
     let optional = [preferred_zones(desired, pod), limit_for_nodes(desired, pod)]
         .into_iter()
         .flatten()
         .filter(is_not_duplicate);
-    let all = required_zones(desired, pod).into_iter().chain(optional).chain(own.iter().cloned());
+    let all =
+        required_zones(desired, pod).into_iter().chain(optional).chain(user_constraints.iter().cloned());
     all.map(|mut constraint| {
         constraint.label_selector =
             constraint.label_selector.map(|selector| selector_without_member(selector, pod.replaces));
@@ -223,8 +224,10 @@ fn preferred_zones(desired: &Desired, pod: Scheduling) -> Option<TopologySpreadC
     let placement = &desired.spec.placement;
     let prefers = placement.zones == Zones::Preferred && placement.spread != Spread::None;
     // On nodes without a zone this constraint would make the scheduler ignore the user's soft constraints.
-    let has_own = placement.topology_spread_constraints.iter().any(|own| own.when_unsatisfiable == SOFT);
-    (prefers && !has_own && pod.replaces.is_some()).then(|| even_spread_constraint(desired, ZONE, SOFT))
+    let has_soft_constraint =
+        placement.topology_spread_constraints.iter().any(|own| own.when_unsatisfiable == SOFT);
+    (prefers && !has_soft_constraint && pod.replaces.is_some())
+        .then(|| even_spread_constraint(desired, ZONE, SOFT))
 }
 
 /// Keeps the Pod off the nodes that it avoids, by a limit: a node gets only as many members as may fail. The skew is measured from

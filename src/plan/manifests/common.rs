@@ -65,7 +65,7 @@ pub fn digest(settings: &str) -> String {
     hash.iter().take(8).fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-/// Adds a hash of the whole manifest, so that a comparison also finds fields that were removed from it.
+/// Sets a hash of the whole manifest as its only annotation, so that a comparison also finds fields that were removed from it.
 pub(crate) fn sealed(mut manifest: Value) -> Value {
     let hash = digest(&manifest.to_string());
     if let Some(metadata) = manifest.get_mut("metadata").and_then(Value::as_object_mut) {

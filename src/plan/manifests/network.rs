@@ -193,7 +193,7 @@ fn peer_service(inputs: Inputs) -> Value {
 pub(crate) struct Budget {
     /// How many of the selected Pods must stay available.
     pub min_available: usize,
-    /// Whether the Pods of all members have the label `quorate.dev/in-budget`. Pods of 0.1.0 (format 1) lack it, and get it one at a time.
+    /// Whether the budget selects Pods by the label `quorate.dev/in-budget`. Pods of 0.1.0 (format 1) lack it, and get it one at a time.
     pub labelled: bool,
 }
 
@@ -227,8 +227,8 @@ fn connection_config_map(Inputs { desired, observed }: Inputs, authority: Option
     let mut data = serde_json::Map::new();
     // The key stays when the gateway returns to the client port, so that Pods which refer to it still start.
     let found = observed.objects.children.get(&(ObjectKind::ConfigMap, names::connection(&desired.name)));
-    let earlier = found.and_then(|found| found.pointer("/data/gatewayEndpoints")).map(|_| CLIENT_PORT);
-    if let Some(port) = desired.gateway().map(|_| GATEWAY_PORT).or(earlier) {
+    let fallback_port = found.and_then(|found| found.pointer("/data/gatewayEndpoints")).map(|_| CLIENT_PORT);
+    if let Some(port) = desired.gateway().map(|_| GATEWAY_PORT).or(fallback_port) {
         data.insert("gatewayEndpoints".to_owned(), url(tls, &service, port).into());
     }
     data.insert("endpoints".to_owned(), endpoint.clone().into());

@@ -13,7 +13,7 @@ use super::{labels, owner};
 use crate::desired::Desired;
 use crate::names;
 use crate::observed::Inputs;
-use crate::observed::member_volume::{Intent, Volume, VolumeState, access_mode, asked_of};
+use crate::observed::member_volume::{Intent, Volume, VolumeState, access_mode, wanted_class_and_mode};
 use crate::observed::own_keys::{Section, removal_patch};
 
 /// The properties that a replacement chooses for a new volume.
@@ -29,30 +29,30 @@ pub struct VolumeOverrides<'a> {
 
 /// The manifest of a new volume. The operator only creates it and never applies it, because an existing volume of that name may
 /// contain data.
-pub fn volume(desired: &Desired, member: &str, incarnation: i32, special: &VolumeOverrides) -> Value {
+pub fn volume(desired: &Desired, member: &str, incarnation: i32, overrides: &VolumeOverrides) -> Value {
     let storage = &desired.spec.storage;
     let mut labels = labels(desired);
     labels.insert(names::MEMBER.to_owned(), member.into());
-    let own_size = special.storage.and_then(|storage| storage.size.as_ref());
-    let own_class = special.storage.and_then(|storage| storage.storage_class_name.as_ref());
+    let own_size = overrides.storage.and_then(|storage| storage.size.as_ref());
+    let own_class = overrides.storage.and_then(|storage| storage.storage_class_name.as_ref());
     let mut annotations = BTreeMap::from([
         (names::STATE, VolumeState::Joining.word().to_owned()),
         (names::INCARNATION, incarnation.to_string()),
     ]);
-    if let Some(id) = special.replaces {
+    if let Some(id) = overrides.replaces {
         annotations.insert(names::REPLACES, id.to_string());
     }
     let other_class = own_class.filter(|class| storage.storage_class_name.as_ref() != Some(class));
-    let asked = other_class.map_or_else(|| asked_of(storage), |_| names::OWN.to_owned());
+    let asked = other_class.map_or_else(|| wanted_class_and_mode(storage), |_| names::OWN.to_owned());
     annotations.insert(names::STORAGE, asked);
     if let Some(size) = own_size {
         annotations.insert(names::SIZE, size.clone());
     }
     if own_size.or(other_class).is_some() {
-        annotations.insert(names::INSTEAD_OF, format!("{} {}", storage.size, asked_of(storage)));
+        annotations.insert(names::INSTEAD_OF, format!("{} {}", storage.size, wanted_class_and_mode(storage)));
     }
-    if !special.node_selector.is_empty() {
-        annotations.insert(names::NODE_SELECTOR, json!(special.node_selector).to_string());
+    if !overrides.node_selector.is_empty() {
+        annotations.insert(names::NODE_SELECTOR, json!(overrides.node_selector).to_string());
     }
     add_metadata(desired, &mut labels, &mut annotations);
     let metadata = json!({
@@ -144,30 +144,30 @@ impl VolumeRecord {
 /// The manifest that updates the record on a volume. It has the observed UID and resourceVersion, so that an outdated
 /// record never overwrites a newer one. It always contains all of the operator's fields, because server-side apply
 /// removes those that are missing.
-pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRecord) -> Value {
+pub fn record(desired: &Desired, member: &str, volume: &Volume, wanted: &VolumeRecord) -> Value {
     let mut labels = labels(desired);
     labels.insert(names::MEMBER.to_owned(), member.into());
     // kubectl cannot select by an annotation.
-    if known.state == VolumeState::Retired {
-        labels.insert(names::STATE.to_owned(), known.state.word().into());
+    if wanted.state == VolumeState::Retired {
+        labels.insert(names::STATE.to_owned(), wanted.state.word().into());
     }
     // Volumes of 0.1.0 (format 1) lack this annotation. They get the current spec, so that an edit of the storage class which 0.1.0
     // left to the user does not replace them now.
-    let asked = volume.asked.clone().unwrap_or_else(|| asked_of(&desired.spec.storage));
+    let asked = volume.asked.clone().unwrap_or_else(|| wanted_class_and_mode(&desired.spec.storage));
     let mut annotations = BTreeMap::from([
         (names::STORAGE, asked),
-        (names::STATE, known.state.word().to_owned()),
-        (names::INCARNATION, known.incarnation.to_string()),
-        (names::STARTED, known.started.to_string()),
+        (names::STATE, wanted.state.word().to_owned()),
+        (names::INCARNATION, wanted.incarnation.to_string()),
+        (names::STARTED, wanted.started.to_string()),
     ]);
-    if let Some((cluster, id)) = known.identity {
+    if let Some((cluster, id)) = wanted.identity {
         annotations.insert(names::CLUSTER_ID, cluster.to_string());
         annotations.insert(names::MEMBER_ID, id.to_string());
     }
-    if let Some(intent) = known.intent {
+    if let Some(intent) = wanted.intent {
         annotations.insert(names::INTENT, intent.to_string());
     }
-    if let Some(at) = known.delete_after {
+    if let Some(at) = wanted.delete_after {
         annotations.insert(names::DELETE_AFTER, at.to_string());
     }
     add_metadata(desired, &mut labels, &mut annotations);
@@ -188,7 +188,7 @@ pub fn record(desired: &Desired, member: &str, volume: &Volume, known: &VolumeRe
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": metadata,
-        "spec": {"resources": {"requests": {"storage": known.size}}},
+        "spec": {"resources": {"requests": {"storage": wanted.size}}},
     })
 }
 

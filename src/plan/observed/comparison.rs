@@ -106,8 +106,8 @@ impl Comparisons {
     pub fn known(&self, voters: &Voters) -> Option<Hashes> {
         let (hashes, starts) =
             self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()))?;
-        let stands = *starts == voters.starts || compare(hashes) != Comparison::Equal;
-        stands.then(|| hashes.clone())
+        let still_counts = *starts == voters.starts || compare(hashes) != Comparison::Equal;
+        still_counts.then(|| hashes.clone())
     }
 
     pub fn set_interval(&mut self, interval: Option<SignedDuration>) {
@@ -135,7 +135,8 @@ impl Comparisons {
         self.is_requested
     }
 
-    /// Drops the last result and the running round, so that a new one begins. A member that computes its hash is still waited for.
+    /// Drops the last result and the running round, so that a new one begins. A member that computes etcd's hash is still waited for;
+    /// with `reads_keys` the running request is a read of keys, which is dropped, too.
     pub fn begin_again(&mut self, reads_keys: bool) {
         self.last = None;
         self.round = None;
@@ -152,7 +153,7 @@ impl Comparisons {
 
     /// The hashes of the running round.
     pub fn so_far(&self) -> Option<&Hashes> {
-        self.round.as_ref().map(|(_, found)| found)
+        self.round.as_ref().map(|(_, round_hashes)| round_hashes)
     }
 
     /// Whether a member that has not answered may still be computing its hash.
@@ -165,7 +166,7 @@ impl Comparisons {
         self.failures >= 3
     }
 
-    /// The member that is computing its hash now.
+    /// The member that was asked and has not answered yet.
     pub fn reader(&self) -> Option<MemberId> {
         self.asked.map(|asked| asked.id)
     }
@@ -205,8 +206,8 @@ impl Comparisons {
             self.is_requested = false;
             self.equal_at = None;
         }
-        let (revision, found) = self.round.get_or_insert_with(|| (parameters.revision, Hashes::new()));
-        let missing = voters.starts.iter().filter(|(id, _)| !found.contains_key(id));
+        let (revision, round_hashes) = self.round.get_or_insert_with(|| (parameters.revision, Hashes::new()));
+        let missing = voters.starts.iter().filter(|(id, _)| !round_hashes.contains_key(id));
         let (id, start) = missing.min_by_key(|(id, _)| Some(**id) == parameters.leader)?;
         self.asked = Some(Asked { id: *id, start: *start, at: now });
         Some((*id, *revision))
@@ -216,15 +217,15 @@ impl Comparisons {
     pub fn answered(&mut self, voters: &Voters, hash: Option<KeyHash>, now: Timestamp) {
         let Some(asked) = self.asked.take() else { return };
         // The result does not count if its round has been cancelled.
-        let Some((_, found)) = &mut self.round else { return };
+        let Some((_, round_hashes)) = &mut self.round else { return };
         let mut has_result = false;
         if let Some(hash) = hash {
-            found.insert(asked.id, hash);
-            if found.len() < voters.starts.len() {
+            round_hashes.insert(asked.id, hash);
+            if round_hashes.len() < voters.starts.len() {
                 return;
             }
-            if compare(found) != Comparison::Incomparable {
-                self.last = Some((found.clone(), voters.starts.clone()));
+            if compare(round_hashes) != Comparison::Incomparable {
+                self.last = Some((round_hashes.clone(), voters.starts.clone()));
                 has_result = true;
             }
         }
@@ -254,11 +255,11 @@ impl Comparisons {
     /// Records the answers of all members, which were asked together with the asked one; `None` if one has returned no hash.
     pub fn answered_together(&mut self, voters: &Voters, hashes: Option<Hashes>, now: Timestamp) {
         let hashes = hashes.filter(|hashes| hashes.keys().eq(voters.starts.keys()));
-        let own = self.reader().and_then(|id| hashes.as_ref()?.get(&id).copied());
-        if let (Some((_, found)), Some(hashes)) = (&mut self.round, hashes) {
-            *found = hashes;
+        let asked_hash = self.reader().and_then(|id| hashes.as_ref()?.get(&id).copied());
+        if let (Some((_, round_hashes)), Some(hashes)) = (&mut self.round, hashes) {
+            *round_hashes = hashes;
         }
-        self.answered(voters, own, now);
+        self.answered(voters, asked_hash, now);
     }
 
     /// Whether a new round may start. A pause also ends if the clock was set back by more than its length.
@@ -273,8 +274,9 @@ impl Comparisons {
         let is_over = |since: &Timestamp, pause| now.duration_since(*since).abs() >= pause;
         let of_these_voters = self.last.as_ref().filter(|(hashes, _)| hashes.keys().eq(voters.starts.keys()));
         let restarted = of_these_voters.is_some_and(|(_, starts)| *starts != voters.starts);
-        let rested = || voters.starts.values().flatten().all(|start| is_over(start, SHORT_PAUSE));
-        if restarted && !voters.urgent && !rested() {
+        let have_run_for_a_while =
+            || voters.starts.values().flatten().all(|start| is_over(start, SHORT_PAUSE));
+        if restarted && !voters.urgent && !have_run_for_a_while() {
             return false;
         }
         let back_off = |rounds: u32| {

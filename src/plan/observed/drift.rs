@@ -14,7 +14,7 @@ use crate::names;
 
 /// The prefix of the settings annotation on a Pod that runs older settings than those whose hash follows. The Pod's member is
 /// restarted when a user requests that, or edits the spec again.
-const BEFORE: &str = "before-";
+const EDITED_BEFORE_PREFIX: &str = "before-";
 
 /// How a running member differs from one that would be started now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,18 +38,18 @@ impl Drift {
             return Some(Self::Requested);
         }
         let wanted = hash(desired);
-        let marked = pod.settings.as_deref();
-        let runs_wanted = match marked.filter(|has| !has.starts_with(BEFORE)) {
+        let pod_settings = pod.settings.as_deref();
+        let runs_wanted = match pod_settings.filter(|has| !has.starts_with(EDITED_BEFORE_PREFIX)) {
             Some(has) => has == wanted,
             None => was_made_from(desired, pod),
         };
         if runs_wanted && pod.unrecorded.is_none() {
             (pod.template.as_deref() != Some(&template_hash(desired))).then_some(Self::AtNextRestart)
-        } else if marked.is_none_or(|has| has.strip_prefix(BEFORE) == Some(&wanted)) {
+        } else if pod_settings.is_none_or(|has| has.strip_prefix(EDITED_BEFORE_PREFIX) == Some(&wanted)) {
             Some(Self::EditedBefore)
-        } else if with_its_resources(desired, pod)
-            .is_some_and(|then| marked == Some(&hash(&then)) && !has_less_memory(desired, &then))
-            && !keeps_more(desired, pod)
+        } else if with_resources_of_pod(desired, pod)
+            .is_some_and(|former| pod_settings == Some(&hash(&former)) && !has_less_memory(desired, &former))
+            && !init_requests_more(desired, pod)
         {
             Some(Self::Resources)
         } else {
@@ -59,12 +59,12 @@ impl Drift {
 }
 
 /// Whether the memory limit is new or lower. The log and the heap of a running etcd would still grow to the old one.
-fn has_less_memory(desired: &Desired, then: &Desired) -> bool {
-    desired.limits().memory_bytes.is_some_and(|now| then.limits().memory_bytes.is_none_or(|then| now < then))
+fn has_less_memory(desired: &Desired, former: &Desired) -> bool {
+    desired.limits().memory_bytes.is_some_and(|new| former.limits().memory_bytes.is_none_or(|old| new < old))
 }
 
-/// Whether lower requests would free nothing on the node, because an init container keeps the old ones.
-fn keeps_more(desired: &Desired, pod: &MemberPod) -> bool {
+/// Whether an init container of the Pod requests more than the spec does. Lower requests would then free nothing on the node.
+fn init_requests_more(desired: &Desired, pod: &MemberPod) -> bool {
     desired.requests().iter().any(|(name, wanted)| {
         let kept = pod.init_requests.get(name).and_then(|kept| parse_billionths(&kept.0));
         kept.zip(parse_billionths(&wanted.0)).is_some_and(|(kept, wanted)| kept > wanted)
@@ -72,17 +72,17 @@ fn keeps_more(desired: &Desired, pod: &MemberPod) -> bool {
 }
 
 /// The current spec, but with the resources that the Pod has.
-fn with_its_resources(desired: &Desired, pod: &MemberPod) -> Option<Desired> {
-    let mut then = desired.clone().without_cached_hashes();
-    then.spec.resources = pod.resources.clone()?;
-    Some(then)
+fn with_resources_of_pod(desired: &Desired, pod: &MemberPod) -> Option<Desired> {
+    let mut former = desired.clone().without_cached_hashes();
+    former.spec.resources = pod.resources.clone()?;
+    Some(former)
 }
 
 /// The annotations for a Pod that was resized to the resources of the current spec. A template that differed for another reason
 /// still differs afterwards.
 pub(crate) fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
-    let then = with_its_resources(desired, pod).map(|then| template_hash(&then));
-    let template = if then == pod.template { Some(template_hash(desired)) } else { pod.template.clone() };
+    let former = with_resources_of_pod(desired, pod).map(|former| template_hash(&former));
+    let template = if former == pod.template { Some(template_hash(desired)) } else { pod.template.clone() };
     json!({
         names::SETTINGS: hash(desired),
         names::RESOURCES: json!(desired.spec.resources).to_string(),
@@ -94,14 +94,14 @@ pub(crate) fn marks_of_resources(desired: &Desired, pod: &MemberPod) -> Value {
 /// The value of [`crate::names::SETTINGS`] for a Pod that lacks it.
 pub fn mark(desired: &Desired, pod: &MemberPod) -> String {
     let wanted = hash(desired);
-    if was_made_from(desired, pod) { wanted } else { format!("{BEFORE}{wanted}") }
+    if was_made_from(desired, pod) { wanted } else { format!("{EDITED_BEFORE_PREFIX}{wanted}") }
 }
 
 /// Whether the Pod's template is that of the current spec, apart from the guard's image.
 pub(crate) fn was_made_from(desired: &Desired, pod: &MemberPod) -> bool {
-    let mut then = desired.clone().without_cached_hashes();
-    then.installation.image = pod.guard_image.clone().unwrap_or_default();
-    pod.template.as_deref() == Some(&template_hash(&then))
+    let mut former = desired.clone().without_cached_hashes();
+    former.installation.image = pod.guard_image.clone().unwrap_or_default();
+    pod.template.as_deref() == Some(&template_hash(&former))
 }
 
 #[cfg(test)]

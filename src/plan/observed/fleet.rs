@@ -39,13 +39,13 @@ impl Fleet {
 /// Whether kubelet and container runtime of a node can mount images.
 fn mounts_images(info: &NodeSystemInfo) -> bool {
     let runtime = info.container_runtime_version.split_once("://");
-    let known = runtime.and_then(|(name, version)| {
+    let runtime_mounts_images = runtime.and_then(|(name, version)| {
         let (_, first) = RUNTIMES.iter().find(|(known, _)| *known == name)?;
         Some(parse_minor_version(version)? >= *first)
     });
     parse_minor_version(&info.kubelet_version)
         .is_some_and(|version| version >= FIRST_KUBELET_WITH_IMAGE_VOLUMES)
-        && known == Some(true)
+        && runtime_mounts_images == Some(true)
 }
 
 /// Major and minor version: `(1, 35)` for `v1.35.2-gke.100`.

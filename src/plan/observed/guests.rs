@@ -25,7 +25,7 @@ pub struct Guests {
     pub distrust: Option<String>,
     /// The last comparison of the keys of all members and guests that answer now.
     pub keys: Option<KeyHashes>,
-    /// The members that answer the leader's heartbeats. Only asked while a guest is silent, and one of Quorate's members leads.
+    /// Why the comparison of keys keeps failing, if it does. `keys` is `None` then.
     pub keys_error: Option<String>,
     /// The members that answer the leader's heartbeats. Only asked while a guest is silent, and one of the cluster's own leads.
     pub heard: Option<BTreeSet<MemberId>>,
@@ -117,7 +117,7 @@ pub fn host(member: &ListedMember) -> String {
         .unwrap_or_default()
 }
 
-/// The client URL that leads to this member alone. It has none before its bootstrap.
+/// The client URL that leads to this member alone. A member has none before its first start; then it is guessed from the peer URL.
 pub fn client_url(member: &ListedMember) -> Option<String> {
     let guessed = || Some(format!("{}:{CLIENT_PORT}", member.peer_urls.first()?.rsplit_once(':')?.0));
     own_client_url(&member.peer_urls, &member.client_urls).cloned().or_else(guessed)

@@ -18,13 +18,13 @@ pub struct Inquiries {
     /// Whether a schedule is still to make [the backup before a hibernation](crate::backup::hibernation).
     /// Asked whenever a hibernation is pending.
     pub awaits_backup: bool,
-    /// Asked while a member does not serve, and the leader does.
+    /// The members that the leader does not hear. Asked while a member does not serve, and the leader does.
     pub unheard: Option<Unheard>,
     /// Nodes that may have capacity for another member. Asked every few minutes while members share a node or zone.
     pub candidate_nodes: Option<BTreeMap<String, NodeState>>,
     /// Whether no node matches `spec.placement`. Asked if a member would be replaced because it finds no node.
     pub matches_no_node: Option<bool>,
-    /// Asked if a member would be replaced because it has been down for too long.
+    /// The members whose kubelets are silent. Asked if a member would be replaced because it has been down for too long.
     pub silent_nodes: Option<SilentNodes>,
     /// A member that refuses its peers because their addresses are translated on the way. Its log is read while it does not serve.
     pub translated: Option<Translated>,

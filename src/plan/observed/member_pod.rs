@@ -20,7 +20,7 @@ use crate::tls::loaded_files::LoadedFiles;
 /// dead node takes six.
 pub const STARTING: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// Time in which a Pod without data becomes ready.
-pub const READY: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
+pub const READY_TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_mins(5);
 /// Time after the end of its grace period at which a deleted Pod should be gone.
 const DELETION_OVERDUE_AFTER: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 /// The kubelet reports the end of a container within this time after the next one's start. Failing probes take longer.
@@ -44,7 +44,7 @@ pub struct MemberPod {
     pub node: Option<String>,
     pub deleting: bool,
     /// The time at which its grace period ends, while the Pod is being deleted.
-    pub ends_by: Option<jiff::Timestamp>,
+    pub grace_ends_at: Option<jiff::Timestamp>,
     /// When its deletion was requested.
     pub deleted_at: Option<jiff::Timestamp>,
     pub ready: bool,
@@ -71,7 +71,7 @@ pub struct MemberPod {
     pub has_sidecars: bool,
     /// Whether etcd is ready, and only another container is not.
     pub awaits_sidecar: bool,
-    /// Whether etcd has run for [`READY`], and the Pod has not become ready.
+    /// Whether etcd has run for [`READY_TIMEOUT`], and the Pod has not become ready.
     pub is_late: bool,
     /// Whether its guard delays etcd's end until the Pod has left the Services. Pods that 0.1.0 created (formats 1 and 2) do not.
     pub drains: bool,
@@ -190,7 +190,7 @@ impl MemberPod {
     /// Whether the Pod is being deleted and should be gone by now. A running kubelet ends a Pod within `DELETION_OVERDUE_AFTER`
     /// after the grace period.
     pub fn is_overdue(&self, now: jiff::Timestamp) -> bool {
-        self.ends_by.is_some_and(|at| now.duration_since(at) > DELETION_OVERDUE_AFTER)
+        self.grace_ends_at.is_some_and(|at| now.duration_since(at) > DELETION_OVERDUE_AFTER)
     }
 
     /// Whether the running etcd has served. One that has, and is silent now, is busy or lacks its peers: it may still vote.

@@ -30,7 +30,8 @@ pub struct Volume {
     pub storage_class: Option<String>,
     /// The requested size.
     pub requested: String,
-    /// The size that it has so far, in bytes. It is less than the requested one while the volume grows.
+    /// The size that it has so far, in bytes. It is less than the requested one while the volume grows. `None` if that is unknown, or
+    /// only the file system has yet to grow.
     pub capacity: Option<u64>,
     /// Since when its file system has waited to be enlarged.
     pub resize_pending: Option<jiff::Timestamp>,
@@ -50,7 +51,7 @@ pub struct Volume {
     pub intent: Option<Intent>,
     /// ID of the member that the volume's member replaces.
     pub replaces: Option<MemberId>,
-    /// The storage class and access mode that the spec requested, as in [`asked_of`].
+    /// The storage class and access mode that the spec requested, as in [`wanted_class_and_mode`].
     /// `None` on a volume of 0.1.0 (format 1), until the operator has annotated it.
     pub asked: Option<String>,
     /// Whether a replacement has chosen the volume's size, so that `spec.storage.size` does not apply.
@@ -166,7 +167,7 @@ pub fn volume_after_edits(claim: &PersistentVolumeClaim, desired: &Desired) -> V
     if parse_bytes(size).ok() != parse_bytes(&storage.size).ok() {
         volume.own_size = false;
     }
-    let is_class_edited = asked.split('/').next() != asked_of(storage).split('/').next();
+    let is_class_edited = asked.split('/').next() != wanted_class_and_mode(storage).split('/').next();
     if volume.asked.as_deref() == Some(names::OWN) && is_class_edited {
         volume.asked = Some(asked.to_owned());
     }
@@ -195,7 +196,8 @@ fn keys_from_spec(claim: &PersistentVolumeClaim) -> OwnKeys {
     keys
 }
 
-/// The size of a volume in bytes. Some file systems grow only when the next Pod starts; such a volume counts as grown.
+/// The size of a volume in bytes. Some file systems grow only when the next Pod starts. The result is `None` then, so that the volume
+/// counts as grown.
 fn capacity_bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
     if resize_pending(claim).is_some() {
         return None;
@@ -275,8 +277,8 @@ pub fn access_mode(storage: &StorageSpec) -> &'static str {
     }
 }
 
-/// What the spec asks of volumes that an existing one cannot get any more: storage class and access mode.
-pub(crate) fn asked_of(storage: &StorageSpec) -> String {
+/// The spec's storage class and access mode, as `CLASS/MODE`. An existing volume can get neither.
+pub(crate) fn wanted_class_and_mode(storage: &StorageSpec) -> String {
     let mode = access_mode(storage);
     // `-` is no name of a class: it stands for the default one.
     format!("{}/{mode}", storage.storage_class_name.as_deref().unwrap_or("-"))
@@ -285,7 +287,7 @@ pub(crate) fn asked_of(storage: &StorageSpec) -> String {
 impl Volume {
     /// Whether the spec has been edited since, and now asks for a storage class or an access mode that the volume lacks.
     pub fn is_outdated(&self, desired: &Desired) -> bool {
-        let asked = asked_of(&desired.spec.storage);
+        let asked = wanted_class_and_mode(&desired.spec.storage);
         let Some((class, mode)) = asked.rsplit_once('/') else { return false };
         // A volume whose replacement named its own class has no `/` here.
         let Some((old_class, old_mode)) = self.asked.as_deref().and_then(|asked| asked.rsplit_once('/'))
@@ -303,7 +305,7 @@ impl Volume {
         !self.preexisting || self.started
     }
 
-    /// The size in bytes that is there and will stay.
+    /// The size in bytes that can be relied on: the lower of the requested and the current one.
     pub fn bytes(&self) -> Option<u64> {
         let requested = parse_bytes(&self.requested).ok()?;
         Some(self.capacity.map_or(requested, |capacity| capacity.min(requested)))
@@ -315,7 +317,7 @@ impl Volume {
         self.capacity.zip(requested).is_some_and(|(has, requested)| has < requested)
     }
 
-    /// Whether the requested size is smaller than this one. A size that cannot be parsed does not count as smaller.
+    /// Whether the requested size is smaller than `size`. False if a replacement has chosen the volume's size, or a size cannot be parsed.
     pub fn is_smaller_than(&self, size: &str) -> bool {
         if self.own_size {
             return false;

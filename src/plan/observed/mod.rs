@@ -142,8 +142,8 @@ impl Observed {
     pub fn known_answers(&self) -> impl Iterator<Item = (&String, &Answer)> {
         self.survey.iter().filter_map(|(name, answer)| {
             let answer = answer.as_ref().ok()?;
-            let known = self.record.members.get(name) == Some(&answer.member_id);
-            (known && self.record.cluster_id == Some(answer.cluster_id)).then_some((name, answer))
+            let is_recorded = self.record.members.get(name) == Some(&answer.member_id);
+            (is_recorded && self.record.cluster_id == Some(answer.cluster_id)).then_some((name, answer))
         })
     }
 

@@ -16,7 +16,7 @@ use crate::tls::loaded_files::ObservedFiles;
 pub struct Objects {
     /// The roll-out as of the last status.
     pub roll_out: Option<RollOutStatus>,
-    /// The canary Pod, which tries an edited spec. It exists only while there is a roll-out.
+    /// The canary Pod, which tests an edited spec during a roll-out, or a backup before a restore.
     pub canary_pod: Option<MemberPod>,
     /// The cluster's Services, EndpointSlices, PodDisruptionBudget and ConfigMaps, by kind and name.
     pub children: BTreeMap<(ObjectKind, String), Value>,
@@ -33,7 +33,7 @@ pub struct Objects {
     pub expandable_classes: BTreeSet<String>,
     /// EtcdMemberReplacements of this cluster, oldest first.
     pub replacements: Vec<Replacement>,
-    /// Storage classes that EtcdMemberReplacements request and that do not exist.
+    /// Storage classes that do not exist, among those that pending EtcdMemberReplacements request, and the spec's if volumes are outdated.
     pub missing_classes: BTreeSet<String>,
     /// Names of EtcdMemberReplacements that request node labels which no node has.
     pub replacements_without_node: BTreeSet<String>,

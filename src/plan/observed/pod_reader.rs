@@ -7,12 +7,14 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use quorate_api::backup::RestoredFrom;
 
-use quorate_etcd::flags::{PeerPorts, is_checked, is_defragmented, kept_entries, largest_request, quota};
+use quorate_etcd::flags::{
+    PeerPorts, defragments_at_start, is_checked, kept_entries, largest_request, quota,
+};
 use quorate_etcd::version::Version;
 
 use super::container::{etcd_command, etcd_of};
 use super::guard_report::{GuardReport, OUT_OF_MEMORY};
-use super::member_pod::{MemberPod, READY, STARTING, may_wait, waits_since};
+use super::member_pod::{MemberPod, READY_TIMEOUT, STARTING, may_wait, waits_since};
 use super::read_limits::pod_limits;
 use crate::manifests::backup_store::words;
 use crate::manifests::guard::{IMAGE_DIR, IMAGE_VOLUME};
@@ -70,9 +72,9 @@ impl MemberPod {
             awaits_sidecar: etcd.is_some_and(|etcd| etcd.ready)
                 && containers.iter().any(|container| !container.ready),
             is_late: condition("Ready").is_some_and(|condition| condition.status != "True")
-                && running_since.is_some_and(|since| now.duration_since(since) > READY),
-            drains: value_of(pod, DRAIN).is_some(),
-            takes_orders: value_of(pod, ORDER_FILE).is_some(),
+                && running_since.is_some_and(|since| now.duration_since(since) > READY_TIMEOUT),
+            drains: etcd_variable(pod, DRAIN).is_some(),
+            takes_orders: etcd_variable(pod, ORDER_FILE).is_some(),
             silence: pod
                 .annotations()
                 .get(names::DISCONNECT)
@@ -84,7 +86,7 @@ impl MemberPod {
             node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
             tolerations: pod.spec.as_ref().and_then(|spec| spec.tolerations.clone()).unwrap_or_default(),
             deleting: pod.metadata.deletion_timestamp.is_some(),
-            ends_by: pod.metadata.deletion_timestamp.as_ref().map(|at| at.0),
+            grace_ends_at: pod.metadata.deletion_timestamp.as_ref().map(|at| at.0),
             ready: condition("Ready").is_some_and(|condition| condition.status == "True"),
             last_called_ready: etcd.is_some_and(|container| container.ready),
             template: pod.annotations().get(names::TEMPLATE).cloned(),
@@ -103,7 +105,7 @@ impl MemberPod {
                 .map(|condition| condition.message.unwrap_or_default())
                 // The kubelet has not seen the change yet.
                 .or_else(|| is_behind_its_spec(pod, etcd)?.then(String::new)),
-            member_id: value_of(pod, "QUORATE_MEMBER_ID").and_then(|id| id.parse().ok()),
+            member_id: etcd_variable(pod, "QUORATE_MEMBER_ID").and_then(|id| id.parse().ok()),
             holds_old_data: pod.annotations().get(names::HOLD_OLD_DATA).is_some_and(|value| value == "true"),
             restart_requested: pod.annotations().contains_key(names::RESTART),
             image: etcd_of(pod).and_then(|etcd| etcd.image.clone()),
@@ -115,7 +117,7 @@ impl MemberPod {
                 .any(|argument| argument.starts_with(quorate_etcd::flags::REVOCATION_LIST)),
             revoked: pod.annotations().get(names::REVOKED).cloned(),
             checked: is_checked(&etcd_command(pod)),
-            defragments: is_defragmented(&etcd_command(pod)),
+            defragments: defragments_at_start(&etcd_command(pod)),
             limits: pod_limits(pod),
             largest_request_bytes: largest_request(&etcd_command(pod)),
             loaded_files: pod
@@ -157,7 +159,7 @@ impl MemberPod {
 }
 
 /// A variable of the etcd container.
-fn value_of<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+fn etcd_variable<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
     let variable = etcd_of(pod)?.env.iter().flatten().find(|variable| variable.name == name)?;
     Some(variable.value.as_deref().unwrap_or_default())
 }
@@ -280,18 +282,19 @@ fn lacks_guard(pod: &Pod, container: &ContainerStatus) -> bool {
         return false;
     }
     let mounts = etcd_of(pod).into_iter().flat_map(|etcd| etcd.volume_mounts.iter().flatten());
-    let folder =
+    let mount_path =
         mounts.into_iter().find(|mount| mount.name == *volume).map(|mount| mount.mount_path.as_str());
-    let concerns_guard_image = |words: &str| {
-        [Some(NOT_MOUNTED), Some(image), folder].into_iter().flatten().any(|word| words.contains(word))
+    let concerns_guard_image = |message: &str| {
+        [Some(NOT_MOUNTED), Some(image), mount_path].into_iter().flatten().any(|word| message.contains(word))
     };
     // The message of a container that has run is the program's own, and not the runtime's.
     let never_ran = |end: &&ContainerStateTerminated| {
         end.reason.as_deref().is_some_and(|reason| reason == "StartError" || reason == "ContainerCannotRun")
     };
-    let waits = container.state.as_ref().and_then(|state| state.waiting.as_ref()?.message.as_deref());
-    let ended = last_end(container).filter(never_ran).and_then(|end| end.message.as_deref());
-    waits.is_some_and(concerns_guard_image) || ended.is_some_and(concerns_guard_image)
+    let waiting_message =
+        container.state.as_ref().and_then(|state| state.waiting.as_ref()?.message.as_deref());
+    let end_message = last_end(container).filter(never_ran).and_then(|end| end.message.as_deref());
+    waiting_message.is_some_and(concerns_guard_image) || end_message.is_some_and(concerns_guard_image)
 }
 
 /// The latest end of a container: that of the current state if the container has just ended, otherwise that of the

@@ -136,7 +136,7 @@ impl Record {
         self.members.iter().filter(|(name, _)| !self.joining.contains(*name)).map(|(_, id)| *id)
     }
 
-    /// Whether a member counts when data differ.
+    /// Whether a member's data are evidence when data differ: it is a recorded voter, and not `unverified` (W-1).
     pub fn is_witness(&self, id: MemberId) -> bool {
         !self.unverified.contains(&id) && self.voter_ids().any(|voter| voter == id)
     }

@@ -71,7 +71,7 @@ fn most_crowded<'a>(
 }
 
 /// The node or zone whose failure would stop writes; `None` unless all voters are healthy.
-pub(crate) fn shared_by_all(inputs: Inputs<'_>) -> Option<Shared<'_>> {
+pub(crate) fn shared_if_all_healthy(inputs: Inputs<'_>) -> Option<Shared<'_>> {
     let Inputs { desired, observed } = inputs;
     let voters = observed.record.voters(&desired.name);
     let serves = observed.known_answers().filter(|(_, answer)| answer.quorum.is_some() && !answer.learner);
@@ -92,7 +92,7 @@ pub fn full(inputs: Inputs, leaver: &str) -> Places {
         let full = by_place.filter(|(_, members)| voters - (members.len() + 1).min(voters) < quorum(voters));
         full.map(|(place, _)| place.to_owned()).collect()
     };
-    let by_zone = shared_by_all(inputs).is_some_and(|shared| shared.what == "zone");
+    let by_zone = shared_if_all_healthy(inputs).is_some_and(|shared| shared.what == "zone");
     let zones = by_zone.then(|| by_place(&staying, |name| zone_of(observed, name)));
     if desired.spec.placement.spread == Spread::Required {
         // With `spread: Required` a node takes only one member.

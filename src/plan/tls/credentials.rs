@@ -193,7 +193,7 @@ pub struct CertificateAuthority {
     /// When the earlier of the two CAs expires.
     pub ends: Timestamp,
     /// Whether both CAs may sign another CA.
-    pub may_cross: bool,
+    pub may_sign_ca: bool,
     /// resourceVersion of the Secret. Each change is made only to that version.
     pub resource_version: String,
 }
@@ -315,7 +315,7 @@ pub fn kept_ca(secret: Option<&Secret>, needed_until: Timestamp) -> SecretState<
     let Some(secret) = secret else { return SecretState::Missing };
     let read = || {
         let (pair, end) = signing_ca(secret)?;
-        if !may_cross(&pair.certificate) {
+        if !may_sign_ca(&pair.certificate) {
             return Err("tls.crt has the path length 0, and so could not sign its successor".to_owned());
         }
         if end < needed_until {
@@ -402,7 +402,7 @@ fn read_authority(secret: &Secret) -> Result<CertificateAuthority, String> {
     let (client, client_ends) = read_signer(secret, "client", stage)?;
     let (peer, peer_ends) = read_signer(secret, "peer", stage)?;
     Ok(CertificateAuthority {
-        may_cross: may_cross(&client.pair.certificate) && may_cross(&peer.pair.certificate),
+        may_sign_ca: may_sign_ca(&client.pair.certificate) && may_sign_ca(&peer.pair.certificate),
         client,
         peer,
         stage,
@@ -422,7 +422,7 @@ fn read_signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Sig
         let end = check_pair(&pair, &certificate)?;
         Ok((pair, end))
     };
-    let (now, ends) = pair("")?;
+    let (current, ends) = pair("")?;
     let old = match stage {
         RotationStage::Settled => None,
         RotationStage::Overlap(_) | RotationStage::Retiring => {
@@ -432,11 +432,11 @@ fn read_signer(secret: &Secret, use_: &str, stage: RotationStage) -> Result<(Sig
             Some((old, cross))
         }
     };
-    Ok((Signer { pair: now, old }, ends))
+    Ok((Signer { pair: current, old }, ends))
 }
 
 /// Whether a CA may sign another CA.
-fn may_cross(certificate: &str) -> bool {
+fn may_sign_ca(certificate: &str) -> bool {
     let read = with_certificate(certificate, |certificate| {
         let constraints = certificate.basic_constraints().ok().flatten();
         Ok(constraints.is_some_and(|found| found.value.ca && found.value.path_len_constraint != Some(0)))

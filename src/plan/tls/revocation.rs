@@ -71,7 +71,7 @@ impl Holder {
         }
     }
 
-    /// This holder as it was before its present request for a revocation.
+    /// This holder as it was before its current request for a revocation.
     #[must_use]
     pub fn before_request(self) -> Self {
         Self { request: None, ..self }
@@ -93,8 +93,8 @@ impl Ledger {
         text.map_or_else(|| Ok(Self::default()), serde_json::from_str)
     }
 
-    /// Adds a certificate, unless it is known. If the ledger is full, the namespace with the most certificates loses its oldest, so
-    /// that no namespace can push out those of another.
+    /// Adds a certificate, unless it is known. If the ledger is full, the namespace with the most certificates loses one, so that no
+    /// namespace can push out those of another. It loses revoked ones before others, and of either kind the one that expires first.
     pub fn record(&mut self, holder: &Holder, certificate: &str) {
         let Some((serial, expires)) = serial_number(certificate).zip(end_of(certificate).ok()) else {
             return;
@@ -124,20 +124,20 @@ impl Ledger {
                     std::cmp::Reverse(issued.expires),
                 )
             };
-            let oldest =
+            let dropped =
                 self.0.iter().max_by_key(|(_, issued)| rank(issued)).map(|(serial, _)| serial.clone());
-            self.0.remove(&oldest.unwrap_or_default());
+            self.0.remove(&dropped.unwrap_or_default());
         }
     }
 
     /// Revokes the certificates of EtcdUsers that are not among `users`, or that ask for it. `is_kept` names users that could not be read.
     pub fn end_users(&mut self, users: &[EtcdUser], is_kept: impl Fn(&str) -> bool, now: Timestamp) {
-        let present = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
-        let present: BTreeMap<String, Holder> =
-            present.map(|user| (user.user_name(), Holder::user(user))).collect();
+        let current = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
+        let current: BTreeMap<String, Holder> =
+            current.map(|user| (user.user_name(), Holder::user(user))).collect();
         // Removing the annotation, as a sync from Git may, is no request.
         let holds = |holder: &Holder| {
-            let same = present.get(&holder.name).filter(|found| found.user == holder.user);
+            let same = current.get(&holder.name).filter(|found| found.user == holder.user);
             same.is_some_and(|found| found.request.is_none() || found.request == holder.request)
         };
         self.revoke(|holder| holder.user.is_some() && !is_kept(&holder.name) && !holds(holder), now);
@@ -151,9 +151,10 @@ impl Ledger {
         );
     }
 
-    fn revoke(&mut self, ends: impl Fn(&Holder) -> bool, now: Timestamp) {
+    /// Forgets expired certificates, and revokes those whose holder `must_revoke` selects.
+    fn revoke(&mut self, must_revoke: impl Fn(&Holder) -> bool, now: Timestamp) {
         self.0.retain(|_, issued| now.duration_since(issued.expires) < CLOCK_SKEW);
-        for issued in self.0.values_mut().filter(|issued| ends(&issued.holder)) {
+        for issued in self.0.values_mut().filter(|issued| must_revoke(&issued.holder)) {
             issued.revoked.get_or_insert(Timestamp::from_second(now.as_second()).unwrap_or(now));
         }
     }

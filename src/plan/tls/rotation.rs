@@ -78,22 +78,21 @@ pub fn due(desired: &Desired, credentials: &Credentials, members: &[String]) -> 
         members.iter().all(|member| credentials.presented.get(member).is_some_and(seen))
     };
     let now = credentials.looked_at;
-    let before = desired.lifetimes.renew_before;
+    let renew_before = desired.lifetimes.renew_before;
     match authority.stage {
         RotationStage::Settled => {
             let request = desired.rotation_request.clone().filter(|request| !request.is_empty());
             let request = request.filter(|request| authority.handled_request.as_ref() != Some(request));
             let why = match &request {
                 Some(request) => Some(format!("requested by quorate.dev/rotate-authority: {request}")),
-                None => {
-                    (authority.ends < now + before * 3).then(|| format!("old ones end at {}", authority.ends))
-                }
+                None => (authority.ends < now + renew_before * 3)
+                    .then(|| format!("old ones end at {}", authority.ends)),
             };
             // A CA that may not sign another CA cannot sign its successor.
-            if authority.may_cross { why.map(|why| RotationStep::Rotate { why, request }) } else { None }
+            if authority.may_sign_ca { why.map(|why| RotationStep::Rotate { why, request }) } else { None }
         }
         RotationStage::Overlap(since) => {
-            (now >= since + before && every_member(|seen| seen.current)).then_some(RotationStep::Retire)
+            (now >= since + renew_before && every_member(|seen| seen.current)).then_some(RotationStep::Retire)
         }
         RotationStage::Retiring => every_member(|seen| seen.current && seen.accepts_old == Some(false))
             .then_some(RotationStep::Forget),

@@ -146,7 +146,7 @@ pub fn problems(
     renew_before: SignedDuration,
     now: Timestamp,
 ) -> Vec<SecretProblem> {
-    let mut found = Vec::new();
+    let mut problems = Vec::new();
     for (one, secret) in supplied.iter().zip(secrets) {
         let (what, ends) = match secret.as_ref().map(|secret| check_secret(one, secret)) {
             None => ("does not exist".to_owned(), None),
@@ -161,9 +161,9 @@ pub fn problems(
                 Some(_) | None => continue,
             },
         };
-        found.push(SecretProblem { secret: one.secret.to_owned(), what, ends });
+        problems.push(SecretProblem { secret: one.secret.to_owned(), what, ends });
     }
-    found
+    problems
 }
 
 /// Whether members and operator can work with their Secrets now, in spite of these problems.
@@ -176,7 +176,7 @@ pub fn are_usable(desired: &Desired, problems: &[SecretProblem], now: Timestamp)
 
 /// Finds properties that the certificates lack and that only other clients need, not the members.
 pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Timestamp) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut hints = Vec::new();
     for (one, secret) in supplied.iter().zip(secrets) {
         let leaf =
             secret.as_ref().and_then(|secret| one.use_.chain(secret, "tls.crt").ok()?.into_iter().next());
@@ -186,18 +186,18 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
         };
         let names = names_of(&certificate);
         let lacking = one.hints.iter().filter(|(name, _)| !names.iter().any(|own| name_matches(own, name)));
-        found.extend(lacking.map(|(name, use_)| {
+        hints.extend(lacking.map(|(name, use_)| {
             format!("The certificate in {} lacks the DNS name {name}, {use_}.", one.secret)
         }));
         if one.use_ == Use::Server && missing_usage(Use::Client, &certificate).is_some() {
-            found.push(format!(
+            hints.push(format!(
                 "The certificate in {} lacks the usage clientAuth, which etcd's HTTP gateway needs.",
                 one.secret
             ));
         }
         let own = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
         if let Some(user) = one.user.as_deref().filter(|user| own != Some(user) && own != Some("root")) {
-            found.push(format!(
+            hints.push(format!(
                 "The certificate in {} lacks the common name {user}, so etcd refuses its requests unless you have added a user for it.",
                 one.secret
             ));
@@ -206,7 +206,7 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
         if !one.is_presented()
             && let Some(why) = refused_by(one.use_.verifier())
         {
-            found.push(format!("Members will refuse the certificate in {}: {why}.", one.secret));
+            hints.push(format!("Members will refuse the certificate in {}: {why}.", one.secret));
         }
         // Applications may take their CA from the ConfigMap instead.
         if one.use_ == Use::Server
@@ -214,13 +214,13 @@ pub fn hints(supplied: &[UserCertificates], secrets: &[Option<Secret>], now: Tim
             && refused_by(Use::Client).is_some()
             && let Some(client) = supplied.iter().find(|other| other.use_ == Use::Client)
         {
-            found.push(format!(
+            hints.push(format!(
                 "The ca.crt in {} lacks the CA of the certificate in {}, so mirrors and other clients that use that file cannot connect.",
                 client.secret, one.secret
             ));
         }
     }
-    found
+    hints
 }
 
 impl UserCertificates<'_> {
@@ -443,8 +443,8 @@ fn why_refused(
         Some((found.secret, secret.as_ref()?, use_.chain(secret.as_ref()?, name).ok()?))
     };
     let (.., chain) = read(one.use_, "tls.crt")?;
-    let (verifier, trusted, authorities) = read(verifier, "ca.crt")?;
-    let (leaf, between) = chain.split_first()?;
+    let (ca_secret_name, trusted, authorities) = read(verifier, "ca.crt")?;
+    let (leaf, intermediates) = chain.split_first()?;
     check_authorities(&authorities, leaf).ok()?;
     let (_, certificate) = X509Certificate::from_der(leaf).ok()?;
     if one.use_ == Use::Server && certificate.is_ca() {
@@ -461,11 +461,11 @@ fn why_refused(
     let verified = if one.use_ == Use::Server {
         let algorithms = provider.signature_verification_algorithms.all;
         ParsedCertificate::try_from(leaf).and_then(|leaf| {
-            verify_server_cert_signed_by_trust_anchor(&leaf, &roots, between, now, algorithms)
+            verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
         })
     } else {
         let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(provider));
-        builder.build().ok()?.verify_client_cert(leaf, between, now).map(drop)
+        builder.build().ok()?.verify_client_cert(leaf, intermediates, now).map(drop)
     };
     let error = verified.err()?;
     // A CA that was recreated with the same name has another key.
@@ -482,7 +482,7 @@ fn why_refused(
             let skipped = describe_skipped_block(trusted, &["ca.crt"])
                 .map(|what| format!(", where one is ignored because {what}"));
             let cause = skipped.unwrap_or_else(|| ", so one of these two files is wrong".to_owned());
-            Some(format!("tls.crt is not signed by a CA in the ca.crt of {verifier}{cause}"))
+            Some(format!("tls.crt is not signed by a CA in the ca.crt of {ca_secret_name}{cause}"))
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Whether the Pod that a member would get next can run. A running Pod does not prove that: a quota, a policy or a taint may have come
 //! since it was created, or a Secret may be gone.
 //!
-//! The operator sends the requests, and these modules evaluate the answers: admission accepts the Pod in a dry run ([`quota`]), every
-//! object that it refers to exists ([`needs`]), and a node fits both the Pod and its volume ([`nodes`]). Free capacity is not checked.
+//! The operator sends the requests, and these modules evaluate the answers: the Pod fits the ResourceQuotas once its predecessor is gone
+//! ([`quota`]), every object that it refers to exists ([`needs`]), and a node fits both the Pod and its volume ([`nodes`]). The operator
+//! itself reads admission's verdict on a dry run. Free capacity is not checked.
 
 pub mod needs;
 pub mod nodes;
@@ -29,7 +30,8 @@ pub fn member_to_check<'a>(Inputs { observed, .. }: Inputs, plan: &'a Plan) -> O
         return Some(&pod.name);
     }
     let Some(Step::Change(change)) = &plan.step else { return None };
-    // A leader that leaves the cluster needs no next Pod.
+    // `via` is the leader, which gives up the leadership before its restart. A leader that is being replaced, or may leave in a
+    // handover, needs no next Pod.
     let stays = observed.record.guests.is_empty()
         && Running::of(observed).is_none_or(|running| running.name != change.via);
     let moves_leadership = matches!(change.calls.as_slice(), [Call::MoveLeader(_)]);
@@ -41,7 +43,7 @@ pub fn awaits_restart(inputs: Inputs, name: &str) -> bool {
     inputs.observed.pods.get(name).is_some_and(|pod| find_restart_cause(inputs, name, pod).is_some())
 }
 
-/// Whether the member's Pod was made from the current spec, so that every other field in it came from admission.
+/// Whether the member's Pod was made from the current spec. If so, any field that the manifest lacks was added by admission.
 pub fn has_present_spec(Inputs { desired, observed }: Inputs, name: &str) -> bool {
     observed.pods.get(name).is_some_and(|pod| was_made_from(desired, pod))
 }

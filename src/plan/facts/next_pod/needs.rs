@@ -28,9 +28,9 @@ impl Needs {
 
     /// The objects that the admitted Pod needs. A webhook may create the objects that it injects only for a real Pod, so an injected
     /// reference counts only if the current Pod has it, too.
-    pub fn of_next(admitted: &PodSpec, written: &PodSpec, present: &PodSpec) -> Self {
+    pub fn of_next(admitted: &PodSpec, manifest: &PodSpec, current: &PodSpec) -> Self {
         let mut needs = Self::of_kubelet(admitted);
-        let known = [written, present].map(Self::of_kubelet);
+        let known = [manifest, current].map(Self::of_kubelet);
         needs.0.retain(|object, _| known.iter().any(|known| known.0.contains_key(object)));
         needs
     }

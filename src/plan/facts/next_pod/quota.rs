@@ -37,26 +37,26 @@ impl Exceeded {
 
 /// The next Pod, with the defaults that admission added to the current one, because a refused dry run does not return the admitted Pod.
 /// Tolerations and the priority class are copied only if the spec is unchanged: after an edit, the user may have removed them.
-pub fn with_defaults_of(present: &PodSpec, mut next: PodSpec, is_same_spec: bool) -> PodSpec {
+pub fn with_defaults_of(current: &PodSpec, mut next: PodSpec, is_same_spec: bool) -> PodSpec {
     for container in next.init_containers.iter_mut().flatten().chain(&mut next.containers) {
         let own = container.resources.get_or_insert_default();
         let limits = own.limits.get_or_insert_default();
         let requests = own.requests.get_or_insert_default();
         // The apiserver does this before admission.
         add_missing(requests, Some(limits));
-        let mut before = present.init_containers.iter().flatten().chain(&present.containers);
-        if let Some(before) =
-            before.find(|one| one.name == container.name).and_then(|one| one.resources.as_ref())
+        let mut current_containers = current.init_containers.iter().flatten().chain(&current.containers);
+        if let Some(admitted) =
+            current_containers.find(|one| one.name == container.name).and_then(|one| one.resources.as_ref())
         {
-            add_missing(limits, before.limits.as_ref());
-            add_missing(requests, before.requests.as_ref());
+            add_missing(limits, admitted.limits.as_ref());
+            add_missing(requests, admitted.requests.as_ref());
         }
     }
     if is_same_spec {
-        next.tolerations.get_or_insert_default().extend(present.tolerations.iter().flatten().cloned());
-        next.priority_class_name.clone_from(&present.priority_class_name);
+        next.tolerations.get_or_insert_default().extend(current.tolerations.iter().flatten().cloned());
+        next.priority_class_name.clone_from(&current.priority_class_name);
     }
-    next.overhead.clone_from(&present.overhead);
+    next.overhead.clone_from(&current.overhead);
     next
 }
 
@@ -66,11 +66,11 @@ fn add_missing(own: &mut BTreeMap<String, Quantity>, defaults: Option<&BTreeMap<
     }
 }
 
-/// Checks that used − present + next ≤ hard, for each quota that applies to the next Pod.
+/// Checks that used − current + next ≤ hard, for each quota that applies to the next Pod.
 pub fn check(
     quotas: &[ResourceQuota],
     exceeded: &Exceeded,
-    present: &PodSpec,
+    current: &PodSpec,
     next: &PodSpec,
 ) -> Result<(), Obstacle> {
     let mut needed = pod_usage(next);
@@ -78,14 +78,15 @@ pub fn check(
     for quota in
         quotas.iter().filter(|quota| quota_applies(quota, next) || quota.name_any() == exceeded.quota)
     {
-        let freed = if quota_applies(quota, present) { pod_usage(present) } else { Usage::new() };
+        let freed = if quota_applies(quota, current) { pod_usage(current) } else { Usage::new() };
         let status = quota.status.clone().unwrap_or_default();
         let hard = parse_amounts(status.hard.as_ref());
         let used = parse_amounts(status.used.as_ref());
         for (resource, limit) in hard {
-            let of = |usage: &Usage| usage.get(&resource).copied().unwrap_or_default();
-            let after = of(&used).saturating_sub(of(&freed)).saturating_add(of(&needed));
-            if of(&needed) > 0 && after > limit {
+            let amount_in = |usage: &Usage| usage.get(&resource).copied().unwrap_or_default();
+            let used_afterwards =
+                amount_in(&used).saturating_sub(amount_in(&freed)).saturating_add(amount_in(&needed));
+            if amount_in(&needed) > 0 && used_afterwards > limit {
                 return Err(Obstacle::Quota { quota: quota.name_any(), resource });
             }
         }
@@ -124,23 +125,23 @@ fn limits_of(container: &Container) -> Usage {
 }
 
 /// The most that the containers need at the same time. Init containers run one after another, beside the sidecars before them.
-fn peak_container_usage(pod: &PodSpec, of: fn(&Container) -> Usage) -> Usage {
+fn peak_container_usage(pod: &PodSpec, usage_of: fn(&Container) -> Usage) -> Usage {
     let mut running = Usage::new();
     let mut stages = Vec::new();
     for container in pod.init_containers.iter().flatten() {
         let mut stage = running.clone();
-        add_usage(&mut stage, &of(container));
+        add_usage(&mut stage, &usage_of(container));
         if container.restart_policy.as_deref() == Some("Always") {
             running.clone_from(&stage);
         }
         stages.push(stage);
     }
     for container in &pod.containers {
-        add_usage(&mut running, &of(container));
+        add_usage(&mut running, &usage_of(container));
     }
     for (resource, amount) in stages.into_iter().flatten() {
-        let most = running.entry(resource).or_default();
-        *most = amount.max(*most);
+        let peak = running.entry(resource).or_default();
+        *peak = amount.max(*peak);
     }
     running
 }

@@ -39,8 +39,9 @@ pub(crate) fn next_dispute(roster: &Roster) -> Option<Dispute> {
         }
         Some(_) | None => open?.clone(),
     };
-    let is_chosen = |voter: &&Member| desired.data_choice == Some(dispute.choice_of(&voter.id.to_string()));
-    if let Some(voter) = roster.voters.iter().find(is_chosen) {
+    let is_chosen_by_user =
+        |voter: &&Member| desired.data_choice == Some(dispute.choice_of(&voter.id.to_string()));
+    if let Some(voter) = roster.voters.iter().find(is_chosen_by_user) {
         keep_chosen_data(roster, &mut dispute, voter.id);
     }
     let is_discarded =
@@ -75,17 +76,18 @@ fn comparison_covers(observed: &Observed, hashes: &Hashes, dispute: &Dispute) ->
 fn dispute_from_hashes(roster: &Roster, hashes: &Hashes, open: Option<&Dispute>) -> Dispute {
     let observed = roster.inputs.observed;
     let record = &observed.record;
-    let count = |ids: &BTreeSet<MemberId>| {
+    let count_witnesses = |ids: &BTreeSet<MemberId>| {
         i32::try_from(ids.iter().filter(|id| is_witness(observed, **id)).count()).unwrap_or_default()
     };
-    let witnesses =
-        open.map_or_else(|| count(&record.members.values().copied().collect()), |open| open.witnesses);
+    let witnesses = open
+        .map_or_else(|| count_witnesses(&record.members.values().copied().collect()), |open| open.witnesses);
     // etcd names no member if its own comparison has found no majority.
     let mut answers = observed.serving().filter_map(|answer| answer.quorum.as_ref());
     let is_unclear = answers.any(|quorum| quorum.alarms.contains(&(MemberId(0), Alarm::Corrupt)));
     let groups = group_by_hash(hashes);
-    let majority =
-        groups.iter().find(|group| !is_unclear && count(group) >= 2 && count(group) * 2 > witnesses);
+    let majority = groups
+        .iter()
+        .find(|group| !is_unclear && count_witnesses(group) >= 2 && count_witnesses(group) * 2 > witnesses);
     let entry = |(name, id): (&String, &MemberId)| {
         let group = (1..).zip(&groups).find(|(_, group)| group.contains(id)).map(|(number, _)| number);
         // A learner that was not compared may have copied any member.

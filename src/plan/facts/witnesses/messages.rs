@@ -76,14 +76,14 @@ impl fmt::Display for Disputed<'_> {
             );
         }
         let discarded = self.names(true).join(", ");
-        let right = self.names(false);
+        let kept_names = self.names(false);
         let by = if self.dispute.chosen.is_some() { "whose data you have chosen" } else { "which agree" };
         write!(
             formatter,
             "The members' {subject} differ: {discarded} must be rebuilt from {}, {by}.",
-            right.join(", ")
+            kept_names.join(", ")
         )?;
-        if let Some(name) = right.first()
+        if let Some(name) = kept_names.first()
             && self.needs_consent()
         {
             write!(

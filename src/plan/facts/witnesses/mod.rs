@@ -55,11 +55,11 @@ pub(crate) fn update_record(roster: &Roster, removal: Option<Removal>, new: &mut
 /// last observation before it returns.
 fn may_copy_leader(roster: &Roster, voter: &Member) -> bool {
     let observed = roster.inputs.observed;
-    let Some((_, reached)) = observed.record.high_water.get(&voter.name) else { return false };
+    let Some((_, reached_index)) = observed.record.high_water.get(&voter.name) else { return false };
     let newest = observed.serving().map(|answer| answer.applied_index).max().unwrap_or_default();
-    let kept = observed.pods.values().map(|pod| pod.catch_up_entries.unwrap_or(CATCH_UP_ENTRIES));
-    let kept = kept.min().unwrap_or_default();
-    !observed.serves(&voter.name) && newest.saturating_sub(*reached) > kept / 2
+    let kept_entries = observed.pods.values().map(|pod| pod.catch_up_entries.unwrap_or(CATCH_UP_ENTRIES));
+    let kept_entries = kept_entries.min().unwrap_or_default();
+    !observed.serves(&voter.name) && newest.saturating_sub(*reached_index) > kept_entries / 2
 }
 
 /// The discarded voter that leaves now without an EtcdMemberReplacement: because a user chose other data, because there is one voter
@@ -89,7 +89,7 @@ pub(crate) fn discarded_voter_to_remove<'r>(roster: &'r Roster<'r>) -> Option<&'
         && roster.voters.iter().any(|voter| voter.discarded);
     let leaves = |voter: &&Member| voter.discarded || may_be_lost && voter.has_lost_data();
     let member = roster.voters.iter().rev().filter(leaves).min_by_key(|voter| voter.healthy)?;
-    // A healthy voter runs until it is removed, which matters if it is one of two.
+    // A healthy voter runs until it is removed, so quorum is counted in the list without it. That matters if it is one of two.
     let list = voters - usize::from(member.healthy);
     safety::check_disruption(roster, Disruption::Leave { member, list }).is_ok().then_some(member)
 }
