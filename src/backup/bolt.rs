@@ -4,7 +4,9 @@
 
 use std::io;
 
+/// The bytes of a database, which are read at any offset.
 pub trait Pages {
+    /// Reads exactly `length` bytes.
     fn part(&self, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 }
 
@@ -13,7 +15,7 @@ pub enum Damage {
     /// Neither of the two meta pages is valid.
     #[error("it is no database of etcd")]
     NoDatabase,
-    /// A page that the database needs.
+    /// A page that the database needs is invalid, or lies beyond the end of the file.
     #[error("its page {0} is damaged")]
     Page(u64),
     /// The file is shorter than its database.
@@ -27,12 +29,12 @@ pub enum Damage {
 }
 
 pub struct Database<P> {
-    pages: P,
-    length: u64,
+    file: P,
+    file_bytes: u64,
     page_size: u64,
     root: u64,
-    free: u64,
-    size: u64,
+    freelist_page: u64,
+    database_bytes: u64,
 }
 
 /// Called for each entry of a bucket, in the order of the keys.
@@ -41,41 +43,55 @@ type Each<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Damage> + 'a;
 pub(crate) const MAGIC: u32 = 0xED0C_DAED;
 pub(crate) const BRANCH: u16 = 1;
 pub(crate) const LEAF: u16 = 2;
-pub(crate) const FREE: u16 = 16;
-/// Length of a page's header, and of each row after it.
-pub(crate) const HEADER: usize = 16;
-pub(crate) const ROW: usize = 16;
+pub(crate) const FREELIST: u16 = 16;
+/// Length of a page's header, and of each element after it.
+pub(crate) const PAGE_HEADER_BYTES: usize = 16;
+pub(crate) const ELEMENT_BYTES: usize = 16;
+/// Offsets in a page's header: its kind, the number of its elements, and of its overflow pages.
+const FLAGS_AT: usize = 8;
+const COUNT_AT: usize = 10;
+const OVERFLOW_AT: usize = 12;
+/// Offset of the child's page number in an element of a branch.
+const CHILD_AT: usize = 8;
+/// Length of a bucket's header: its root page, and its sequence number.
+const BUCKET_HEADER_BYTES: usize = 16;
+/// Offsets in a meta page's content, which begins with [`MAGIC`].
+const PAGE_SIZE_AT: usize = 8;
+const ROOT_AT: usize = 16;
+const FREELIST_AT: usize = 32;
+const PAGE_COUNT_AT: usize = 40;
+const TRANSACTION_AT: usize = 48;
 /// Length of a meta page's content, without its checksum.
 const META_BYTES: usize = 56;
 /// bbolt uses the page size of the machine on which the file was made.
 const PAGE_SIZES: [u64; 5] = [4096, 8192, 16384, 32768, 65536];
-/// A tree that is deeper refers to itself.
+/// A deeper tree must contain a cycle.
 const MAX_TREE_DEPTH: usize = 32;
 
-/// A meta page, which describes the database. There are two, and the newer valid one counts.
+/// A meta page, which describes the database. There are two, and the newer valid one is used.
 struct Meta {
     page_size: u64,
     root: u64,
-    /// The page with the list of free pages. etcd usually stores none, and then it is the largest number.
-    free: u64,
+    /// The page with the list of free pages; `u64::MAX` if no list is stored, as is usual for etcd.
+    freelist_page: u64,
     /// Number of pages, free ones included.
-    pages: u64,
+    page_count: u64,
     transaction: u64,
 }
 
 impl Meta {
     fn parse(bytes: &[u8]) -> Option<Self> {
-        let meta = bytes.get(HEADER..)?;
+        let meta = bytes.get(PAGE_HEADER_BYTES..)?;
         let sum = meta_checksum(meta.get(..META_BYTES)?);
-        let page_size = u64::from(u32_at(meta, 8)?);
+        let page_size = u64::from(u32_at(meta, PAGE_SIZE_AT)?);
         let valid =
             u32_at(meta, 0)? == MAGIC && u64_at(meta, META_BYTES)? == sum && PAGE_SIZES.contains(&page_size);
         valid.then_some(Self {
             page_size,
-            root: u64_at(meta, 16)?,
-            free: u64_at(meta, 32)?,
-            pages: u64_at(meta, 40)?,
-            transaction: u64_at(meta, 48)?,
+            root: u64_at(meta, ROOT_AT)?,
+            freelist_page: u64_at(meta, FREELIST_AT)?,
+            page_count: u64_at(meta, PAGE_COUNT_AT)?,
+            transaction: u64_at(meta, TRANSACTION_AT)?,
         })
     }
 }
@@ -103,51 +119,59 @@ fn usize_at(bytes: &[u8], at: usize) -> Option<usize> {
 }
 
 impl<P: Pages> Database<P> {
-    /// Opens the database in the first `length` bytes.
-    pub fn open(pages: P, length: u64) -> Result<Self, Damage> {
-        let meta = |offset: u64| Meta::parse(&pages.part(offset, HEADER + META_BYTES + 8).ok()?);
+    /// Opens the database in the first `file_bytes` bytes.
+    pub fn open(file: P, file_bytes: u64) -> Result<Self, Damage> {
+        let meta = |offset: u64| Meta::parse(&file.part(offset, PAGE_HEADER_BYTES + META_BYTES + 8).ok()?);
         let first = meta(0);
         let second = match &first {
             Some(first) => meta(first.page_size),
             None => PAGE_SIZES.into_iter().find_map(meta),
         };
         let newest = first.into_iter().chain(second).max_by_key(|meta| meta.transaction);
-        let Meta { page_size, root, free, pages: count, .. } = newest.ok_or(Damage::NoDatabase)?;
-        Ok(Self { pages, length, page_size, root, free, size: count.saturating_mul(page_size) })
+        let Meta { page_size, root, freelist_page, page_count, .. } = newest.ok_or(Damage::NoDatabase)?;
+        Ok(Self {
+            file,
+            file_bytes,
+            page_size,
+            root,
+            freelist_page,
+            database_bytes: page_count.saturating_mul(page_size),
+        })
     }
 
     /// The size of all pages of the database, in bytes. A member's file may be longer.
     pub fn size(&self) -> u64 {
-        self.size
+        self.database_bytes
     }
 
-    /// Checks the list of free pages, which no bucket refers to. bbolt panics at a damaged one, or overwrites what it names.
+    /// Checks the list of free pages, which no bucket refers to. With a damaged list, bbolt panics or overwrites pages in use.
     pub(crate) fn check_free_pages(&self) -> Result<(), Damage> {
-        if self.free == u64::MAX {
+        if self.freelist_page == u64::MAX {
             return Ok(());
         }
-        let page = self.page(self.free)?;
-        let own = self.free..self.free + page.len() as u64 / self.page_size;
-        let is_whole = || {
-            if u16_at(&page, 8) != Some(FREE) {
+        let page = self.page(self.freelist_page)?;
+        let list_pages = self.freelist_page..self.freelist_page + page.len() as u64 / self.page_size;
+        let validate = || {
+            if u16_at(&page, FLAGS_AT) != Some(FREELIST) {
                 return None;
             }
-            let count = u16_at(&page, 10)?;
-            // A longer list begins with its length.
+            let count = u16_at(&page, COUNT_AT)?;
+            // A list of 65,535 or more pages has its length in its first entry.
             let (skipped, count) = if count == u16::MAX {
-                (1, usize::try_from(u64_at(&page, HEADER)?).ok()?)
+                (1, usize::try_from(u64_at(&page, PAGE_HEADER_BYTES)?).ok()?)
             } else {
                 (0, count.into())
             };
-            let (all, _) = page.get(HEADER..)?.as_chunks::<8>();
+            let (all, _) = page.get(PAGE_HEADER_BYTES..)?.as_chunks::<8>();
             let mut numbers: Vec<u64> =
                 all.get(skipped..)?.get(..count)?.iter().copied().map(u64::from_le_bytes).collect();
             numbers.sort_unstable();
-            let exists =
-                |number: &u64| (2..self.size / self.page_size).contains(number) && !own.contains(number);
-            (numbers.is_sorted_by(|one, next| one < next) && numbers.iter().all(exists)).then_some(())
+            let may_be_free = |number: &u64| {
+                (2..self.database_bytes / self.page_size).contains(number) && !list_pages.contains(number)
+            };
+            (numbers.is_sorted_by(|one, next| one < next) && numbers.iter().all(may_be_free)).then_some(())
         };
-        is_whole().ok_or(Damage::Page(self.free))
+        validate().ok_or(Damage::Page(self.freelist_page))
     }
 
     fn root(&self) -> Result<Bucket<'_, P>, Damage> {
@@ -173,36 +197,39 @@ impl<P: Pages> Database<P> {
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'_, P>>, Damage> {
         let Some(entry) = self.root()?.get(name)? else { return Ok(None) };
         let number = u64_at(&entry, 0).ok_or(Damage::Page(self.root))?;
-        // A small bucket is one page within its entry.
-        let page =
-            if number == 0 { entry.get(HEADER..).unwrap_or_default().to_vec() } else { self.page(number)? };
+        // A small bucket is inline: its only page follows the bucket's header in the entry.
+        let page = if number == 0 {
+            entry.get(BUCKET_HEADER_BYTES..).unwrap_or_default().to_vec()
+        } else {
+            self.page(number)?
+        };
         Ok(Some(Bucket { database: self, page, number }))
     }
 
     fn page(&self, number: u64) -> Result<Vec<u8>, Damage> {
-        self.page_within(number, &mut (self.length / self.page_size))
+        self.page_within(number, &mut (self.file_bytes / self.page_size))
     }
 
-    /// Reads a page and its overflow pages, and subtracts their number from `left`.
-    fn page_within(&self, number: u64, left: &mut u64) -> Result<Vec<u8>, Damage> {
+    /// Reads a page and its overflow pages, and subtracts their number from `pages_left`.
+    fn page_within(&self, number: u64, pages_left: &mut u64) -> Result<Vec<u8>, Damage> {
         let damaged = || Damage::Page(number);
         let begin = number.checked_mul(self.page_size).ok_or_else(damaged)?;
-        let read = |pages: u64| -> Result<Vec<u8>, Damage> {
-            let length = pages * self.page_size;
-            let fits = begin.checked_add(length).is_some_and(|end| end <= self.length);
+        let read = |page_count: u64| -> Result<Vec<u8>, Damage> {
+            let length = page_count * self.page_size;
+            let fits = begin.checked_add(length).is_some_and(|end| end <= self.file_bytes);
             if !fits {
                 return Err(damaged());
             }
             let length = usize::try_from(length).map_err(|_| damaged())?;
-            Ok(self.pages.part(begin, length)?)
+            Ok(self.file.part(begin, length)?)
         };
         let first = read(1)?;
-        let pages = u64::from(u32_at(&first, 12).ok_or_else(damaged)?) + 1;
+        let page_count = u64::from(u32_at(&first, OVERFLOW_AT).ok_or_else(damaged)?) + 1;
         if u64_at(&first, 0) != Some(number) {
             return Err(damaged());
         }
-        *left = left.checked_sub(pages).ok_or_else(damaged)?;
-        if pages == 1 { Ok(first) } else { read(pages) }
+        *pages_left = pages_left.checked_sub(page_count).ok_or_else(damaged)?;
+        if page_count == 1 { Ok(first) } else { read(page_count) }
     }
 }
 
@@ -214,10 +241,10 @@ pub struct Bucket<'a, P> {
 
 /// The state of a walk through a bucket.
 struct Walk {
-    /// How many more pages the file can have.
-    left: u64,
+    /// Pages that the walk may still read.
+    pages_left: u64,
     /// The last key. bbolt panics at keys that are out of order.
-    last: Option<Vec<u8>>,
+    last_key: Option<Vec<u8>>,
     is_reversed: bool,
 }
 
@@ -233,11 +260,11 @@ impl<P: Pages> Bucket<'_, P> {
     }
 
     fn visit(&self, is_reversed: bool, each: &mut Each) -> Result<u64, Damage> {
-        let Database { length, page_size, .. } = *self.database;
-        let mut walk = Walk { left: length / page_size, last: None, is_reversed };
+        let Database { file_bytes, page_size, .. } = *self.database;
+        let mut walk = Walk { pages_left: file_bytes / page_size, last_key: None, is_reversed };
         self.walk(&self.page, self.number, 0, &mut walk, each)?;
-        let first = if self.number == 0 { 0 } else { self.page.len() as u64 };
-        Ok(first + (length / page_size - walk.left) * page_size)
+        let root_bytes = if self.number == 0 { 0 } else { self.page.len() as u64 };
+        Ok(root_bytes + (file_bytes / page_size - walk.pages_left) * page_size)
     }
 
     pub fn get(&self, wanted: &[u8]) -> Result<Option<Vec<u8>>, Damage> {
@@ -245,22 +272,22 @@ impl<P: Pages> Bucket<'_, P> {
         let mut number = self.number;
         for _ in 0..MAX_TREE_DEPTH {
             let damaged = || Damage::Page(number);
-            let (kind, rows) = page_rows(&page).ok_or_else(damaged)?;
+            let (kind, elements) = page_elements(&page).ok_or_else(damaged)?;
             if kind == LEAF {
-                for row in rows {
-                    let (key, value) = leaf_entry(&page, row).ok_or_else(damaged)?;
+                for element in elements {
+                    let (key, value) = leaf_entry(&page, element).ok_or_else(damaged)?;
                     if key == wanted {
                         return Ok(Some(value.to_vec()));
                     }
                 }
                 return Ok(None);
             }
-            // The child that begins last before the key.
+            // The last child whose first key is at most `wanted`; else the first child.
             let mut child = None;
-            for row in rows {
-                let begins = first_key(&page, row).ok_or_else(damaged)? <= wanted;
-                if begins || child.is_none() {
-                    child = u64_at(&page, row + 8);
+            for element in elements {
+                let is_at_or_before = first_key(&page, element).ok_or_else(damaged)? <= wanted;
+                if is_at_or_before || child.is_none() {
+                    child = u64_at(&page, element + CHILD_AT);
                 }
             }
             if kind != BRANCH {
@@ -281,22 +308,22 @@ impl<P: Pages> Bucket<'_, P> {
         each: &mut Each,
     ) -> Result<(), Damage> {
         let damaged = || Damage::Page(number);
-        let (kind, mut rows) = page_rows(page).ok_or_else(damaged)?;
-        while let Some(row) = if walk.is_reversed { rows.next_back() } else { rows.next() } {
+        let (kind, mut elements) = page_elements(page).ok_or_else(damaged)?;
+        while let Some(element) = if walk.is_reversed { elements.next_back() } else { elements.next() } {
             if kind == LEAF {
-                let (key, value) = leaf_entry(page, row).ok_or_else(damaged)?;
+                let (key, value) = leaf_entry(page, element).ok_or_else(damaged)?;
                 if walk
-                    .last
+                    .last_key
                     .as_deref()
-                    .is_some_and(|last| if walk.is_reversed { last <= key } else { last >= key })
+                    .is_some_and(|last_key| if walk.is_reversed { last_key <= key } else { last_key >= key })
                 {
                     return Err(damaged());
                 }
-                key.clone_into(walk.last.get_or_insert_default());
+                key.clone_into(walk.last_key.get_or_insert_default());
                 each(key, value)?;
             } else if kind == BRANCH && depth < MAX_TREE_DEPTH {
-                let child = u64_at(page, row + 8).ok_or_else(damaged)?;
-                let page = self.database.page_within(child, &mut walk.left)?;
+                let child = u64_at(page, element + CHILD_AT).ok_or_else(damaged)?;
+                let page = self.database.page_within(child, &mut walk.pages_left)?;
                 self.walk(&page, child, depth + 1, walk, each)?;
             } else {
                 return Err(damaged());
@@ -306,23 +333,23 @@ impl<P: Pages> Bucket<'_, P> {
     }
 }
 
-/// The kind of a page, and the offsets of its rows.
-fn page_rows(page: &[u8]) -> Option<(u16, impl DoubleEndedIterator<Item = usize> + use<>)> {
-    let count = usize::from(u16_at(page, 10)?);
-    let kind = u16_at(page, 8).filter(|kind| *kind == LEAF || (*kind == BRANCH && count > 0))?;
-    Some((kind, (0..count).map(|row| HEADER + row * ROW)))
+/// The kind of a page, and the offsets of its elements.
+fn page_elements(page: &[u8]) -> Option<(u16, impl DoubleEndedIterator<Item = usize> + use<>)> {
+    let count = usize::from(u16_at(page, COUNT_AT)?);
+    let kind = u16_at(page, FLAGS_AT).filter(|kind| *kind == LEAF || (*kind == BRANCH && count > 0))?;
+    Some((kind, (0..count).map(|element| PAGE_HEADER_BYTES + element * ELEMENT_BYTES)))
 }
 
-/// The first key below a row of a branch.
-fn first_key(page: &[u8], row: usize) -> Option<&[u8]> {
-    let key = row.checked_add(usize_at(page, row)?)?;
-    page.get(key..key.checked_add(usize_at(page, row + 4)?)?)
+/// The first key below an element of a branch.
+fn first_key(page: &[u8], element: usize) -> Option<&[u8]> {
+    let key = element.checked_add(usize_at(page, element)?)?;
+    page.get(key..key.checked_add(usize_at(page, element + 4)?)?)
 }
 
-/// The key and the value of a row in a leaf. Their offset is counted from the row.
-fn leaf_entry(page: &[u8], row: usize) -> Option<(&[u8], &[u8])> {
-    let key = row.checked_add(usize_at(page, row + 4)?)?;
-    let value = key.checked_add(usize_at(page, row + 8)?)?;
-    let end = value.checked_add(usize_at(page, row + 12)?)?;
+/// The key and the value of an element in a leaf. Their offset is counted from the element.
+fn leaf_entry(page: &[u8], element: usize) -> Option<(&[u8], &[u8])> {
+    let key = element.checked_add(usize_at(page, element + 4)?)?;
+    let value = key.checked_add(usize_at(page, element + 8)?)?;
+    let end = value.checked_add(usize_at(page, element + 12)?)?;
     Some((page.get(key..value)?, page.get(value..end)?))
 }

@@ -4,12 +4,12 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 
-use crate::bolt::{BRANCH, FREE, HEADER, LEAF, MAGIC, ROW, meta_checksum};
+use crate::bolt::{BRANCH, ELEMENT_BYTES, FREELIST, LEAF, MAGIC, PAGE_HEADER_BYTES, meta_checksum};
 
 /// The usual size of a page.
 const PAGE: usize = 4096;
 const PAGE_BYTES: u32 = 4096;
-/// A page is full at this size, so that etcd has capacity for later changes.
+/// A page counts as full at this size, so that etcd has space in it for later changes.
 const PAGE_FILL_BYTES: usize = PAGE / 10 * 9;
 /// The data begin after the two meta pages, and one page with the list of free pages, which is empty.
 const FIRST_DATA_PAGE: u64 = 3;
@@ -24,8 +24,8 @@ const VERSION: u32 = 2;
 pub struct Writer {
     file: BufWriter<File>,
     /// Number of the next page.
-    next: u64,
-    /// The buckets so far: name, and first page.
+    next_page: u64,
+    /// The buckets so far: name, and root page.
     buckets: Vec<(Vec<u8>, u64)>,
 }
 
@@ -36,40 +36,40 @@ type Child = (Vec<u8>, u64);
 pub struct BucketWriter<'a> {
     writer: &'a mut Writer,
     name: Vec<u8>,
-    rows: Rows,
-    /// The leaves so far.
-    pages: Vec<Child>,
-    last: Vec<u8>,
+    elements: Elements,
+    /// The leaves that are written already.
+    leaves: Vec<Child>,
+    last_key: Vec<u8>,
 }
 
-/// The rows of a page that is not full yet.
+/// The elements of a page that is not full yet.
 #[derive(Default)]
-struct Rows {
-    /// Kind, key and value of each row; in a branch the value is the number of a page.
+struct Elements {
+    /// Flags, key and value of each element; in a branch the value is the number of a page.
     all: Vec<(u32, Vec<u8>, Vec<u8>)>,
     bytes: usize,
 }
 
-impl Rows {
+impl Elements {
     fn push(&mut self, kind: u32, key: &[u8], value: &[u8]) {
-        self.bytes += ROW + key.len() + value.len();
+        self.bytes += ELEMENT_BYTES + key.len() + value.len();
         self.all.push((kind, key.to_vec(), value.to_vec()));
     }
 
-    /// The page with these rows. A large one takes the place of several.
+    /// The page with these elements, including its overflow pages.
     fn page(&self, number: u64, kind: u16) -> io::Result<Vec<u8>> {
-        let length = (HEADER + self.bytes).next_multiple_of(PAGE);
+        let length = (PAGE_HEADER_BYTES + self.bytes).next_multiple_of(PAGE);
         let mut page =
             page_header(number, kind, narrow_number(self.all.len())?, narrow_number(length / PAGE - 1)?);
-        page.reserve_exact(length - HEADER);
-        // Where the data of a row begin, counted from the row.
-        let mut data = self.all.len() * ROW;
-        for (row, key, value) in &self.all {
+        page.reserve_exact(length - PAGE_HEADER_BYTES);
+        // Where the data of an element begin, counted from the element.
+        let mut data = self.all.len() * ELEMENT_BYTES;
+        for (flags, key, value) in &self.all {
             let begin = narrow_number::<u32>(data)?;
             let key_length = narrow_number::<u32>(key.len())?;
             if kind == LEAF {
                 let value_length = narrow_number::<u32>(value.len())?;
-                for number in [*row, begin, key_length, value_length] {
+                for number in [*flags, begin, key_length, value_length] {
                     page.extend(number.to_le_bytes());
                 }
                 data += value.len();
@@ -78,7 +78,7 @@ impl Rows {
                 page.extend(key_length.to_le_bytes());
                 page.extend(value);
             }
-            data = data + key.len() - ROW;
+            data = data + key.len() - ELEMENT_BYTES;
         }
         for (_, key, value) in &self.all {
             page.extend(key);
@@ -95,11 +95,11 @@ fn narrow_number<T: TryFrom<usize>>(number: usize) -> io::Result<T> {
     T::try_from(number).map_err(|_| io::Error::other("an entry is too large for a database"))
 }
 
-fn page_header(number: u64, kind: u16, rows: u16, more: u32) -> Vec<u8> {
+fn page_header(number: u64, kind: u16, elements: u16, overflow_pages: u32) -> Vec<u8> {
     let mut page = number.to_le_bytes().to_vec();
     page.extend(kind.to_le_bytes());
-    page.extend(rows.to_le_bytes());
-    page.extend(more.to_le_bytes());
+    page.extend(elements.to_le_bytes());
+    page.extend(overflow_pages.to_le_bytes());
     page
 }
 
@@ -107,46 +107,51 @@ impl Writer {
     /// Begins in an empty file.
     pub fn new(mut file: File) -> io::Result<Self> {
         file.seek(SeekFrom::Start(FIRST_DATA_PAGE * PAGE as u64))?;
-        Ok(Self { file: BufWriter::with_capacity(1 << 20, file), next: FIRST_DATA_PAGE, buckets: Vec::new() })
+        Ok(Self {
+            file: BufWriter::with_capacity(1 << 20, file),
+            next_page: FIRST_DATA_PAGE,
+            buckets: Vec::new(),
+        })
     }
 
     pub fn bucket(&mut self, name: &[u8]) -> BucketWriter<'_> {
         let name = name.to_vec();
-        let rows = Rows::default();
-        BucketWriter { writer: self, name, rows, pages: Vec::new(), last: Vec::new() }
+        let elements = Elements::default();
+        BucketWriter { writer: self, name, elements, leaves: Vec::new(), last_key: Vec::new() }
     }
 
-    fn add(&mut self, rows: &Rows, kind: u16) -> io::Result<u64> {
-        let number = self.next;
-        let page = rows.page(number, kind)?;
+    fn add(&mut self, elements: &Elements, kind: u16) -> io::Result<u64> {
+        let number = self.next_page;
+        let page = elements.page(number, kind)?;
         self.file.write_all(&page)?;
-        self.next += (page.len() / PAGE) as u64;
+        self.next_page += (page.len() / PAGE) as u64;
         Ok(number)
     }
 
     /// Writes the root bucket and the meta pages, and returns the file.
     pub fn finish(mut self) -> io::Result<File> {
-        let mut rows = Rows::default();
+        let mut elements = Elements::default();
         self.buckets.sort_unstable();
         for (name, root) in std::mem::take(&mut self.buckets) {
             // The bucket's root page, and its sequence number.
-            rows.push(BUCKET_FLAG, &name, &[root.to_le_bytes(), [0; 8]].concat());
+            elements.push(BUCKET_FLAG, &name, &[root.to_le_bytes(), [0; 8]].concat());
         }
-        let root = self.add(&rows, LEAF)?;
-        let next = self.next;
+        let root = self.add(&elements, LEAF)?;
+        let next_page = self.next_page;
         let file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
         for number in 0..FIRST_DATA_PAGE {
-            let free = FIRST_DATA_PAGE - 1;
-            let mut page = page_header(number, if number == free { FREE } else { META_PAGE_FLAG }, 0, 0);
-            if number != free {
+            let freelist_page = FIRST_DATA_PAGE - 1;
+            let mut page =
+                page_header(number, if number == freelist_page { FREELIST } else { META_PAGE_FLAG }, 0, 0);
+            if number != freelist_page {
                 for number in [MAGIC, VERSION, PAGE_BYTES, 0] {
                     page.extend(number.to_le_bytes());
                 }
-                // The last number is the transaction, by which the newer meta page is known.
-                for number in [root, 0, free, next, number] {
+                // Root page, sequence, freelist page, page count and transaction. The higher transaction marks the newer meta page.
+                for number in [root, 0, freelist_page, next_page, number] {
                     page.extend(number.to_le_bytes());
                 }
-                let sum = meta_checksum(page.get(HEADER..).unwrap_or_default());
+                let sum = meta_checksum(page.get(PAGE_HEADER_BYTES..).unwrap_or_default());
                 page.extend(sum.to_le_bytes());
             }
             page.resize(PAGE, 0);
@@ -159,40 +164,42 @@ impl Writer {
 impl BucketWriter<'_> {
     /// Adds an entry, whose key must come after the last one.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        if !self.last.is_empty() && key <= self.last.as_slice() {
+        if !self.last_key.is_empty() && key <= self.last_key.as_slice() {
             return Err(io::Error::other("the entries are not in order"));
         }
-        if !self.rows.all.is_empty() && self.rows.bytes + ROW + key.len() + value.len() > PAGE_FILL_BYTES {
+        if !self.elements.all.is_empty()
+            && self.elements.bytes + ELEMENT_BYTES + key.len() + value.len() > PAGE_FILL_BYTES
+        {
             self.write_leaf()?;
         }
-        self.rows.push(0, key, value);
-        key.clone_into(&mut self.last);
+        self.elements.push(0, key, value);
+        key.clone_into(&mut self.last_key);
         Ok(())
     }
 
     /// Writes the current leaf, and begins the next one.
     fn write_leaf(&mut self) -> io::Result<()> {
-        let rows = std::mem::take(&mut self.rows);
-        let number = self.writer.add(&rows, LEAF)?;
-        let first = rows.all.into_iter().next().map(|(_, key, _)| key).unwrap_or_default();
-        self.pages.push((first, number));
+        let elements = std::mem::take(&mut self.elements);
+        let number = self.writer.add(&elements, LEAF)?;
+        let first = elements.all.into_iter().next().map(|(_, key, _)| key).unwrap_or_default();
+        self.leaves.push((first, number));
         Ok(())
     }
 
     /// Writes the rest of the bucket, and the pages that lead to its entries.
     pub fn finish(mut self) -> io::Result<()> {
-        if !self.rows.all.is_empty() || self.pages.is_empty() {
+        if !self.elements.all.is_empty() || self.leaves.is_empty() {
             self.write_leaf()?;
         }
-        let mut level = self.pages;
+        let mut level = self.leaves;
         while level.len() > 1 {
             let mut above = Vec::new();
             for children in split_into_branches(level) {
-                let mut rows = Rows::default();
+                let mut elements = Elements::default();
                 for (key, number) in &children {
-                    rows.push(0, key, &number.to_le_bytes());
+                    elements.push(0, key, &number.to_le_bytes());
                 }
-                let number = self.writer.add(&rows, BRANCH)?;
+                let number = self.writer.add(&elements, BRANCH)?;
                 above.extend(children.into_iter().next().map(|(key, _)| (key, number)));
             }
             level = above;
@@ -205,22 +212,22 @@ impl BucketWriter<'_> {
 /// Divides at least two pages among the branch pages above them. Each gets at least two: bbolt panics when it rebalances
 /// the only child of a branch (`rebalance` in node.go).
 fn split_into_branches(pages: Vec<Child>) -> Vec<Vec<Child>> {
-    let mut all = Vec::new();
+    let mut branches = Vec::new();
     let mut children = Vec::new();
     let mut bytes = 0;
-    let mut left = pages.len();
+    let mut pages_left = pages.len();
     for child in pages {
-        let size = ROW + child.0.len() + size_of::<u64>();
-        if children.len() >= 2 && left >= 2 && bytes + size > PAGE_FILL_BYTES {
-            all.push(std::mem::take(&mut children));
+        let size = ELEMENT_BYTES + child.0.len() + size_of::<u64>();
+        if children.len() >= 2 && pages_left >= 2 && bytes + size > PAGE_FILL_BYTES {
+            branches.push(std::mem::take(&mut children));
             bytes = 0;
         }
         children.push(child);
         bytes += size;
-        left -= 1;
+        pages_left -= 1;
     }
-    all.push(children);
-    all
+    branches.push(children);
+    branches
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reads what a store holds, from its listing and the small files.
+//! Reads what a store holds, from its listing, its manifests and its followers' notes.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use crate::store::{Kept, MAX_CONCURRENT_FILES, Store, StoreError};
 use crate::timeline::{Backup, Timeline};
 use crate::watch_note::WatchNote;
 
-/// A larger manifest or note is none of Quorate's.
+/// A larger manifest or note was not written by Quorate, and is not read.
 const MAX_METADATA_BYTES: u64 = 1 << 20;
 /// How the names of other tools' snapshots usually end. Those of k3s and RKE2 have no ending.
-const ENDINGS: [&str; 5] = [quorate_report::backup::name::END, ".gz", ".zip", ".zst", ".snapshot"];
+const SNAPSHOT_ENDINGS: [&str; 5] = [quorate_report::backup::name::END, ".gz", ".zip", ".zst", ".snapshot"];
 
 /// The content of a store.
 #[derive(Debug, Default)]
@@ -27,10 +27,10 @@ pub struct Catalog {
     pub timelines: Vec<Timeline>,
     /// Files that may be snapshots of other tools, the newest last.
     pub foreign: Vec<Kept>,
-    /// Files that killed commands have left.
+    /// Unfinished files that are older than a day, as killed commands leave them.
     pub abandoned: Vec<String>,
-    /// The small files that cannot be read, the oldest first. Without them retention keeps more, but a restore might get an
-    /// older state.
+    /// The manifests and notes that cannot be read, the oldest first. Without them retention keeps more, but a restore might get
+    /// an older state.
     pub unread: Vec<Unread>,
 }
 
@@ -48,7 +48,7 @@ pub struct Unread {
 
 /// Whether a file's name ends like that of a snapshot.
 pub fn looks_like_snapshot(name: &str) -> bool {
-    ENDINGS.iter().any(|end| name.ends_with(end))
+    SNAPSHOT_ENDINGS.iter().any(|end| name.ends_with(end))
 }
 
 impl Catalog {
@@ -59,8 +59,8 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Like [`Self::read`], but of many change files it lists only those since the last two backups. Fewer files never lead to
-    /// another state, but old states seem to be missing until [`Self::add_changes`] lists their files.
+    /// Like [`Self::read`], but where there are many change files it lists only those since the last two verified backups. That never
+    /// leads to a wrong state, but old states seem to be missing until [`Self::add_changes`] lists their files.
     pub async fn read_recent(store: &Store, wanted: impl Fn(&str) -> bool) -> Result<Self, StoreError> {
         let mut catalog = Self::with_small_files(store, &Outline::short(store).await?, &wanted).await;
         let recent = |one: &Timeline| wanted(&one.cluster).then(|| (one.recent_revision(i64::MAX), i64::MAX));
@@ -96,23 +96,23 @@ impl Catalog {
 
     async fn with_small_files(store: &Store, outline: &Outline, wanted: impl Fn(&str) -> bool) -> Self {
         let mut catalog = Self::of(&outline.files);
-        let small: BTreeMap<&str, &Kept> = outline
+        let small_files: BTreeMap<&str, &Kept> = outline
             .files
             .iter()
             .filter(|file| file.name.ends_with(manifest::END) && file.bytes <= MAX_METADATA_BYTES)
             .map(|file| (file.name.as_str(), file))
             .collect();
         for timeline in catalog.timelines.iter_mut().filter(|timeline| wanted(&timeline.cluster)) {
-            let begin = timeline.begin();
-            timeline.unlisted = outline.skipped.get(&begin).map(|first| (*first, i64::MAX));
+            let prefix = timeline.begin();
+            timeline.unlisted = outline.skipped.get(&prefix).map(|first| (*first, i64::MAX));
             let unread = |file: &str, time, error| Unread {
                 file: file.to_owned(),
-                timeline: begin.clone(),
+                timeline: prefix.clone(),
                 time,
                 error,
             };
             let read = stream::iter(&mut timeline.backups).map(async |backup| {
-                let found = read_json(store, &small, &beside(&backup.file)).await;
+                let found = read_json(store, &small_files, &beside(&backup.file)).await;
                 found
                     .map(|found| backup.manifest = found)
                     .err()
@@ -122,11 +122,12 @@ impl Catalog {
                 .unread
                 .extend(read.buffered(MAX_CONCURRENT_FILES).collect::<Vec<_>>().await.into_iter().flatten());
             for (name, (_, note)) in &mut timeline.notes {
-                match read_json(store, &small, name).await {
+                match read_json(store, &small_files, name).await {
                     Ok(found) => *note = found.unwrap_or_default(),
                     Err(error) => {
-                        let changed =
-                            small.get(name.as_str()).and_then(|file| Timestamp::try_from(file.changed).ok());
+                        let changed = small_files
+                            .get(name.as_str())
+                            .and_then(|file| Timestamp::try_from(file.changed).ok());
                         catalog.unread.push(unread(
                             name,
                             changed.map_or(i64::MAX, Timestamp::as_millisecond),
@@ -176,8 +177,8 @@ impl Catalog {
     }
 
     /// The timeline whose file names have this prefix.
-    pub fn timeline(&self, begin: &str) -> Option<&Timeline> {
-        let (cluster, id) = begin.rsplit_once('-')?;
+    pub fn timeline(&self, prefix: &str) -> Option<&Timeline> {
+        let (cluster, id) = prefix.rsplit_once('-')?;
         self.timelines.iter().find(|timeline| timeline.cluster == cluster && timeline.id == id)
     }
 
@@ -201,35 +202,35 @@ fn add_to_timeline(timelines: &mut BTreeMap<String, Timeline>, file: &Kept) -> O
             manifest: None,
         };
         timeline_entry(timelines, name.cluster)?.backups.push(backup);
-    } else if let Some((begin, schedule)) = WatchNote::parse_name(&file.name) {
+    } else if let Some((prefix, schedule)) = WatchNote::parse_name(&file.name) {
         let note = (schedule.map(str::to_owned), WatchNote::default());
-        timeline_entry(timelines, begin)?.notes.insert(file.name.clone(), note);
+        timeline_entry(timelines, prefix)?.notes.insert(file.name.clone(), note);
     } else {
-        let (begin, piece) = Piece::with_timeline(&file.name)?;
-        timeline_entry(timelines, begin)?.pieces.push(piece);
+        let (prefix, piece) = Piece::with_timeline(&file.name)?;
+        timeline_entry(timelines, prefix)?.pieces.push(piece);
     }
     Some(())
 }
 
 fn timeline_entry<'a>(
     timelines: &'a mut BTreeMap<String, Timeline>,
-    begin: &str,
+    prefix: &str,
 ) -> Option<&'a mut Timeline> {
-    let (cluster, id) = begin.rsplit_once('-')?;
+    let (cluster, id) = prefix.rsplit_once('-')?;
     if !(1..=16).contains(&id.len()) || !id.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')) {
         return None;
     }
     let new = || Timeline { cluster: cluster.to_owned(), id: id.to_owned(), ..Timeline::default() };
-    Some(timelines.entry(begin.to_owned()).or_insert_with(new))
+    Some(timelines.entry(prefix.to_owned()).or_insert_with(new))
 }
 
-/// The content of one of the `small` files, unless it is gone or damaged.
+/// The content of one of the `small_files` files, unless it is gone or damaged.
 async fn read_json<T: DeserializeOwned>(
     store: &Store,
-    small: &BTreeMap<&str, &Kept>,
+    small_files: &BTreeMap<&str, &Kept>,
     name: &str,
 ) -> Result<Option<T>, StoreError> {
-    if !small.contains_key(name) {
+    if !small_files.contains_key(name) {
         return Ok(None);
     }
     match store.read(name).await {

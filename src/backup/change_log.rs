@@ -22,8 +22,8 @@ const REVISION_DIGITS: usize = 19;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEntry {
-    /// The following changes were seen at the first time, in milliseconds since 1970. The second time is 0, unless etcd was not
-    /// watched before: then the changes may have happened at any time since.
+    /// `(seen_at, unwatched_since)`, in milliseconds since 1970. The following changes were seen at the first time. The second is 0,
+    /// unless etcd was not watched before: then the changes may have happened at any time since.
     Time(i64, i64),
     /// A lease that is used from here on: its ID, and its time to live in seconds.
     Lease(i64, i64),
@@ -50,7 +50,7 @@ pub struct Piece {
 }
 
 impl Piece {
-    /// The name of a file with these revisions.
+    /// Names a file with these revisions.
     pub fn new(series: &Series, revisions: RangeInclusive<i64>, begins: i64) -> Self {
         let first = revisions.start();
         let last = revisions.end();
@@ -60,34 +60,35 @@ impl Piece {
         Self { name, revisions, begins }
     }
 
-    /// Reads the name of a change file. `cluster` is the prefix that the name must have: the cluster's name and ID.
-    pub fn parse(name: &str, cluster: &str) -> Option<Self> {
-        let rest = name.strip_suffix(END)?.strip_prefix(cluster)?.strip_prefix('-')?;
+    /// Reads the name of a change file, which must begin with `prefix`: the cluster's name and ID.
+    pub fn parse(name: &str, prefix: &str) -> Option<Self> {
+        let rest = name.strip_suffix(END)?.strip_prefix(prefix)?.strip_prefix('-')?;
         let (first, rest) = rest.split_once('-')?;
         let (last, time) = rest.split_once('-')?;
         let revisions = first.parse().ok()?..=last.parse().ok()?;
         let begins = moment(time)?;
-        let fits = first.len() == REVISION_DIGITS && last.len() == REVISION_DIGITS;
-        fits.then(|| Self { name: name.to_owned(), revisions, begins })
+        let has_padded_revisions = first.len() == REVISION_DIGITS && last.len() == REVISION_DIGITS;
+        has_padded_revisions.then(|| Self { name: name.to_owned(), revisions, begins })
     }
 
     /// Reads the name of a change file of any timeline, and also returns its prefix.
     pub(crate) fn with_timeline(name: &str) -> Option<(&str, Self)> {
-        let begin = name.rsplitn(4, '-').nth(3)?;
-        Some((begin, Self::parse(name, begin)?))
+        let prefix = name.rsplitn(4, '-').nth(3)?;
+        Some((prefix, Self::parse(name, prefix)?))
     }
 
     /// A name directly before those of the files that begin with a revision.
-    pub(crate) fn before(begin: &str, revision: i64) -> String {
-        format!("{begin}-{revision:0REVISION_DIGITS$}")
+    pub(crate) fn before(prefix: &str, revision: i64) -> String {
+        format!("{prefix}-{revision:0REVISION_DIGITS$}")
     }
 
     /// A name after those of all changes below the revision 10^17, and before those of the snapshots.
-    pub(crate) fn after_all(begin: &str) -> String {
-        format!("{begin}-01")
+    pub(crate) fn after_all(prefix: &str) -> String {
+        format!("{prefix}-01")
     }
 }
 
+/// Encodes the content of a change file.
 pub fn text(entries: &[LogEntry]) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     for entry in entries {
@@ -110,6 +111,7 @@ pub fn text(entries: &[LogEntry]) -> Vec<u8> {
     bytes
 }
 
+/// Decodes the content of a change file, and verifies its checksum.
 pub fn parse(bytes: &[u8]) -> Result<Vec<LogEntry>, Damaged> {
     let (body, sum) = bytes.split_at_checked(bytes.len().saturating_sub(CHECKSUM_BYTES)).ok_or(Damaged)?;
     if Sha256::digest(body).as_slice() != sum {

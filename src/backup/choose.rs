@@ -1,7 +1,7 @@
 //! Answers which state a user means, for every command, EtcdRestore, `startFrom` and restore test.
 //!
 //! **Invariants:**
-//! - The answer is a snapshot's file and a revision. Asked for these two, the store returns the same state for ever, or none.
+//! - The answer is a snapshot's file and a revision. Asked for these two again, the store returns the same state, or none.
 //! - A time is answered only if it is known that all changes until then are kept.
 //! - Where several clusters or timelines could be meant, none is chosen.
 //! - A snapshot from a tie between members is used only by its name.
@@ -16,11 +16,11 @@ use crate::replay::{Moment, Replay};
 use crate::store::Store;
 use crate::timeline::{Backup, PIECE_SPAN, SECOND, Stretch, Timeline};
 
-/// A restore raises the revision by this unless a user names one, so a cluster with lower ones may have begun empty.
+/// A restore raises the revision by this unless a user names one. So a cluster with a lower revision may have begun empty.
 pub const REVISION_BUMP: i64 = 1_000_000_000;
-/// The least that a restore adds if a user names the revision, because the highest known one is not always the last.
+/// The least that a restore adds if a user names the revision, because the cluster may have gone beyond the highest known one.
 const MIN_BUMP: i64 = 100_000;
-/// How far the clock that named a backup may be ahead of this machine's.
+/// How many milliseconds the clock that named a backup may be ahead of this machine's.
 const MAX_CLOCK_SKEW: i64 = 600 * SECOND;
 
 /// Which state of a timeline.
@@ -45,7 +45,7 @@ pub struct Request {
     /// The snapshot to begin with.
     pub file: Option<String>,
     pub target: Target,
-    /// Name and present ID of the cluster that gets the data. They decide what the user has left open.
+    /// Name and current ID of the cluster that gets the data. They are the defaults for what the user has not named.
     pub for_cluster: Option<String>,
     pub for_cluster_id: Option<String>,
     /// Namespace of the cluster that gets the data, which distinguishes it from a rehearsal or another cluster of that name.
@@ -100,13 +100,13 @@ pub enum Refusal {
 }
 
 impl Request {
-    /// Whether the manifests of a cluster can matter.
+    /// Whether the request may need the manifests of the cluster with this name.
     pub fn concerns(&self, cluster: &str) -> bool {
         let own = [&self.cluster, &self.for_cluster].into_iter().flatten().any(|name| name == cluster);
         own || self.cluster.is_none()
     }
 
-    /// Whether the request is for the newest state, of whichever cluster ID.
+    /// Whether the request is for the newest state, and names neither a file nor a cluster ID.
     pub(crate) fn is_open(&self) -> bool {
         self.file.is_none()
             && self.cluster_id.is_none()
@@ -180,10 +180,12 @@ pub async fn choose_state(
             let Some((timeline, backup)) = named_or_newest(catalog, &timelines, request, now)? else {
                 return only_foreign(catalog);
             };
-            let own = stretches.iter().filter(|stretch| stretch.timeline.id == timeline.id);
-            let own = own.filter(|stretch| request.file.is_some() || !stretch.is_superseded);
-            let ahead = own.clone().filter(|stretch| !own.clone().any(|other| stretch.lags_behind(other)));
-            let latest = ahead.max_by_key(|stretch| (stretch.window.at, stretch.window.last));
+            let of_timeline = stretches.iter().filter(|stretch| stretch.timeline.id == timeline.id);
+            let of_timeline = of_timeline.filter(|stretch| request.file.is_some() || !stretch.is_superseded);
+            let not_lagging = of_timeline
+                .clone()
+                .filter(|stretch| !of_timeline.clone().any(|other| stretch.lags_behind(other)));
+            let latest = not_lagging.max_by_key(|stretch| (stretch.window.at, stretch.window.last));
             // The newest backup is in no stretch if it lacks its manifest.
             let is_newest =
                 |stretch: &&Stretch| backup.manifest.is_some() || stretch.window.at >= backup.made;
@@ -192,7 +194,7 @@ pub async fn choose_state(
             {
                 (stretch, stretch.window.last, Some(stretch.window.at))
             } else {
-                return Ok(whole_snapshot(timeline, check_undisputed(backup, request)?, own));
+                return Ok(whole_snapshot(timeline, check_undisputed(backup, request)?, of_timeline));
             }
         }
     };
@@ -223,7 +225,7 @@ pub fn first_revision(highest_known: i64, named: Option<i64>) -> Option<i64> {
     }
 }
 
-/// An earlier timeline with more revisions, if the chosen one began empty and the user has not named it.
+/// The last timeline of the same cluster with a higher revision, if the chosen one may have begun empty and the user has not named it.
 pub fn passed_over<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice) -> Option<&'a Timeline> {
     let holder = catalog.holder(&choice.file);
     let (chosen, _) = holder.filter(|(chosen, _)| request.is_open() && chosen.highest() < REVISION_BUMP)?;
@@ -254,6 +256,7 @@ fn whole_snapshot<'a>(
     Choice { file, cluster_id, time: Some(backup.made), later, ..Choice::default() }
 }
 
+/// The choice in a store without backups of Quorate: the snapshot of another tool, if there is exactly one.
 fn only_foreign(catalog: &Catalog) -> Result<Choice, Refusal> {
     match catalog.foreign.as_slice() {
         [] => Err(Refusal::Empty),
@@ -308,7 +311,7 @@ pub fn timelines_of_cluster<'a>(
     }
 }
 
-/// The named backup, or the newest one of the timeline that goes on.
+/// The named backup; else the newest one of the cluster's current timeline, or of the last one if no other competes with it.
 fn named_or_newest<'a>(
     catalog: &'a Catalog,
     timelines: &[&'a Timeline],
@@ -318,9 +321,9 @@ fn named_or_newest<'a>(
     if let Some(file) = &request.file {
         return Ok(catalog.holder(file));
     }
-    let present = timelines.iter().find(|one| Some(&one.id) == request.for_cluster_id.as_ref());
-    let Some(&timeline) = present.or(timelines.last()) else { return Ok(None) };
-    // A cluster that was made anew by accident is no newer state, and neither is one of the same name in another namespace.
+    let current = timelines.iter().find(|one| Some(&one.id) == request.for_cluster_id.as_ref());
+    let Some(&timeline) = current.or(timelines.last()) else { return Ok(None) };
+    // The last timeline may be a cluster that was recreated empty by accident, or one of the same name in another namespace.
     let competes = |other: &&Timeline| match [timeline, other].map(|one| request.is_in_namespace(one)) {
         [Some(true), Some(false)] => false,
         [Some(false), Some(true)] => true,
@@ -330,7 +333,7 @@ fn named_or_newest<'a>(
         }
     };
     let competitors: Vec<&Timeline> = timelines.iter().copied().filter(competes).collect();
-    if present.is_none() && !competitors.is_empty() {
+    if current.is_none() && !competitors.is_empty() {
         return Err(several_ids_refusal(competitors.into_iter().chain([timeline])));
     }
     let Some(backup) = timeline.backups.last() else { return Ok(None) };
@@ -378,11 +381,11 @@ fn at_time<'a, 'b>(
 ) -> Result<&'a Stretch<'b>, Refusal> {
     let begun = || stretches.iter().filter(|stretch| stretch.window.since <= time);
     let mut found: Vec<&Stretch> = begun().filter(|stretch| time <= stretch.window.at).collect();
-    let is_present = |stretch: &&Stretch| Some(&stretch.timeline.id) == request.for_cluster_id.as_ref();
-    if found.iter().any(is_present) {
-        found.retain(is_present);
+    let has_current_id = |stretch: &&Stretch| Some(&stretch.timeline.id) == request.for_cluster_id.as_ref();
+    if found.iter().any(has_current_id) {
+        found.retain(has_current_id);
     }
-    // Otherwise the last file before that time may still have it.
+    // If no stretch reaches that time, the last change file of the newest one may still cover it.
     match newest_of_one_timeline(&found)?.or_else(|| begun().max_by_key(|stretch| stretch.window.at)) {
         None if stretches.is_empty() => Err(Refusal::Empty),
         None => Err(Refusal::NotKept(Missing::TooEarly)),
@@ -400,19 +403,20 @@ async fn revision_at(store: &Store, stretch: &Stretch<'_>, time: i64) -> Result<
     if time > until + PIECE_SPAN {
         return Err(Refusal::AfterEnd { revision: last, until });
     }
-    let reached = stretch.bases.iter().filter(|(_, backup)| backup.reached() <= time);
-    let after = reached.map(|(revision, _)| *revision).max().ok_or(Refusal::NotKept(Missing::TooEarly))?;
+    let earlier_bases = stretch.bases.iter().filter(|(_, backup)| backup.reached() <= time);
+    let after =
+        earlier_bases.map(|(revision, _)| *revision).max().ok_or(Refusal::NotKept(Missing::TooEarly))?;
     let pieces = stretch.between(after, last);
-    let earlier = pieces.iter().take_while(|piece| piece.begins <= time).count();
-    if pieces.iter().skip(earlier).any(|piece| piece.begins <= time) {
+    let begun_count = pieces.iter().take_while(|piece| piece.begins <= time).count();
+    if pieces.iter().skip(begun_count).any(|piece| piece.begins <= time) {
         return Err(Refusal::NotKept(Missing::Twice));
     }
     // The time in a name is cut to the second.
-    let first = pieces.iter().take(earlier).rposition(|piece| piece.begins + SECOND <= time).unwrap_or(0);
+    let first = pieces.iter().take(begun_count).rposition(|piece| piece.begins + SECOND <= time).unwrap_or(0);
     let before = first.checked_sub(1).and_then(|before| pieces.get(before));
-    let known = before.map_or(after, |piece| *piece.revisions.end());
-    let mut replay = Replay::new(known, BTreeSet::new(), Moment::Time(time));
-    for piece in pieces.iter().take(earlier + 1).skip(first) {
+    let start_revision = before.map_or(after, |piece| *piece.revisions.end());
+    let mut replay = Replay::new(start_revision, BTreeSet::new(), Moment::Time(time));
+    for piece in pieces.iter().take(begun_count + 1).skip(first) {
         let bytes = store.read(&piece.name).await.map_err(RebuildError::from)?;
         replay.add(&piece.name, &bytes, |_| Ok(()))?;
     }

@@ -11,10 +11,10 @@ use crate::bolt::{Damage, Database, Pages};
 /// The bucket with a record for each change of a key.
 pub const KEYS: &[u8] = b"key";
 pub const META: &[u8] = b"meta";
-/// The revisions up to which history was compacted, and will be.
+/// The keys in [`META`] with the revisions of the last finished compaction, and of the last scheduled one.
 pub const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
-/// The prefix of Quorate's own keys, and how many of those keys are remembered.
+/// The prefix of Quorate's own keys, and the most of those keys that are remembered.
 const OWN_KEYS: &[u8] = b"/__quorate/";
 const MAX_OWN_KEYS: usize = 1000;
 
@@ -24,7 +24,7 @@ pub(crate) struct KeySummary {
     pub(crate) largest: LargestEntries,
 }
 
-/// The version of the database's format, such as 3.6.0.
+/// The key in [`META`] with the version of the database's format, such as 3.6.0.
 const VERSION: &[u8] = b"storageVersion";
 
 /// A key as etcd stores it (`mvccpb.KeyValue`).
@@ -39,7 +39,7 @@ pub struct KeyValue {
     pub lease: i64,
 }
 
-/// A [`KeyValue`] without its value, which may be large.
+/// Only the key and the lease of a [`KeyValue`]. Its value may be large.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Leased {
     #[prost(bytes = "vec", tag = "1")]
@@ -71,21 +71,25 @@ pub type Revision = (i64, i64);
 /// Stands for a key in memory. The hash has 128 bits, because a collision would drop a key from a rebuilt database.
 pub(crate) type KeyHash = (u64, u64);
 
-/// The current record of a key that exists.
+/// Where the current record of a living key is: of one that exists at the last revision.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Living {
     revision: i64,
-    place: u32,
+    sub_revision: u32,
     pub(crate) leased: bool,
 }
 
 impl Living {
-    pub(crate) fn new((revision, place): Revision, lease: i64) -> Result<Self, Damage> {
-        Ok(Self { revision, place: u32::try_from(place).map_err(|_| Damage::Record)?, leased: lease != 0 })
+    pub(crate) fn new((revision, sub_revision): Revision, lease: i64) -> Result<Self, Damage> {
+        Ok(Self {
+            revision,
+            sub_revision: u32::try_from(sub_revision).map_err(|_| Damage::Record)?,
+            leased: lease != 0,
+        })
     }
 
     pub(crate) fn at(self) -> Revision {
-        (self.revision, self.place.into())
+        (self.revision, self.sub_revision.into())
     }
 }
 
@@ -108,10 +112,10 @@ pub struct Contents {
     hash: Option<u32>,
 }
 
-/// The name of a record, which [`revision`] reads.
-pub(crate) fn record_name((revision, place): Revision, deleted: bool) -> Vec<u8> {
+/// The name of a record in [`KEYS`]; the inverse of [`revision`].
+pub(crate) fn record_name((revision, sub_revision): Revision, deleted: bool) -> Vec<u8> {
     let end: &[u8] = if deleted { b"t" } else { b"" };
-    [&revision.to_be_bytes(), &b"_"[..], &place.to_be_bytes(), end].concat()
+    [&revision.to_be_bytes(), &b"_"[..], &sub_revision.to_be_bytes(), end].concat()
 }
 
 /// Reads the name of a record: 8 bytes, `_`, 8 bytes, and `t` if the key was deleted.
@@ -171,7 +175,7 @@ impl Contents {
         contents.revision = contents.revision.max(contents.compacted);
         // The hash leaves out the records that were compacted, which are usually not there any more.
         let mut hash = crc32c::crc32c(KEYS);
-        let mut early = 0;
+        let mut compacted_records = 0;
         for_each_record(database, |name, at, deleted, value| {
             let Leased { key, lease } = decode_record(value)?;
             if key.starts_with(OWN_KEYS) {
@@ -190,7 +194,7 @@ impl Contents {
             contents.revision = contents.revision.max(at.0);
             if at.0 != contents.compacted || !deleted {
                 hash = add_to_hash(hash, name, value);
-                early += usize::from(at.0 <= contents.compacted);
+                compacted_records += usize::from(at.0 <= contents.compacted);
             }
             if deleted {
                 contents.living.remove(&key);
@@ -200,11 +204,11 @@ impl Contents {
             Ok(())
         })?;
         let living = contents.living.values().filter(|living| living.revision <= contents.compacted).count();
-        contents.hash = (living == early).then_some(hash);
+        contents.hash = (living == compacted_records).then_some(hash);
         Ok(contents)
     }
 
-    /// Number of keys. `etcdutl` leaves a record without a key when it raises the revision.
+    /// Number of keys, without the keyless record that `etcdutl` leaves when it raises the revision.
     pub fn keys(&self) -> usize {
         self.living.len() - usize::from(self.living.contains_key(&self.hash_of(&[])))
     }

@@ -19,9 +19,9 @@ use crate::replay::{Change, Moment, RebuildError, Replay};
 use crate::restore::{KeyState, Wanted};
 use crate::store::PieceFile;
 
-/// A pause of more revisions or milliseconds ends a series of requests.
-const PAUSE_REVISIONS: i64 = 1000;
-const PAUSE_MILLISECONDS: i64 = 60_000;
+/// A longer pause, in revisions or in milliseconds, ends a series of requests.
+const MAX_PAUSE_REVISIONS: i64 = 1000;
+const MAX_PAUSE_MILLISECONDS: i64 = 60_000;
 /// The most keys below the prefix, present and deleted ones together. They take about 600 MiB.
 const MAX_KEYS: usize = 3_000_000;
 
@@ -82,14 +82,14 @@ impl Deletion {
         }
     }
 
-    /// The last revision that cannot belong to the deletion: it is too long before, or one of the keys did not exist yet.
+    /// The last revision that cannot belong to the deletion: it is too long before, or it created one of the deleted keys.
     pub(crate) fn begins_after(self) -> i64 {
-        (self.first_revision - PAUSE_REVISIONS - 1).max(self.created)
+        (self.first_revision - MAX_PAUSE_REVISIONS - 1).max(self.created)
     }
 
-    /// Whether the deletion began soon after this time. An unknown time counts as soon.
+    /// Whether the deletion began at most a minute after this time. Also true if either time is unknown.
     pub(crate) fn is_soon_after(self, time: Option<i64>) -> bool {
-        self.time.zip(time).is_none_or(|(began, earlier)| began - earlier <= PAUSE_MILLISECONDS)
+        self.time.zip(time).is_none_or(|(began, earlier)| began - earlier <= MAX_PAUSE_MILLISECONDS)
     }
 
     /// The series extended by an earlier request, if that request belongs to it.
@@ -109,7 +109,7 @@ impl Deletion {
 pub struct Undo {
     /// In the order of the keys.
     pub states: Vec<KeyState>,
-    /// How many further keys were created after that revision, and deleted again.
+    /// How many further keys without a lease were created after that revision, and deleted again.
     pub created_later: usize,
 }
 
@@ -120,7 +120,7 @@ struct Recorder<'a> {
     after: i64,
     values: BufWriter<&'a File>,
     length: u64,
-    present: HashMap<Vec<u8>, Put>,
+    current_keys: HashMap<Vec<u8>, Put>,
     deleted: Vec<DeletedKey>,
 }
 
@@ -129,7 +129,7 @@ impl<'a> Recorder<'a> {
         let length = values.metadata()?.len();
         let values = BufWriter::with_capacity(1 << 20, values);
         let mut recorder =
-            Self { prefix, after, values, length, present: HashMap::new(), deleted: Vec::new() };
+            Self { prefix, after, values, length, current_keys: HashMap::new(), deleted: Vec::new() };
         for_each_record(&snapshot.database, |_, (revision, _), deleted, record| {
             recorder.add(revision, deleted, record)
         })?;
@@ -142,13 +142,13 @@ impl<'a> Recorder<'a> {
         if key.is_empty() || !key.starts_with(self.prefix) {
             return Ok(());
         }
-        if self.present.len() + self.deleted.len() > MAX_KEYS {
+        if self.current_keys.len() + self.deleted.len() > MAX_KEYS {
             return Err(
                 io::Error::other("the prefix has more than three million keys: name a longer one").into()
             );
         }
         if is_deletion {
-            if let Some(last_put) = self.present.remove(&key)
+            if let Some(last_put) = self.current_keys.remove(&key)
                 && revision > self.after
             {
                 self.deleted.push(DeletedKey { key, revision, last_put });
@@ -161,7 +161,7 @@ impl<'a> Recorder<'a> {
             self.values.write_all(&value)?;
             self.length += value.len() as u64;
         }
-        self.present.insert(key, Put { created, revision, value: span });
+        self.current_keys.insert(key, Put { created, revision, value: span });
         Ok(())
     }
 }
@@ -170,7 +170,7 @@ pub struct Deletions {
     prefix: Vec<u8>,
     values: File,
     /// The keys that etcd has now.
-    present: HashMap<Vec<u8>, Put>,
+    current_keys: HashMap<Vec<u8>, Put>,
     /// The newest first.
     deleted: Vec<DeletedKey>,
     known_after: i64,
@@ -181,11 +181,11 @@ impl Deletions {
     pub fn of(snapshot: &Snapshot, prefix: &[u8]) -> Result<Self, Damage> {
         let values = tempfile::tempfile()?;
         let known_after = snapshot.contents.compacted;
-        let Recorder { present, mut deleted, values: writer, .. } =
+        let Recorder { current_keys, mut deleted, values: writer, .. } =
             Recorder::of(snapshot, prefix, known_after, &values)?;
         writer.into_inner().map_err(io::IntoInnerError::into_error)?;
         deleted.reverse();
-        Ok(Self { prefix: prefix.to_vec(), values, present, deleted, known_after })
+        Ok(Self { prefix: prefix.to_vec(), values, current_keys, deleted, known_after })
     }
 
     pub fn prefix(&self) -> &[u8] {
@@ -246,7 +246,7 @@ impl Deletions {
         })
     }
 
-    /// How many keys were written after this revision, and deleted then.
+    /// How many keys without a lease were written after this revision, and deleted later.
     pub fn count_written_after(&self, revision: i64) -> usize {
         let is_later = |key: &&DeletedKey| key.last_put.value.is_some() && key.last_put.revision > revision;
         let keys: HashSet<_> = self.deleted.iter().filter(is_later).map(|key| &key.key).collect();
@@ -259,8 +259,9 @@ impl Deletions {
         let (existed, later): (Vec<_>, Vec<_>) = deleted.partition(|key| key.last_put.created <= after);
         let existed: BTreeMap<&Vec<u8>, Put> =
             existed.into_iter().map(|key| (&key.key, key.last_put)).collect();
-        let is_other = |key: &&&DeletedKey| key.last_put.value.is_some() && !existed.contains_key(&key.key);
-        let created_later = later.iter().filter(is_other).count();
+        let is_created_later =
+            |key: &&&DeletedKey| key.last_put.value.is_some() && !existed.contains_key(&key.key);
+        let created_later = later.iter().filter(is_created_later).count();
         let states = existed.into_iter().map(|(key, last_put)| self.state_of(key, last_put));
         Ok(Undo { states: states.collect::<Result<_, _>>()?, created_later })
     }
@@ -268,13 +269,13 @@ impl Deletions {
     fn state_of(&self, key: &[u8], last_put: Put) -> Result<KeyState, Damage> {
         let Some(span) = last_put.value else { return Ok(KeyState::Expired) };
         let record = [span.offset.to_le_bytes(), span.length.to_le_bytes()].concat();
-        let Some(now) = self.present.get(key) else {
+        let Some(current) = self.current_keys.get(key) else {
             return Ok(KeyState::Deleted(Wanted { key: key.to_vec(), record, seen: 0 }));
         };
-        if now.value.map(|now| self.read(now)).transpose()? == Some(self.read(span)?) {
+        if current.value.map(|current| self.read(current)).transpose()? == Some(self.read(span)?) {
             return Ok(KeyState::Same);
         }
-        Ok(KeyState::Changed(Wanted { key: key.to_vec(), record, seen: now.revision }))
+        Ok(KeyState::Changed(Wanted { key: key.to_vec(), record, seen: current.revision }))
     }
 
     /// The value for the `record` of a key in [`Self::undo`].

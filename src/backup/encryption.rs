@@ -41,15 +41,15 @@ pub enum OpenError {
 impl Recipient {
     /// Reads the text of a key. The message does not repeat it, since it may be the private one.
     pub fn parse(text: &str) -> Result<Self, InvalidKey> {
-        let wrong =
+        let invalid_key =
             || InvalidKey("a line of AGE_RECIPIENTS is no public key of age, such as age1…".to_owned());
         // The library panics at a point that leads to no secret.
         let point = bech32::decode(text).ok().and_then(|(_, bytes)| bytes.try_into().ok());
         let is_sound = point.is_some_and(|point| x25519_dalek::x25519([1; 32], point) != [0; 32]);
         if !is_sound {
-            return Err(wrong());
+            return Err(invalid_key());
         }
-        text.parse().map(Self).map_err(|_| wrong())
+        text.parse().map(Self).map_err(|_| invalid_key())
     }
 }
 
@@ -62,8 +62,9 @@ impl std::fmt::Display for Recipient {
 impl PrivateKey {
     /// Reads the text of a key. The message does not repeat it.
     pub fn parse(text: &str) -> Result<Self, InvalidKey> {
-        let wrong = |_| InvalidKey("a line of AGE_IDENTITY is no key such as AGE-SECRET-KEY-1…".to_owned());
-        text.to_uppercase().parse().map(Self).map_err(wrong)
+        let invalid_key =
+            |_| InvalidKey("a line of AGE_IDENTITY is no key such as AGE-SECRET-KEY-1…".to_owned());
+        text.to_uppercase().parse().map(Self).map_err(invalid_key)
     }
 
     /// The public key that belongs to this private key.
@@ -85,12 +86,12 @@ pub(crate) fn decrypting_reader<R: BufRead>(
     identities: &[PrivateKey],
     mut from: R,
 ) -> Result<impl Read + use<R>, OpenError> {
-    let mut begin = Vec::new();
-    from.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut begin)?;
+    let mut head = Vec::new();
+    from.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut head)?;
     // The library would read a header of any length into memory.
-    Decryptor::new_buffered(begin.as_slice()).map_err(|_| OpenError::Damaged)?;
+    Decryptor::new_buffered(head.as_slice()).map_err(|_| OpenError::Damaged)?;
     let keys = identities.iter().map(|identity| &identity.0 as &dyn age::Identity);
-    match Decryptor::new_buffered(io::Cursor::new(begin).chain(from)).and_then(|file| file.decrypt(keys)) {
+    match Decryptor::new_buffered(io::Cursor::new(head).chain(from)).and_then(|file| file.decrypt(keys)) {
         Ok(plain) => Ok(plain),
         Err(DecryptError::NoMatchingKeys) if identities.is_empty() => Err(OpenError::NoIdentity),
         Err(DecryptError::NoMatchingKeys) => Err(OpenError::NoKey),

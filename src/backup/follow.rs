@@ -23,7 +23,7 @@ use crate::watch_note::WatchNote;
 const FLUSH_DELAY: Duration = Duration::from_secs(8);
 /// Time between two notes that all changes are stored.
 pub(crate) const NOTE_INTERVAL: Duration = Duration::from_mins(1);
-/// A file has no more bytes than this, apart from its last revision.
+/// A file is written as soon as it exceeds this size and its last revision is complete.
 const MAX_FILE_BYTES: usize = 4 << 20;
 /// If the watch is not read for longer, in milliseconds, the time of its next changes is not known.
 const MAX_READ_GAP_MILLIS: i64 = 2000;
@@ -36,10 +36,13 @@ const ENDED_LEASE_TTL_SECONDS: i64 = 60;
 /// The most leases that are remembered as written. Beyond that, they are written again.
 const MAX_REMEMBERED_LEASES: usize = 100_000;
 
+/// `mvccpb.Event_DELETE`.
+const DELETE_EVENT: i32 = 1;
+
 /// Why a follower has stopped storing changes.
 #[derive(Debug, thiserror::Error)]
 pub enum FollowError {
-    /// etcd has compacted what comes next. A new snapshot is needed.
+    /// etcd has compacted the next revision that is needed. A new snapshot is needed.
     #[error("etcd has compacted its history up to revision {0}, before it was kept")]
     Compacted(i64),
     /// The watch has left a revision out, as after a restore that has raised the revision. A new snapshot is needed.
@@ -58,7 +61,7 @@ pub struct Start {
     pub kept: i64,
     /// A time before the next revision was made, in milliseconds since 1970.
     pub since: i64,
-    /// etcd's revision now. What lies between was made while nothing watched.
+    /// etcd's current revision. Those above `kept` and up to this one were made while nothing watched.
     pub head: i64,
 }
 
@@ -72,7 +75,7 @@ struct Pending {
     last: i64,
     /// When the first change was seen, and the time of the last [`LogEntry::Time`], in milliseconds since 1970.
     begins: i64,
-    timed: i64,
+    last_seen_at: i64,
     /// The second time of the last [`LogEntry::Time`].
     since: i64,
     /// When the changes must be stored; `None` while there are none.
@@ -98,7 +101,7 @@ struct Watch<'a> {
     leases: BTreeSet<i64>,
     note: WatchNote,
     /// When the note was last written, and when an idle etcd is read for the next note.
-    noted: Option<Instant>,
+    note_written_at: Option<Instant>,
     note_due: Instant,
 }
 
@@ -110,30 +113,37 @@ impl Follower<'_> {
         mut note: WatchNote,
         stop: impl Future<Output = T>,
     ) -> Result<T, FollowError> {
-        // The watch begins with the last revision that is stored, of which nothing can be missed. etcd before 3.4.34 and 3.5.16 loses
-        // the deletes of a watch's first revision if history is compacted up to that revision.
+        // The watch repeats the last stored revision, so that no harm is done if it loses something of it: etcd before 3.4.34 and 3.5.16
+        // loses the deletes of a watch's first revision if history is compacted up to that revision.
         let options =
             WatchOptions::new().with_from_key().with_start_revision(start.kept.max(1)).with_fragment();
         let mut watches = self.client.watch_client().max_decoding_message_size(MAX_ANSWER_BYTES);
-        let late = |_| Error::WatchError("etcd does not begin it".to_owned());
+        let timed_out = |_| Error::WatchError("etcd does not begin it".to_owned());
         let mut stream =
-            timeout(REQUEST_DEADLINE, watches.watch(vec![0], Some(options))).await.map_err(late)??;
+            timeout(REQUEST_DEADLINE, watches.watch(vec![0], Some(options))).await.map_err(timed_out)??;
         if start.head > start.kept {
             note.add_unwatched(start.since, now_in_millis());
         }
         let pending = Pending::after(start.kept);
         let leases = BTreeSet::new();
-        let mut watch =
-            Watch { follower: self, start, pending, leases, note, noted: None, note_due: Instant::now() };
+        let mut watch = Watch {
+            follower: self,
+            start,
+            pending,
+            leases,
+            note,
+            note_written_at: None,
+            note_due: Instant::now(),
+        };
         // Whether the last answer has ended with a whole revision.
-        let mut whole = true;
+        let mut is_revision_complete = true;
         let mut stop = pin!(stop);
         let end = loop {
             let due = watch.pending.due.unwrap_or(watch.note_due);
             let answer = tokio::select! {
                 biased;
                 stopped = &mut stop => break Ok(stopped),
-                () = sleep_until(due), if whole => None,
+                () = sleep_until(due), if is_revision_complete => None,
                 message = stream.message() => match check_watch_response(message) {
                     Ok(answer) => Some(answer),
                     Err(end) => break Err(end),
@@ -141,7 +151,7 @@ impl Follower<'_> {
             };
             let began = now_in_millis();
             if let Some(answer) = answer {
-                whole = !answer.0.fragment;
+                is_revision_complete = !answer.0.fragment;
                 watch.add(answer).await?;
             } else {
                 watch.flush_or_write_note().await?;
@@ -153,7 +163,7 @@ impl Follower<'_> {
             }
         };
         // If etcd is lost for good, its last changes are here and nowhere else.
-        if whole {
+        if is_revision_complete {
             watch.flush().await?;
         }
         end
@@ -166,7 +176,7 @@ impl Watch<'_> {
         let now = now_in_millis() + 1;
         for event in answer.0.events {
             let Some(kv) = event.kv else { continue };
-            let deleted = event.r#type == 1;
+            let deleted = event.r#type == DELETE_EVENT;
             let revision = kv.mod_revision;
             // Every revision changes a key.
             if revision > self.pending.last + 1 {
@@ -205,7 +215,7 @@ impl Watch<'_> {
         if self.pending.due.is_some() {
             return Ok(self.flush().await?);
         }
-        // A watch is silent, too, while its member is cut off. A linearizable read proves that nothing has happened.
+        // A watch is also silent while its member is cut off. So only a linearizable read proves that nothing has happened.
         let asked = now_in_millis();
         if self.head().await? == self.pending.kept {
             self.write_note(asked).await?;
@@ -219,10 +229,10 @@ impl Watch<'_> {
     async fn head(&self) -> Result<i64, Error> {
         let mut keys = self.follower.client.kv_client();
         let read = keys.get("x", Some(GetOptions::new().with_count_only()));
-        let late = |_| Error::WatchError("etcd does not answer a read".to_owned());
+        let timed_out = |_| Error::WatchError("etcd does not answer a read".to_owned());
         Ok(timeout(REQUEST_DEADLINE, read)
             .await
-            .map_err(late)??
+            .map_err(timed_out)??
             .header()
             .map_or(0, etcd_client::ResponseHeader::revision))
     }
@@ -235,7 +245,7 @@ impl Watch<'_> {
                 self.start.since = since;
             }
             self.start.head = head;
-            self.noted = None;
+            self.note_written_at = None;
             self.note.add_unwatched(self.start.since, now_in_millis());
         }
         Ok(())
@@ -247,18 +257,20 @@ impl Watch<'_> {
             return Ok(());
         }
         let next = Pending::after(self.pending.last);
-        let Pending { mut entries, kept, last, begins, timed, .. } =
+        let Pending { mut entries, kept, last, begins, last_seen_at, .. } =
             std::mem::replace(&mut self.pending, next);
         let Piece { name, .. } = Piece::new(self.follower.series, kept + 1..=last, begins);
         entries.insert(0, LogEntry::Name(name.clone()));
         (self.follower.store)()?.write(&name, &text(&entries)).await?;
-        let until = if last < self.start.head { self.start.since } else { timed };
+        let until = if last < self.start.head { self.start.since } else { last_seen_at };
         (self.follower.on_progress)(last, until);
         let has_caught_up = (kept + 1..=last).contains(&self.start.head);
-        if has_caught_up || self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_INTERVAL) {
+        if has_caught_up
+            || self.note_written_at.is_none_or(|note_written_at| note_written_at.elapsed() >= NOTE_INTERVAL)
+        {
             self.write_note(until).await?;
         }
-        // If these were the last changes for a while, that is noted soon.
+        // If no further changes come, a note says so after two seconds.
         self.note_due = Instant::now() + Duration::from_secs(2);
         Ok(())
     }
@@ -268,7 +280,7 @@ impl Watch<'_> {
         self.note.until = until;
         let text = serde_json::to_vec(&self.note).unwrap_or_default();
         (self.follower.store)()?.write(&WatchNote::name(self.follower.series), &text).await?;
-        self.noted = Some(Instant::now());
+        self.note_written_at = Some(Instant::now());
         self.note_due = Instant::now() + NOTE_INTERVAL;
         Ok(())
     }
@@ -278,7 +290,7 @@ fn now_in_millis() -> i64 {
     Timestamp::now().as_millisecond()
 }
 
-/// The answer of a watch that goes on.
+/// The answer of a watch, or an error if the watch has ended.
 fn check_watch_response(message: Result<Option<WatchResponse>, Error>) -> Result<WatchResponse, FollowError> {
     match message? {
         None => Err(Error::WatchError("etcd has closed it".to_owned()).into()),
@@ -302,8 +314,8 @@ impl Pending {
             self.begins = now;
             self.due = Some(Instant::now() + FLUSH_DELAY);
         }
-        if now != self.timed || since != self.since {
-            self.timed = now;
+        if now != self.last_seen_at || since != self.since {
+            self.last_seen_at = now;
             self.since = since;
             self.entries.push(LogEntry::Time(now, since));
         }
@@ -312,8 +324,8 @@ impl Pending {
 
 /// The time to live with which a lease was granted.
 async fn read_granted_ttl(mut leases: LeaseClient, id: i64) -> Result<i64, Error> {
-    let late = |_| Error::WatchError("etcd does not report the time to live of a lease".to_owned());
+    let timed_out = |_| Error::WatchError("etcd does not report the time to live of a lease".to_owned());
     let granted =
-        timeout(REQUEST_DEADLINE, leases.time_to_live(id, None)).await.map_err(late)??.granted_ttl();
+        timeout(REQUEST_DEADLINE, leases.time_to_live(id, None)).await.map_err(timed_out)??.granted_ttl();
     Ok(if granted > 0 { granted } else { ENDED_LEASE_TTL_SECONDS })
 }

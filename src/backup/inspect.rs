@@ -23,15 +23,15 @@ const GROWTH_PAUSE: Duration = Duration::from_millis(5);
 
 /// The checksum of a snapshot, from its bytes as they come.
 pub struct Sum {
-    /// All but the last bytes, which are the checksum itself.
-    before: Context,
-    last: Vec<u8>,
+    /// The hash of all bytes so far except `tail`: the last 32, which in the end are the checksum itself.
+    hasher: Context,
+    tail: Vec<u8>,
     length: u64,
 }
 
 impl Default for Sum {
     fn default() -> Self {
-        Self { before: Context::new(&SHA256), last: Vec::new(), length: 0 }
+        Self { hasher: Context::new(&SHA256), tail: Vec::new(), length: 0 }
     }
 }
 
@@ -77,9 +77,9 @@ impl RunningSum {
 
     /// Ends a complete database with its checksum, as etcd does.
     pub(crate) fn append_to(self, file: &File) -> io::Result<()> {
-        let Sum { mut before, last, length } = self.finish()?;
-        before.update(&last);
-        file.write_all_at(before.finish().as_ref(), length)?;
+        let Sum { mut hasher, tail, length } = self.finish()?;
+        hasher.update(&tail);
+        file.write_all_at(hasher.finish().as_ref(), length)?;
         file.sync_all()
     }
 }
@@ -88,18 +88,18 @@ impl Sum {
     /// Adds the next bytes.
     pub fn add(&mut self, bytes: &[u8]) {
         self.length += bytes.len() as u64;
-        let known = bytes.len().saturating_sub(CHECKSUM_BYTES);
-        let (first, rest) = bytes.split_at(known);
-        let old = (self.last.len() + rest.len()).saturating_sub(CHECKSUM_BYTES);
-        self.before.update(self.last.drain(..old).as_slice());
-        self.before.update(first);
-        self.last.extend(rest);
+        let hashable_bytes = bytes.len().saturating_sub(CHECKSUM_BYTES);
+        let (first, rest) = bytes.split_at(hashable_bytes);
+        let released_bytes = (self.tail.len() + rest.len()).saturating_sub(CHECKSUM_BYTES);
+        self.hasher.update(self.tail.drain(..released_bytes).as_slice());
+        self.hasher.update(first);
+        self.tail.extend(rest);
     }
 
     /// The size of the database, if the checksum is right.
     fn checked(self) -> Result<u64, InvalidSnapshot> {
         let bytes = database_bytes(self.length).ok_or(InvalidSnapshot::NoSum)?;
-        (self.before.finish().as_ref() == self.last).then_some(bytes).ok_or(InvalidSnapshot::WrongSum)
+        (self.hasher.finish().as_ref() == self.tail).then_some(bytes).ok_or(InvalidSnapshot::WrongSum)
     }
 }
 
@@ -160,9 +160,9 @@ pub(crate) fn inspect_buckets(
             inspect_member_file(path).is_ok_and(|snapshot| snapshot.database.size() <= length);
         return Err(if has_all_pages { InvalidSnapshot::MemberFile } else { InvalidSnapshot::NoSum });
     };
-    match read_as_it_is(path, bytes) {
+    match read_and_check_freelist(path, bytes) {
         Ok(snapshot) => Ok((snapshot, sum)),
-        // A wrong checksum says better what has happened to the file.
+        // If the checksum is wrong too, that is the more useful error.
         Err(damage) => sum.check().and(Err(damage)),
     }
 }
@@ -175,14 +175,15 @@ fn database_bytes(length: u64) -> Option<u64> {
 /// Ends a database that was just written with its checksum, and meanwhile checks every bucket.
 pub(crate) fn add_checksum(file: &NamedTempFile) -> Result<Snapshot, InvalidSnapshot> {
     let sum = RunningSum::begin(file.path()).map_err(Damage::Read)?;
-    let snapshot = read_as_it_is(file.path(), file.as_file().metadata().map_err(Damage::Read)?.len());
+    let snapshot =
+        read_and_check_freelist(file.path(), file.as_file().metadata().map_err(Damage::Read)?.len());
     sum.append_to(file.as_file()).map_err(Damage::Read)?;
     snapshot
 }
 
 /// Opens a snapshot whose checksum was computed while it was written.
 pub fn examine(path: &Path, sum: Sum) -> Result<Snapshot, InvalidSnapshot> {
-    read_as_it_is(path, sum.checked()?)
+    read_and_check_freelist(path, sum.checked()?)
 }
 
 /// Reads a database that has no checksum, such as a copy of `member/snap/db`.
@@ -190,8 +191,8 @@ pub fn inspect_member_file(path: &Path) -> Result<Snapshot, InvalidSnapshot> {
     read_snapshot(path, std::fs::metadata(path).map_err(Damage::Read)?.len())
 }
 
-/// Reads a database that etcd gets unchanged. A member's file is written anew first, without its free pages.
-fn read_as_it_is(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
+/// Reads a database that etcd gets unchanged, so its freelist must be valid. A member's file needs no such check: it is rebuilt first.
+fn read_and_check_freelist(path: &Path, bytes: u64) -> Result<Snapshot, InvalidSnapshot> {
     let snapshot = read_snapshot(path, bytes)?;
     snapshot.database.check_free_pages()?;
     Ok(snapshot)
@@ -234,9 +235,9 @@ mod tests {
         bytes.extend(Sha256::digest(&bytes).as_slice());
         let mut file = NamedTempFile::new().unwrap();
         let sum = RunningSum::begin(file.path()).unwrap();
-        for part in bytes.chunks(300_000) {
+        for chunk in bytes.chunks(300_000) {
             std::thread::sleep(GROWTH_PAUSE * 2);
-            file.write_all(part).unwrap();
+            file.write_all(chunk).unwrap();
         }
         assert_eq!(sum.finish().unwrap().checked().unwrap(), 4096 * 512);
     }

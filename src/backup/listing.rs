@@ -38,11 +38,11 @@ impl Outline {
             };
             if pages.has_more()
                 && let Some(last) = page.last()
-                && let Some((begin, piece)) = Piece::with_timeline(&last.name)
-                && piece.name < Piece::after_all(begin)
+                && let Some((prefix, piece)) = Piece::with_timeline(&last.name)
+                && piece.name < Piece::after_all(prefix)
             {
-                pages = store.pages(&Piece::after_all(begin));
-                outline.skipped.insert(begin.to_owned(), *piece.revisions.start());
+                pages = store.pages(&Piece::after_all(prefix));
+                outline.skipped.insert(prefix.to_owned(), *piece.revisions.start());
             }
             outline.files.extend(page);
         }
@@ -50,28 +50,28 @@ impl Outline {
     }
 }
 
-/// The files of a timeline with the revisions above `after` and up to `until`, and some around them. Those that begin before `listed`
-/// are known already.
+/// The files of a timeline with the revisions above `after` and up to `until`, and some around them. Those that begin before the
+/// revision `listed_until` are known already.
 pub(crate) async fn list_change_files(
     store: &Store,
-    begin: &str,
-    listed: i64,
+    prefix: &str,
+    listed_until: i64,
     after: i64,
     until: i64,
 ) -> Result<Vec<Piece>, StoreError> {
     let mut margin = MARGIN_REVISIONS;
-    let end = Piece::before(begin, until.saturating_add(1)).min(Piece::after_all(begin));
-    // The loop ends, because `from` falls to `listed`.
+    let end = Piece::before(prefix, until.saturating_add(1)).min(Piece::after_all(prefix));
+    // The loop ends, because `from` falls to `listed_until`.
     'wider: loop {
-        let from = after.saturating_sub(margin).max(listed);
+        let from = after.saturating_sub(margin).max(listed_until);
         let mut found = Vec::new();
-        let mut pages = store.pages(&Piece::before(begin, from));
+        let mut pages = store.pages(&Piece::before(prefix, from));
         loop {
             let page = pages.next().await?;
-            found.extend(page.iter().filter_map(|file| Piece::parse(&file.name, begin)));
+            found.extend(page.iter().filter_map(|file| Piece::parse(&file.name, prefix)));
             let has_ended = !pages.has_more() || page.last().is_some_and(|file| file.name > end);
             let begins_late = found.first().map_or(has_ended, |first| *first.revisions.start() - 1 > after);
-            if begins_late && from > listed {
+            if begins_late && from > listed_until {
                 margin = margin.saturating_mul(MARGIN_GROWTH);
                 continue 'wider;
             }

@@ -106,11 +106,11 @@ pub struct Metadata {
 impl Metadata {
     /// Reads every bucket but that of the keys, also unknown ones: etcd opens a database only if it can walk them all.
     pub fn of<P: Pages>(database: &Database<P>) -> Result<Self, Damage> {
-        let mut found = Self::default();
+        let mut metadata = Self::default();
         for bucket in database.buckets()?.iter().filter(|bucket| *bucket != KEYS) {
-            database.for_each(bucket, &mut |key, value| found.add(bucket, key, value))?;
+            database.for_each(bucket, &mut |key, value| metadata.add(bucket, key, value))?;
         }
-        Ok(found)
+        Ok(metadata)
     }
 
     fn add(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) -> Result<(), Damage> {

@@ -118,7 +118,7 @@ impl<'a> Rebuild<'a> {
             bucket: writer.bucket(KEYS),
             rebuild: self,
             drop_leases: edits.drop_leases,
-            next: 0,
+            next_living: 0,
             hash: crc32c::crc32c(KEYS),
             compacted,
         };
@@ -127,7 +127,7 @@ impl<'a> Rebuild<'a> {
             written = keys.add(at, deleted, record);
             written.as_ref().map_err(|_| Damage::Record).copied()
         });
-        // A full disk is no damage of the older snapshot.
+        // A write error comes first, so that a full disk is not reported as damage of the older snapshot.
         written?;
         read?;
         let mut replay = self.start.clone();
@@ -138,8 +138,8 @@ impl<'a> Rebuild<'a> {
                 Change::Lease { .. } => Ok(()),
             })?;
         }
-        let KeyWriter { bucket, next, hash, .. } = keys;
-        if next != self.living.len() || replay.revision != self.revision {
+        let KeyWriter { bucket, next_living, hash, .. } = keys;
+        if next_living != self.living.len() || replay.revision != self.revision {
             return Err(io::Error::other("a file with changes was replaced while it was read").into());
         }
         bucket.finish()?;
@@ -183,15 +183,15 @@ struct KeyWriter<'a> {
     rebuild: &'a Rebuild<'a>,
     drop_leases: bool,
     /// Index of the next living record.
-    next: usize,
+    next_living: usize,
     hash: u32,
     compacted: i64,
 }
 
 impl KeyWriter<'_> {
     fn add(&mut self, at: Revision, deleted: bool, record: &[u8]) -> io::Result<()> {
-        let living = self.rebuild.living.get(self.next).filter(|living| !deleted && living.at() == at);
-        self.next += usize::from(living.is_some());
+        let living = self.rebuild.living.get(self.next_living).filter(|living| !deleted && living.at() == at);
+        self.next_living += usize::from(living.is_some());
         let name = record_name(at, deleted);
         if living.is_some() || at.0 > self.compacted {
             self.hash = add_to_hash(self.hash, &name, record);

@@ -1,4 +1,4 @@
-//! What else a store has beside a chosen state: newer data, and files that cannot be read. Pure.
+//! What a store has besides a chosen state: newer data, and files that cannot be read. Pure.
 //!
 //! **Invariants:**
 //! - A new cluster does not start from a state a second time while the store has what was written since, unless a user confirms that.
@@ -10,7 +10,8 @@ use crate::catalog::{Catalog, Unread};
 use crate::choose::{Choice, REVISION_BUMP, Refusal, Request, Target};
 use crate::timeline::{SECOND, Timeline};
 
-/// The timelines of the cluster that gets the data, which are newer than the chosen one, or beside another cluster's. The newest is last.
+/// The other timelines of the cluster that gets the data: those newer than the chosen one, or all if the choice is of another cluster.
+/// The newest is last.
 pub fn later_timelines<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice) -> Vec<&'a Timeline> {
     let chosen = catalog.holder(&choice.file).map(|(timeline, _)| timeline).filter(|one| request.is_for(one));
     let is_later = |other: &&Timeline| {
@@ -20,8 +21,8 @@ pub fn later_timelines<'a>(catalog: &'a Catalog, request: &Request, choice: &Cho
     own.filter(is_later).collect()
 }
 
-/// The timeline whose data a new cluster would lose, if an earlier one has started from this choice, or may have. The request confirms
-/// the loss by naming that cluster ID as the present one, which counts once.
+/// The timeline whose data a new cluster would lose, if an earlier cluster has started from this choice, or may have. The request
+/// confirms the loss by naming that timeline's ID in `for_cluster_id`; the confirmation ends when there is a newer timeline.
 pub fn used_before<'a>(catalog: &'a Catalog, request: &Request, choice: &Choice) -> Option<&'a Timeline> {
     let own = catalog.holder(&choice.file).filter(|(timeline, _)| request.is_for(timeline));
     // The last state of a cluster ID may have moved on since it was used.
@@ -63,22 +64,22 @@ pub(crate) fn decisive_unread(
     let (chosen, base) = catalog.holder(&choice.file)?;
     // Only the manifests of an earlier timeline show whether this one has begun empty by accident.
     let may_be_empty = request.is_open() && chosen.highest() < REVISION_BUMP;
-    let counts = |unread: &Unread| {
+    let is_decisive = |unread: &Unread| {
         let Some(timeline) = catalog.timeline(&unread.timeline).filter(|one| one.cluster == chosen.cluster)
         else {
             return false;
         };
         if request.file.is_some() && request.target == Target::Backup {
-            // A named file needs no permission for others. Newer ones only say how far the revision is raised.
+            // A named file needs no permission to read others. Newer manifests only say how far the revision is raised.
             return unread.time > base.made && !unread.error.is_denied();
         }
         let is_unknown = timeline.backups.iter().all(|backup| backup.manifest.is_none());
         unread.time >= base.made || (may_be_empty && is_unknown)
     };
-    catalog.unread.iter().rposition(counts)
+    catalog.unread.iter().rposition(is_decisive)
 }
 
-/// Another cluster of the same name that has written to the store since this timeline's backup before the last.
+/// Another cluster of the same name that has written to the store since this timeline's last backup but one, or since its first.
 pub(crate) fn second_writer<'a>(catalog: &'a Catalog, own: &Timeline) -> Option<&'a Timeline> {
     let since = own.backups.iter().rev().nth(1).map(|backup| backup.made).max(own.began())?;
     let writes = |other: &&Timeline| {

@@ -27,24 +27,24 @@ pub(crate) fn contiguous_files<'a>(
 ) -> Vec<&'a Piece> {
     let mut sorted: Vec<&Piece> = pieces.into_iter().filter(|piece| *piece.revisions.end() > after).collect();
     sorted.sort_unstable_by_key(|piece| *piece.revisions.start());
-    let mut known = after;
-    let mut found = Vec::<&Piece>::new();
+    let mut reached = after;
+    let mut chain = Vec::<&Piece>::new();
     let mut best = None::<&Piece>;
     for piece in sorted {
         // Of the files that lead on from here, take the one that goes furthest.
-        if *piece.revisions.start() > known.saturating_add(1)
+        if *piece.revisions.start() > reached.saturating_add(1)
             && let Some(best) = best.take()
         {
-            known = *best.revisions.end();
-            found.push(best);
+            reached = *best.revisions.end();
+            chain.push(best);
         }
-        if *piece.revisions.start() > known.saturating_add(1) {
-            return found;
+        if *piece.revisions.start() > reached.saturating_add(1) {
+            return chain;
         }
-        if *piece.revisions.end() > best.map_or(known, |best| *best.revisions.end()) {
+        if *piece.revisions.end() > best.map_or(reached, |best| *best.revisions.end()) {
             best = Some(piece);
         }
     }
-    found.extend(best);
-    found
+    chain.extend(best);
+    chain
 }

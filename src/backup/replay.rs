@@ -68,14 +68,14 @@ pub(crate) struct Replay {
     pub(crate) revision: i64,
     /// Checksums of that revision's records, if all are known. The first file of a watch repeats the revision before it, which shows
     /// whether the file continues the same history.
-    last: BTreeSet<u32>,
+    last_checksums: BTreeSet<u32>,
     /// Whether a change after the end of the replay was seen.
     pub(crate) passed: bool,
 }
 
 impl Replay {
-    pub(crate) fn new(after: i64, last: BTreeSet<u32>, moment: Moment) -> Self {
-        Self { moment, revision: after, last, passed: false }
+    pub(crate) fn new(after: i64, last_checksums: BTreeSet<u32>, moment: Moment) -> Self {
+        Self { moment, revision: after, last_checksums, passed: false }
     }
 
     /// Calls `each` for the new changes of the next file, up to the end of the replay.
@@ -90,9 +90,9 @@ impl Replay {
         }
         let entries =
             parse(bytes).map_err(|damaged| RebuildError::Log(name.to_owned(), damaged, self.revision))?;
-        // Another follower may have written the first ones, too.
-        let known = self.revision;
-        let mut place = 0;
+        // Another follower may have written the file's first revisions, too. Those are skipped.
+        let already_replayed = self.revision;
+        let mut sub_revision = 0;
         let mut seen = (0, 0);
         let mut is_forked = false;
         for entry in entries {
@@ -111,8 +111,10 @@ impl Replay {
                 LogEntry::Delete(revision, record) => (revision, true, record),
             };
             let sum = crc32c::crc32c(&record);
-            if revision <= known {
-                is_forked |= revision == known && !self.last.is_empty() && !self.last.contains(&sum);
+            if revision <= already_replayed {
+                is_forked |= revision == already_replayed
+                    && !self.last_checksums.is_empty()
+                    && !self.last_checksums.contains(&sum);
                 continue;
             }
             if revision != self.revision && self.is_after(revision, seen)? {
@@ -120,19 +122,19 @@ impl Replay {
                 return Ok(());
             }
             if is_forked {
-                return Err(RebuildError::Forked(name.to_owned(), known));
+                return Err(RebuildError::Forked(name.to_owned(), already_replayed));
             }
             if revision == self.revision {
-                place += 1;
+                sub_revision += 1;
             } else if Some(revision) == self.revision.checked_add(1) {
-                place = 0;
+                sub_revision = 0;
                 self.revision = revision;
-                self.last.clear();
+                self.last_checksums.clear();
             } else {
                 return Err(RebuildError::Skipped(name.to_owned(), self.revision));
             }
-            self.last.insert(sum);
-            each(Change::Record { at: (revision, place), deleted, record: &record })?;
+            self.last_checksums.insert(sum);
+            each(Change::Record { at: (revision, sub_revision), deleted, record: &record })?;
         }
         Ok(())
     }

@@ -15,8 +15,8 @@ use crate::sorted_keys::{Entry, SortedKeys};
 /// Keys that are compared at a time.
 const KEYS_PER_BATCH: usize = 1000;
 /// Most keys and bytes in one transaction: below etcd's defaults for `--max-txn-ops` and `--max-request-bytes`.
-const MAX_KEYS: usize = 100;
-const MAX_BYTES: usize = 1 << 20;
+const MAX_TXN_KEYS: usize = 100;
+const MAX_TXN_BYTES: usize = 1 << 20;
 
 /// A key to write.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl Comparison {
         Self { etcd: self.etcd.map(|pages| pages.at_most(keys)), ..self }
     }
 
-    /// The states of the next keys; `None` at the end. What is written back lies before the next page.
+    /// The states of the next keys, which may be none; `None` at the end. They lie before the next page, so they can be restored at once.
     pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyState>>, RestoreError> {
         if self.page.is_empty()
             && let Some(etcd) = &mut self.etcd
@@ -86,26 +86,30 @@ impl Comparison {
         }
         let mut states = Vec::new();
         while states.len() < KEYS_PER_BATCH {
-            let now = self.page.front();
-            if now.is_none() && self.etcd.is_some() {
+            let in_etcd = self.page.front();
+            if in_etcd.is_none() && self.etcd.is_some() {
                 break;
             }
-            let then = self.snapshot.next_up_to(now.map(KeyValue::key))?;
-            let is_now = |now: &mut KeyValue| then.as_ref().is_none_or(|then| then.key == now.key());
-            match (self.page.pop_front_if(is_now), then) {
+            let in_snapshot = self.snapshot.next_up_to(in_etcd.map(KeyValue::key))?;
+            let comes_next = |in_etcd: &mut KeyValue| {
+                in_snapshot.as_ref().is_none_or(|in_snapshot| in_snapshot.key == in_etcd.key())
+            };
+            match (self.page.pop_front_if(comes_next), in_snapshot) {
                 (None, None) => return Ok((!states.is_empty()).then_some(states)),
-                (Some(now), None) => states.push(KeyState::New(now.key().to_vec())),
-                (None, Some(then)) if then.leased => states.push(KeyState::Expired),
+                (Some(in_etcd), None) => states.push(KeyState::New(in_etcd.key().to_vec())),
+                (None, Some(in_snapshot)) if in_snapshot.leased => states.push(KeyState::Expired),
                 (None, Some(Entry { key, record, .. })) => {
                     states.push(KeyState::Deleted(Wanted { key, record, seen: 0 }));
                 }
-                // The owner of a key with a lease may have written it since.
-                (Some(_), Some(then)) if then.leased => {}
-                (Some(now), Some(then)) if self.snapshot.has_value(&then, now.value()) => {
+                // A key that had a lease and still exists is not reported: its owner may have written it since.
+                (Some(_), Some(in_snapshot)) if in_snapshot.leased => {}
+                (Some(in_etcd), Some(in_snapshot))
+                    if self.snapshot.has_value(&in_snapshot, in_etcd.value()) =>
+                {
                     states.push(KeyState::Same);
                 }
-                (Some(now), Some(Entry { key, record, .. })) => {
-                    states.push(KeyState::Changed(Wanted { key, record, seen: now.mod_revision() }));
+                (Some(in_etcd), Some(Entry { key, record, .. })) => {
+                    states.push(KeyState::Changed(Wanted { key, record, seen: in_etcd.mod_revision() }));
                 }
             }
         }
@@ -121,7 +125,7 @@ pub async fn restore(
     value: impl Fn(&[u8]) -> Result<Vec<u8>, Damage>,
     mut progress: impl FnMut(usize),
 ) -> Result<usize, RestoreError> {
-    let mut overtaken = 0;
+    let mut changed_meanwhile = 0;
     let mut done = 0;
     let mut group = Vec::new();
     let mut bytes = 0;
@@ -132,28 +136,29 @@ pub async fn restore(
             None => None,
         };
         let size = next.as_ref().map_or(0, |(key, value, _)| key.len() + value.len());
-        let is_full = next.is_none() || group.len() >= MAX_KEYS || bytes + size > MAX_BYTES;
+        let is_full = next.is_none() || group.len() >= MAX_TXN_KEYS || bytes + size > MAX_TXN_BYTES;
         if is_full && !group.is_empty() {
             done += group.len();
-            overtaken += write_in_parts(client, &group).await?;
+            changed_meanwhile += write_in_parts(client, &group).await?;
             progress(done);
             group = Vec::new();
             bytes = 0;
         }
-        let Some(next) = next else { return Ok(overtaken) };
+        let Some(next) = next else { return Ok(changed_meanwhile) };
         bytes += size;
         group.push(next);
     }
 }
 
-/// Halves a group in which a key has changed, or that is too large for this etcd. Returns how many keys have changed.
+/// Writes a group, and halves it whenever a key in it has changed or it is too large for this etcd. Returns how many keys were left
+/// out because they have changed.
 async fn write_in_parts(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) -> Result<usize, Error> {
     let mut parts = vec![group];
-    let mut overtaken = 0;
+    let mut changed_meanwhile = 0;
     while let Some(part) = parts.pop() {
         match write_if_unchanged(client, part).await {
             Ok(true) => {}
-            Ok(false) if part.len() == 1 => overtaken += 1,
+            Ok(false) if part.len() == 1 => changed_meanwhile += 1,
             Err(error) if part.len() == 1 || classify(&error) != Some(EtcdError::RequestTooLarge) => {
                 return Err(error);
             }
@@ -163,7 +168,7 @@ async fn write_in_parts(client: &mut Client, group: &[(Vec<u8>, Vec<u8>, i64)]) 
             }
         }
     }
-    Ok(overtaken)
+    Ok(changed_meanwhile)
 }
 
 /// Writes these keys (key, value, last revision) if none has changed. If an answer is lost, the next try finds them changed, which

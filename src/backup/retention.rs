@@ -2,7 +2,7 @@
 //!
 //! **Invariants:**
 //! - No file is deleted that another schedule has written or needs, that is lasting, or that is of a cluster which runs elsewhere.
-//! - Only verified snapshots count, so an unverified snapshot replaces no verified one.
+//! - Only verified snapshots count towards the limits, so an unverified snapshot displaces no verified one.
 //! - A cluster that has begun empty never replaces the last backup of the one before it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,11 +20,11 @@ use crate::timeline::{Backup, SECOND, Timeline};
 /// The most unverified snapshots that are kept.
 const MAX_UNVERIFIED_SNAPSHOTS: usize = 2;
 /// A follower that runs has written its note within this many milliseconds.
-const NOTE_LAG: i64 = 600_000;
+const MAX_NOTE_AGE_MILLIS: i64 = 600_000;
 /// The interval that is assumed for a timeline with only one backup: a week.
-const UNKNOWN_INTERVAL: i64 = 7 * 86_400 * SECOND;
+const ASSUMED_INTERVAL_MILLIS: i64 = 7 * 86_400 * SECOND;
 
-/// The year of a day, and its day, week or month in that year.
+/// Maps a date to its year, and to its day, week or month in that year.
 type Period = fn(Date) -> (i16, i16);
 
 /// Which verified snapshots stay. One rule that keeps a snapshot is enough.
@@ -34,7 +34,7 @@ pub struct Retention {
     pub count: usize,
     /// All snapshots since this time stay, in milliseconds since 1970, and the one before them.
     pub since: Option<i64>,
-    /// For how many days, weeks and months (UTC) with a snapshot the last one stays.
+    /// For so many of the last days, weeks and months (UTC) that have a snapshot, the last snapshot of each stays.
     pub days: usize,
     pub weeks: usize,
     pub months: usize,
@@ -66,27 +66,28 @@ impl Retention {
         let newest_first = timelines.iter().rev().flat_map(|timeline| timeline.backups.iter().rev());
         let (proven, unproven): (Vec<&Backup>, Vec<&Backup>) =
             newest_first.filter(is_own).partition(|one| one.proven);
-        let within = |since| proven.iter().take_while(|backup| backup.made >= since).count() + 1;
-        let recent = self.count.max(self.since.map_or(0, within));
+        let count_since = |since| proven.iter().take_while(|backup| backup.made >= since).count() + 1;
+        let recent = self.count.max(self.since.map_or(0, count_since));
         let mut recent: BTreeSet<&str> =
             proven.iter().take(recent).map(|backup| backup.file.as_str()).collect();
         recent.extend(new);
         let mut kept = recent.clone();
         kept.extend(unproven.iter().take(MAX_UNVERIFIED_SNAPSHOTS).map(|backup| backup.file.as_str()));
-        kept.extend(self.tiers(&proven));
+        kept.extend(self.kept_by_tiers(&proven));
         let mut outdated = Outdated::default();
         for timeline in timelines {
             let began_empty = present.highest() < REVISION_BUMP && timeline.id != present.id;
-            let last = timeline.backups.iter().rfind(|backup| is_own(backup) && backup.proven);
-            let last = if began_empty { last.map(|backup| backup.file.as_str()) } else { None };
+            let protected = timeline.backups.iter().rfind(|backup| is_own(backup) && backup.proven);
+            let protected = if began_empty { protected.map(|backup| backup.file.as_str()) } else { None };
             let own = || timeline.backups.iter().filter(is_own);
-            let goes = |backup: &&Backup| !kept.contains(backup.file.as_str()) && last != Some(&backup.file);
-            outdated.snapshots.extend(own().filter(goes).map(|backup| backup.file.clone()));
+            let is_outdated =
+                |backup: &&Backup| !kept.contains(backup.file.as_str()) && protected != Some(&backup.file);
+            outdated.snapshots.extend(own().filter(is_outdated).map(|backup| backup.file.clone()));
             let is_recent =
-                |backup: &&Backup| recent.contains(backup.file.as_str()) || last == Some(&backup.file);
+                |backup: &&Backup| recent.contains(backup.file.as_str()) || protected == Some(&backup.file);
             let mut bases: Vec<&Backup> = own().filter(is_recent).collect();
             if bases.is_empty() {
-                bases = own().filter(|backup| !backup.proven && !goes(backup)).collect();
+                bases = own().filter(|backup| !backup.proven && !is_outdated(backup)).collect();
             }
             if !bases.is_empty() || timeline.id != present.id {
                 let Some((files, until)) = unneeded_changes(timeline, series.schedule(), &bases) else {
@@ -99,7 +100,7 @@ impl Retention {
         outdated
     }
 
-    fn tiers<'a>(&self, newest_first: &[&'a Backup]) -> Vec<&'a str> {
+    fn kept_by_tiers<'a>(&self, newest_first: &[&'a Backup]) -> Vec<&'a str> {
         let tiers: [(usize, Period); 3] = [
             (self.days, |day| (day.year(), day.day_of_year())),
             (self.weeks, |day| (day.iso_week_date().year(), day.iso_week_date().week().into())),
@@ -122,13 +123,13 @@ impl Retention {
 /// backups, has written nothing since the `present` one began, and is not known to be of another namespace.
 fn has_ended(timeline: &Timeline, present: &Timeline) -> bool {
     let last_seen = timeline.last_seen() / SECOND * SECOND;
-    let interval = timeline.longest_interval().unwrap_or(UNKNOWN_INTERVAL);
+    let interval = timeline.longest_interval().unwrap_or(ASSUMED_INTERVAL_MILLIS);
     let is_elsewhere = timeline.namespace().zip(present.namespace()).is_some_and(|(one, other)| one != other);
     !is_elsewhere && Some(last_seen) <= present.began() && present.last_seen() - last_seen > 2 * interval
 }
 
-/// The changes of a timeline that no follower's schedule needs. This schedule needs those after its `bases`, whose lowest revision is
-/// returned, too. `None` if only other schedules keep changes.
+/// The change files of a timeline that no schedule needs, and the lowest revision of `bases`: this schedule needs the changes after it.
+/// Without `bases`, this schedule's notes are among the files. `None` if only other schedules store changes.
 fn unneeded_changes(
     timeline: &Timeline,
     schedule: Option<&str>,
@@ -145,10 +146,10 @@ fn unneeded_changes(
     let mut needed = vec![(oldest, i64::MAX)];
     for (_, (by, note)) in others {
         let theirs = timeline.backups.iter().filter(|backup| backup.schedule == *by);
-        // A schedule that was deleted needs no changes of later days. A note that cannot be read has no time.
+        // A deleted schedule needs no changes from after its last note. If its note cannot be read, `until` is 0, and it needs all.
         needed.push((
             theirs.map(revision).min(),
-            if note.until == 0 { i64::MAX } else { note.until + NOTE_LAG },
+            if note.until == 0 { i64::MAX } else { note.until + MAX_NOTE_AGE_MILLIS },
         ));
     }
     let is_needed = |piece: &Piece| {

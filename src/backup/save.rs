@@ -13,8 +13,8 @@ use crate::inspect::Sum;
 
 /// A member that sends nothing for this time has ended, or cannot be reached.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
-/// The disk writes this many bytes while the next ones come, and the stream waits for the disk. A member on the same disk syncs its
-/// log behind all that the disk was given before.
+/// The disk writes this many bytes while the next ones come, and the stream waits for the disk. The backlog stays small, because
+/// the log sync of a member on the same disk has to wait for it.
 const WRITE_CHUNK_BYTES: u64 = 4 << 20;
 /// Time between two syncs of a file that grows.
 const SYNC_INTERVAL: Duration = Duration::from_millis(20);
@@ -36,28 +36,28 @@ pub async fn save(
     file: &mut File,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<Sum, SaveError> {
-    let mut end = Instant::now() + IDLE_TIMEOUT;
-    let late = |_| SaveError::Silent;
-    let mut stream = timeout_at(end, client.snapshot()).await.map_err(late)??;
+    let mut deadline = Instant::now() + IDLE_TIMEOUT;
+    let timed_out = |_| SaveError::Silent;
+    let mut stream = timeout_at(deadline, client.snapshot()).await.map_err(timed_out)??;
     let mut written = 0;
     let mut sum = Sum::default();
     let mut synced = 0;
     let mut sync = None;
-    while let Some(part) = timeout_at(end, stream.message()).await.map_err(late)?? {
-        file.write_all(part.blob())?;
-        sum.add(part.blob());
-        written += part.blob().len() as u64;
-        progress(written, part.remaining_bytes());
+    while let Some(chunk) = timeout_at(deadline, stream.message()).await.map_err(timed_out)?? {
+        file.write_all(chunk.blob())?;
+        sum.add(chunk.blob());
+        written += chunk.blob().len() as u64;
+        progress(written, chunk.remaining_bytes());
         if written - synced >= WRITE_CHUNK_BYTES {
             wait_for_sync(sync).await?;
             let file = file.try_clone()?;
             synced = written;
             sync = Some(spawn_blocking(move || file.sync_data()));
         }
-        // An etcd that cannot read its file sends empty parts without end.
-        if !part.blob().is_empty() {
-            end = Instant::now() + IDLE_TIMEOUT;
-        } else if Instant::now() >= end {
+        // An etcd that cannot read its file sends empty chunks without end.
+        if !chunk.blob().is_empty() {
+            deadline = Instant::now() + IDLE_TIMEOUT;
+        } else if Instant::now() >= deadline {
             return Err(SaveError::Silent);
         }
     }
@@ -75,13 +75,13 @@ pub(crate) async fn while_syncing<T>(file: File, work: impl Future<Output = T>) 
         }
         Ok(())
     });
-    let done = work.await;
+    let result = work.await;
     drop(working);
     syncs.await??;
-    Ok(done)
+    Ok(result)
 }
 
-/// Linux reports a failed write to one sync only, so the result of each counts.
+/// Waits for a running sync. Linux reports a failed write to one sync only, so no sync's result may be ignored.
 async fn wait_for_sync(sync: Option<JoinHandle<io::Result<()>>>) -> io::Result<()> {
     match sync {
         Some(sync) => sync.await?,

@@ -36,7 +36,7 @@ impl Series {
         self.schedule.as_deref()
     }
 
-    /// The part of a name that says who has written the file.
+    /// The part of a name that names the schedule, `.by-SCHEDULE`; empty without a schedule.
     pub(crate) fn by(&self) -> String {
         self.schedule.as_ref().map(|schedule| format!("{BY}{schedule}")).unwrap_or_default()
     }

@@ -27,7 +27,7 @@ pub(crate) struct Entry {
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) record: Vec<u8>,
     #[prost(fixed64, tag = "3")]
-    value: u64,
+    value_hash: u64,
     #[prost(bool, tag = "4")]
     pub(crate) leased: bool,
 }
@@ -49,8 +49,8 @@ impl SortedKeys {
             // `etcdutl` leaves a record without a key when it raises the revision.
             if !key.is_empty() && key.starts_with(prefix) && snapshot.contents.is_living(&key, at) {
                 bytes += ENTRY_BYTES + key.len();
-                let value = keys.hasher.hash_one(value.as_slice());
-                run.push(Entry { key, record: name.to_vec(), value, leased: lease != 0 });
+                let value_hash = keys.hasher.hash_one(value.as_slice());
+                run.push(Entry { key, record: name.to_vec(), value_hash, leased: lease != 0 });
             }
             if bytes > RUN_BYTES {
                 keys.add_run(std::mem::take(&mut run))?;
@@ -99,6 +99,6 @@ impl SortedKeys {
     }
 
     pub(crate) fn has_value(&self, entry: &Entry, value: &[u8]) -> bool {
-        entry.value == self.hasher.hash_one(value)
+        entry.value_hash == self.hasher.hash_one(value)
     }
 }

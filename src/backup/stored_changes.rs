@@ -24,12 +24,12 @@ pub struct StoredChanges<'a> {
     store: &'a Store,
     stretches: Vec<Stretch<'a>>,
     /// The file that [`Self::time_of`] has read last.
-    timed: Option<(Piece, Vec<StoredChange>)>,
+    cached_file: Option<(Piece, Vec<StoredChange>)>,
 }
 
 impl<'a> StoredChanges<'a> {
     pub fn new(store: &'a Store, timeline: &'a Timeline) -> Self {
-        Self { store, stretches: timeline.stretches(), timed: None }
+        Self { store, stretches: timeline.stretches(), cached_file: None }
     }
 
     /// The stretch that includes this revision. Of several it is the newest, since the others were rolled back.
@@ -43,16 +43,16 @@ impl<'a> StoredChanges<'a> {
 
     /// When a revision was made, if the store knows that.
     pub async fn time_of(&mut self, revision: i64) -> Result<Option<i64>, RebuildError> {
-        if !self.timed.as_ref().is_some_and(|(piece, _)| piece.revisions.contains(&revision)) {
+        if !self.cached_file.as_ref().is_some_and(|(piece, _)| piece.revisions.contains(&revision)) {
             let stretch = self.stretch_with(revision);
             let Some(piece) = stretch.and_then(|stretch| stretch.between(revision - 1, revision).pop())
             else {
                 return Ok(None);
             };
             let changes = changes_in(&piece, &self.store.read(&piece.name).await?)?;
-            self.timed = Some((piece, changes));
+            self.cached_file = Some((piece, changes));
         }
-        let changes = self.timed.as_ref().map_or(&[][..], |(_, changes)| changes);
+        let changes = self.cached_file.as_ref().map_or(&[][..], |(_, changes)| changes);
         let found = changes.get(changes.partition_point(|change| change.revision < revision));
         Ok(found.filter(|change| change.revision == revision).and_then(|change| change.time))
     }

@@ -11,7 +11,7 @@ use crate::watch_note::WatchNote;
 
 /// A second in milliseconds. The times in names are cut to whole seconds.
 pub(crate) const SECOND: i64 = 1000;
-/// The longest time between the first and the last change in one file.
+/// The longest time between the first and the last change in one file, in milliseconds.
 pub(crate) const PIECE_SPAN: i64 = 10 * SECOND;
 /// If the manifest lacks `reached`, a snapshot may have changes from this long after the time in its name.
 const MAX_SNAPSHOT_DELAY: i64 = 10 * SECOND;
@@ -83,8 +83,8 @@ pub struct Stretch<'a> {
     pub(crate) bases: Vec<Base<'a>>,
     /// The files that lead from the first revision to the last one.
     pub(crate) pieces: Vec<&'a Piece>,
-    /// Whether the stretch does not lead to a later verified snapshot, and nothing in it is newer than that snapshot's stretch. If it
-    /// has higher revisions, they were rolled back, or are those of a member whose data were discarded.
+    /// Whether a verified snapshot in another stretch is later than all of this one's, and this stretch ends no later than that
+    /// one. If this one has higher revisions, they were rolled back, or are those of a member whose data were discarded.
     pub(crate) is_superseded: bool,
 }
 
@@ -200,7 +200,7 @@ impl Timeline {
         !self.pieces.is_empty() || !self.notes.is_empty()
     }
 
-    /// The revisions after which a follower continues.
+    /// The window at whose end a follower continues: the one with the highest revision that is neither superseded nor from a tie.
     pub fn continued(&self) -> Option<Window> {
         let is_disputed = |stretch: &Stretch| stretch.bases.iter().all(|(_, backup)| backup.is_from_tie());
         let usable = self.stretches().into_iter().filter(|one| !one.is_superseded && !is_disputed(one));
@@ -247,11 +247,12 @@ impl<'a> Stretch<'a> {
         (self.window.first..=self.window.last).contains(&revision)
     }
 
-    /// Whether the stretch has only snapshots of members without quorum, which lagged behind another stretch.
+    /// Whether the stretch ends below the other one and has only unverified snapshots, as of members without quorum that lagged behind.
     pub(crate) fn lags_behind(&self, other: &Self) -> bool {
         self.window.last < other.window.last && self.bases.iter().all(|(_, backup)| !backup.proven)
     }
 
+    /// Whether a later snapshot belongs to this stretch: it has the snapshot's revision, and was not rolled back to it.
     fn leads_to(&self, revision: i64, backup: &Backup) -> bool {
         let next = self.pieces.partition_point(|piece| *piece.revisions.end() <= revision);
         self.has(revision) && !self.pieces.iter().skip(next).take(2).any(|piece| backup.abandons(piece))
@@ -259,7 +260,7 @@ impl<'a> Stretch<'a> {
 
     /// The time until which the stretch has all changes. The last file may have some more seconds.
     fn known_until(&self) -> i64 {
-        // A member without quorum may have lagged behind.
+        // Only verified snapshots prove a time: a member without quorum may have lagged behind.
         let proven = self.bases.iter().filter(|(_, backup)| backup.proven).map(|(_, backup)| backup.made);
         let notes = self.timeline.notes.values().filter(|(_, note)| self.has(note.revision));
         // Until a follower has caught up, its files are newer than their changes.

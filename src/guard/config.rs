@@ -61,7 +61,7 @@ pub struct Config {
     pub grace: Duration,
     /// How long etcd goes on serving after the request to stop, while its Pod is taken out of the Services.
     pub drain: Duration,
-    /// The largest database with which etcd may compare its data at its start.
+    /// The largest database with which etcd keeps its initial corruption check.
     pub checked_bytes: Option<u64>,
     /// The container's memory limit in bytes.
     pub memory_limit: Option<u64>,
@@ -173,7 +173,7 @@ impl Config {
         self.command.iter().filter_map(|argument| argument.to_str()).filter(is_named).collect()
     }
 
-    /// Where etcd is reached at the first URL of this flag.
+    /// The address of the first URL of this flag, with localhost for an unspecified one.
     pub fn listener(&self, flag: &str) -> Option<SocketAddr> {
         let (_, urls) = self.flags(&[flag]).last()?.split_once("://")?;
         let address: SocketAddr = urls.split(',').next()?.parse().ok()?;
@@ -188,7 +188,7 @@ impl Config {
     /// every peer, the leader too, reads its whole database, and meanwhile answers no client and renews no lease. A database grows
     /// while its Pod stays, so the guard decides.
     pub fn command_for(&self, database_bytes: u64) -> Vec<OsString> {
-        let is_large = self.checked_bytes.is_some_and(|most| database_bytes > most);
+        let is_large = self.checked_bytes.is_some_and(|max_bytes| database_bytes > max_bytes);
         if !is_large {
             return self.command.clone();
         }

@@ -82,15 +82,15 @@ fn check_owner(config: &Config, stamp: &Stamp) -> Option<Refusal> {
 }
 
 fn decide_new_incarnation(config: &Config, volume: &Volume, stamp: &Stamp) -> Decision {
-    let (on_disk, blank) = match volume.log {
+    let (on_disk, is_log_blank) = match volume.log {
         LogFound::Whole(summary) => (Some(summary.identity.member), summary.is_blank()),
         LogFound::Absent => (None, true),
         LogFound::Empty | LogFound::Damaged(_) => (None, false),
     };
-    let old = stamp.member_id.or(on_disk);
-    let never_started = stamp.phase != Phase::Started && blank;
+    let old_member_id = stamp.member_id.or(on_disk);
+    let never_started = stamp.phase != Phase::Started && is_log_blank;
     match config.member_id {
-        Some(new) if Some(new) != old => Decision::Wipe(new_stamp(config)),
+        Some(new) if Some(new) != old_member_id => Decision::Wipe(new_stamp(config)),
         None if never_started && reason_for_data(config, volume, Some(stamp)).is_none() => {
             Decision::StartAfterCleaning(new_stamp(config))
         }

@@ -23,7 +23,7 @@ pub(crate) struct DiskActivity {
 struct Wait {
     thread: PathBuf,
     /// How often the thread has gone to sleep. The thread's next wait has a higher number.
-    number: u64,
+    sleep_count: u64,
 }
 
 impl DiskActivity {
@@ -56,7 +56,7 @@ impl Wait {
     fn of_thread(thread: PathBuf) -> Option<Self> {
         let status = fs::read_to_string(thread.join("status")).ok()?;
         let is_uninterruptible = field(&status, "State")?.starts_with('D');
-        is_uninterruptible.then(|| Self { thread, number: counter(&status, "voluntary_ctxt_switches") })
+        is_uninterruptible.then(|| Self { thread, sleep_count: counter(&status, "voluntary_ctxt_switches") })
     }
 }
 

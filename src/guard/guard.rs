@@ -195,7 +195,8 @@ fn write_report(report: &Report, path: &Path) {
     }
 }
 
-/// Listens to all signals that a kubelet or a user sends. The thread ends with the process.
+/// Passes the signals that a kubelet or a user sends to the stopper, and reports them and SIGCHLD as events. The thread ends with
+/// the process.
 fn listen_for_signals(sender: Sender<Event>, stopper: Arc<Stopper>) -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGCHLD])?;
     thread::spawn(move || {

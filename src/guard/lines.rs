@@ -19,7 +19,7 @@ const PIECE_BYTES: u64 = 64 * 1024;
 pub struct Lines {
     /// The last lines that explain why etcd ended.
     kept: VecDeque<String>,
-    snapshot: Option<Instant>,
+    snapshot_applied_at: Option<Instant>,
     published: bool,
 }
 
@@ -32,7 +32,7 @@ impl Lines {
         if !self.published {
             self.published = text.contains("published local member to cluster through raft");
             if text.contains("applied snapshot") {
-                self.snapshot = Some(Instant::now());
+                self.snapshot_applied_at = Some(Instant::now());
             }
         }
         if explains_end(text) {
@@ -43,10 +43,10 @@ impl Lines {
         }
     }
 
-    /// Since when etcd has had another member's snapshot without publishing its own name. Until etcd has published its name, it
+    /// When etcd has last applied a raft snapshot, if it has not published its own name yet. Until etcd has published its name, it
     /// serves no client.
     pub(crate) fn unpublished_since(&self) -> Option<Instant> {
-        if self.published { None } else { self.snapshot }
+        if self.published { None } else { self.snapshot_applied_at }
     }
 
     /// Whether etcd has published its own name.

@@ -63,7 +63,7 @@ impl Instructions {
     }
 }
 
-/// Restores `source` if etcd has never run on the volume. Returns whether the volume was changed.
+/// Restores `source` if the volume has never had a log. Returns whether it did.
 pub fn restore(config: &Config, volume: &Volume, source: &Source) -> Result<bool, Refusal> {
     let decision = decide(config, volume);
     let stamp = match &decision {

@@ -67,28 +67,28 @@ pub(crate) fn salvage_database(
     scratch: &Path,
 ) -> Result<PathBuf, String> {
     let Survivor { volume, cluster_id } = survivor;
-    let held = lock::take_lock(volume).map_err(|refusal| refusal.sentence)?;
-    let (found, tail) =
+    let volume_lock = lock::take_lock(volume).map_err(|refusal| refusal.sentence)?;
+    let (evidence, tail) =
         inspect(volume).map_err(|error| format!("the survivor's volume cannot be read: {error}"))?;
     let is_ours = |uid: &String| *uid == config.cluster_uid || Some(uid) == config.adopt_uid.as_ref();
-    if found.cluster_id != Some(*cluster_id) || !found.cluster_uid.as_ref().is_some_and(is_ours) {
+    if evidence.cluster_id != Some(*cluster_id) || !evidence.cluster_uid.as_ref().is_some_and(is_ours) {
         return Err(format!(
             "the survivor's volume has no data of this EtcdCluster with the cluster ID {cluster_id}"
         ));
     }
-    if !found.database {
+    if !evidence.database {
         return Err("the survivor's volume has no database".to_owned());
     }
     copy_data(volume, &tail, scratch)
         .map_err(|error| format!("the survivor's data cannot be copied to {}: {error}", scratch.display()))?;
-    drop(held);
-    let run = || run_etcd(config, scratch, found.index);
+    drop(volume_lock);
+    let run = || run_etcd(config, scratch, evidence.index);
     // The first run applies the entries, and the second one confirms it. How the first has ended proves nothing: etcd panics
     // after the last entry if one of them removes the survivor itself.
-    let applied = if found.index == 0 { Ok(()) } else { run().or_else(|_| run()) };
-    match (applied, found.damage) {
+    let applied = if evidence.index == 0 { Ok(()) } else { run().or_else(|_| run()) };
+    match (applied, evidence.damage) {
         (_, Some(damage)) => log::warn(&format!("the survivor's last writes may be missing: {damage}")),
-        (Ok(()), None) => log::info(&format!("the survivor's log is applied up to entry {}", found.index)),
+        (Ok(()), None) => log::info(&format!("the survivor's log is applied up to entry {}", evidence.index)),
         (Err(why), None) => return Err(format!("the survivor's log could not be applied: {why}")),
     }
     // Deleting the log frees space for the second copy of the database.

@@ -14,9 +14,9 @@ pub const STAMP: &str = "quorate.json";
 pub enum Phase {
     /// The volume is claimed, but etcd was never started on it at this incarnation.
     Fresh,
-    /// etcd was started, or is about to be; it had no log yet.
+    /// etcd was started, or is about to be; its log was missing or blank when last seen.
     Starting,
-    /// A log exists, so the member may have voted.
+    /// The log was more than blank, so the member may have voted.
     Started,
 }
 

@@ -13,7 +13,7 @@ use crate::durable::{self, Found};
 use crate::mark::MARK;
 use crate::refusal::{Cause, Refusal};
 use crate::stamp::{STAMP, Stamp};
-use crate::volume::{BACKUP, DISCARDED, NOTE, Note, Volume};
+use crate::volume::{DISCARDED, NOTE, Note, SET_ASIDE_PREFIX, Volume};
 
 /// Old data are kept only if this many times the size of the leader's database stays free: the member will receive a
 /// database as a snapshot beside its current one, and it grows.
@@ -58,7 +58,7 @@ pub fn steps(decision: &Decision, config: &Config, volume: &Volume) -> Vec<Step>
         Decision::Wipe(stamp) => {
             steps.extend([Step::Note(Note { incarnation: stamp.incarnation }), Step::RemoveMark]);
             if volume.data && keeps_old_data(config, volume) {
-                let to = format!("{BACKUP}{}", volume.last_backup.saturating_add(1));
+                let to = format!("{SET_ASIDE_PREFIX}{}", volume.last_backup.saturating_add(1));
                 steps.extend([Step::TouchData, Step::Move { from: DATA.to_owned(), to }, Step::SyncVolume]);
             } else if volume.data {
                 steps.extend(steps_to_discard_data(DATA));

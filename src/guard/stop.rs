@@ -59,14 +59,15 @@ impl Stopper {
         let mut state = self.state();
         loop {
             let now = Instant::now();
-            let runs = state.etcd.is_some();
-            if state.stop_at.take_if(|at| runs && *at <= now).is_some() {
+            let is_running = state.etcd.is_some();
+            if state.stop_at.take_if(|at| is_running && *at <= now).is_some() {
                 state.send(Signal::TERM);
             }
-            if state.kill_at.take_if(|at| runs && *at <= now).is_some() {
+            if state.kill_at.take_if(|at| is_running && *at <= now).is_some() {
                 state.send(Signal::KILL);
             }
-            let next = if runs { [state.stop_at, state.kill_at].into_iter().flatten().min() } else { None };
+            let next =
+                if is_running { [state.stop_at, state.kill_at].into_iter().flatten().min() } else { None };
             let pause = next.map_or(Duration::from_hours(1), |at| at.saturating_duration_since(now));
             state = self.changed.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner).0;
         }
@@ -124,7 +125,7 @@ impl Stopper {
         self.changed.notify_one();
     }
 
-    /// Whether the guard was told to end.
+    /// Whether the guard ends with this etcd: after SIGTERM, SIGINT or the operator's order.
     pub(crate) fn is_ending(&self) -> bool {
         self.state().is_ending
     }

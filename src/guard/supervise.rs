@@ -198,10 +198,10 @@ impl<'a> Supervisor<'a> {
                 return Ok(ended);
             }
             log::warn("etcd ended before it wrote an entry; it is tried again in a second");
-            if self.pause() {
+            if self.wait_before_retry() {
                 return Ok(ended);
             }
-            self.clean()?;
+            self.remove_failed_boot()?;
         }
     }
 
@@ -291,7 +291,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Stops an etcd that has missed its publication, once.
+    /// Stops an etcd that has missed its publication, so that [`Self::run`] starts it once more.
     fn restart_if_publication_is_lost(&mut self) {
         if self.publication != Publication::Awaited {
             return;
@@ -299,7 +299,7 @@ impl<'a> Supervisor<'a> {
         let lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         let lost = lines.unpublished_since().is_some_and(|since| since.elapsed() >= PUBLICATION_TIME);
         let has_published = lines.has_published();
-        // The log must not wait for the volume.
+        // The lock is released before the volume is read, so that the threads that copy etcd's log never wait for the volume.
         drop(lines);
         if has_published || (lost && !self.starts_quickly()) {
             self.publication = Publication::Done;
@@ -322,7 +322,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Waits a second between two first boots; returns `true` if a signal tells the guard to end.
-    fn pause(&self) -> bool {
+    fn wait_before_retry(&self) -> bool {
         let end = Instant::now() + RETRY_PAUSE;
         loop {
             match self.events.recv_timeout(end.saturating_duration_since(Instant::now())) {
@@ -334,7 +334,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Removes the remains of a failed first boot, whose log was missing or blank.
-    fn clean(&mut self) -> Result<(), Refusal> {
+    fn remove_failed_boot(&mut self) -> Result<(), Refusal> {
         let data = self.config.data();
         let unusable = |error| {
             Refusal::new(Cause::VolumeUnwritable, format!("could not inspect {}: {error}", data.display()))

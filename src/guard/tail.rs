@@ -134,7 +134,7 @@ impl Tail {
         .map_err(|problem| segment.damaged(reached, problem))
     }
 
-    /// Syncs a segment. The file name of a new segment must be durable, too.
+    /// Syncs a segment, and for a new one also the directory, which makes its name durable.
     fn sync(&self, file: &File, new: bool) -> io::Result<()> {
         file.sync_data()?;
         if new { durable::sync_directory(&self.directory) } else { Ok(()) }

@@ -18,7 +18,7 @@ use crate::tail::{Tail, TailError};
 use crate::wal::Summary;
 
 /// The data of a wiped member are kept under this name with a number.
-pub const BACKUP: &str = "bak-";
+pub const SET_ASIDE_PREFIX: &str = "bak-";
 
 /// Data to be deleted are moved to this name first, so that partly deleted data are never used.
 pub(crate) const DISCARDED: &str = "discarded";
@@ -43,7 +43,7 @@ pub enum LogFound {
     Absent,
     /// The directory exists without segments. etcd never leaves it like that.
     Empty,
-    /// The log is damaged at this place.
+    /// The log is damaged, with a message that says where.
     Damaged(String),
     /// The log is complete.
     Whole(Summary),
@@ -105,7 +105,7 @@ pub fn inspect(config: &Config) -> Result<(Volume, Tail), VolumeError> {
         database_bytes: database_bytes.unwrap_or_default(),
         data: entries.iter().any(|name| name == DATA) && has_entries(&config.data())?,
         discarded: entries.iter().any(|name| name == DISCARDED),
-        last_backup: entries.iter().filter_map(|name| backup_number(name)).max().unwrap_or_default(),
+        last_backup: entries.iter().filter_map(|name| set_aside_number(name)).max().unwrap_or_default(),
         free_bytes: free_bytes(volume)?,
     };
     Ok((found, tail))
@@ -151,7 +151,7 @@ pub(crate) fn expired_set_aside_data(
     now: SystemTime,
 ) -> Result<Vec<String>, VolumeError> {
     let mut old = Vec::new();
-    for name in list_entries(volume)?.into_iter().filter(|name| backup_number(name).is_some()) {
+    for name in list_entries(volume)?.into_iter().filter(|name| set_aside_number(name).is_some()) {
         let path = volume.join(&name);
         let aside = fs::metadata(&path).and_then(|metadata| metadata.modified()).map_err(error_at(&path))?;
         if now.duration_since(aside).is_ok_and(|age| age >= kept_for) {
@@ -171,8 +171,8 @@ fn has_entries(directory: &Path) -> Result<bool, VolumeError> {
     fs::read_dir(directory).map(|mut listing| listing.next().is_some()).map_err(error_at(directory))
 }
 
-fn backup_number(name: &str) -> Option<u32> {
-    name.strip_prefix(BACKUP)?.parse().ok()
+fn set_aside_number(name: &str) -> Option<u32> {
+    name.strip_prefix(SET_ASIDE_PREFIX)?.parse().ok()
 }
 
 fn free_bytes(volume: &Path) -> Result<u64, VolumeError> {

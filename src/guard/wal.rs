@@ -103,7 +103,7 @@ pub enum Problem {
 /// Position of a read within a segment.
 #[derive(Debug, Clone, Copy)]
 pub struct Extent {
-    /// Offset of the source.
+    /// The offset in the segment at which the reader stands.
     pub offset: u64,
     /// The size of the segment's file.
     pub size: u64,
@@ -123,13 +123,16 @@ pub enum End {
 /// State of a log, built record by record. More records can be added later.
 #[derive(Debug, Clone, Default)]
 pub struct Log {
+    /// The CRC of all records so far.
     checksum: u32,
-    begun: bool,
+    has_chain_begun: bool,
+    /// Whether the current segment has had its metadata record.
     has_metadata: bool,
     identity: Option<Identity>,
-    entry: Option<Position>,
+    last_entry: Option<Position>,
     snapshot: Position,
-    unconfirmed: Option<Position>,
+    /// A snapshot above the committed index, which counts once a hard state commits it.
+    unconfirmed_snapshot: Option<Position>,
     hard: HardState,
 }
 
@@ -172,13 +175,13 @@ impl Log {
 
     /// The current summary; `None` before the first metadata record.
     pub fn summary(&self) -> Option<Summary> {
-        let last = self.entry.unwrap_or_default().max(self.snapshot);
+        let last = self.last_entry.unwrap_or_default().max(self.snapshot);
         self.identity.map(|identity| Summary { identity, hard: self.hard, last })
     }
 
     /// Checks the end of a log that no etcd is writing.
     pub(crate) fn check_end(&self) -> Result<(), Problem> {
-        let last = self.entry.unwrap_or_default().index.max(self.snapshot.index);
+        let last = self.last_entry.unwrap_or_default().index.max(self.snapshot.index);
         self.check_segment()?;
         if self.hard.commit > last {
             return Err(Problem::Commit { commit: self.hard.commit, last });
@@ -188,7 +191,7 @@ impl Log {
 
     /// The frame that, as the next one of this log, commits all its entries.
     pub(crate) fn commit_of_all(&self) -> Vec<u8> {
-        let last = self.entry.unwrap_or_default().max(self.snapshot);
+        let last = self.last_entry.unwrap_or_default().max(self.snapshot);
         // etcd writes entries before the hard state that has their term.
         let state =
             encode_varints(&[0x08, self.hard.term.max(last.term), 0x10, self.hard.vote, 0x18, last.index]);
@@ -225,10 +228,10 @@ impl Log {
 
     /// The first remaining segment starts the chain, because older ones are purged; every other one continues it.
     fn fold_checksum(&mut self, checksum: u32) -> Result<(), Problem> {
-        if self.begun && checksum != self.checksum {
+        if self.has_chain_begun && checksum != self.checksum {
             return Err(Problem::Chain);
         }
-        self.begun = true;
+        self.has_chain_begun = true;
         self.checksum = checksum;
         Ok(())
     }
@@ -240,7 +243,7 @@ impl Log {
             return Err(Problem::Metadata);
         }
         self.identity = Some(identity);
-        self.begun = true;
+        self.has_chain_begun = true;
         self.has_metadata = true;
         Ok(())
     }
@@ -249,8 +252,8 @@ impl Log {
     /// log this way.
     fn fold_entry(&mut self, data: &[u8]) -> Result<(), Problem> {
         let [term, index] = decode_numbers(data, [2, 3])?;
-        if let Some(entry) = self.entry {
-            let last = [Some(entry), Some(self.snapshot), self.unconfirmed]
+        if let Some(last_entry) = self.last_entry {
+            let last = [Some(last_entry), Some(self.snapshot), self.unconfirmed_snapshot]
                 .into_iter()
                 .flatten()
                 .map(|position| position.index)
@@ -260,7 +263,7 @@ impl Log {
                 return Err(Problem::Gap { last, found: index });
             }
         }
-        self.entry = Some(Position { term, index });
+        self.last_entry = Some(Position { term, index });
         Ok(())
     }
 
@@ -273,14 +276,16 @@ impl Log {
 
     fn fold_snapshot(&mut self, data: &[u8]) -> Result<(), Problem> {
         let [index, term] = decode_numbers(data, [1, 2])?;
-        self.unconfirmed = Some(Position { term, index });
+        self.unconfirmed_snapshot = Some(Position { term, index });
         self.confirm_snapshot();
         Ok(())
     }
 
     /// etcd ignores a snapshot beyond the committed index: it crashed before it had applied that snapshot.
     fn confirm_snapshot(&mut self) {
-        if let Some(snapshot) = self.unconfirmed.take_if(|snapshot| snapshot.index <= self.hard.commit) {
+        if let Some(snapshot) =
+            self.unconfirmed_snapshot.take_if(|snapshot| snapshot.index <= self.hard.commit)
+        {
             self.snapshot = self.snapshot.max(snapshot);
         }
     }
@@ -329,14 +334,15 @@ fn read_record(
     }
     let (record, padding) = decode_frame_sizes(length);
     let rest = extent.size.saturating_sub(extent.offset + LENGTH_BYTES);
-    let cut = record + padding > rest;
-    if record > MAX_RECORD_BYTES && !cut {
+    let is_cut = record + padding > rest;
+    if record > MAX_RECORD_BYTES && !is_cut {
         return Err(Problem::Length(record));
     }
-    let wanted = if cut { rest.min(CUT_RECORD_READ_BYTES) } else { record + padding };
+    let wanted = if is_cut { rest.min(CUT_RECORD_READ_BYTES) } else { record + padding };
     let body = read_body(source, wanted, buffer)?;
-    let cut = cut || (body.len() as u64) < wanted;
-    let whole = if cut { None } else { usize::try_from(record).ok().and_then(|record| body.get(..record)) };
+    let is_cut = is_cut || (body.len() as u64) < wanted;
+    let whole =
+        if is_cut { None } else { usize::try_from(record).ok().and_then(|record| body.get(..record)) };
     let problem = match whole {
         Some(bytes) => match log.fold(bytes) {
             Ok(()) => return Ok(Step::Record { bytes: LENGTH_BYTES + record + padding }),
@@ -344,7 +350,7 @@ fn read_record(
         },
         None => Problem::Length(record),
     };
-    if extent.last && is_torn(body, record, extent.offset + LENGTH_BYTES, cut, &problem) {
+    if extent.last && is_torn(body, record, extent.offset + LENGTH_BYTES, is_cut, &problem) {
         return Ok(Step::End(End::Torn));
     }
     Err(problem)
@@ -383,7 +389,7 @@ fn read_fully(source: &mut impl Read, mut target: &mut [u8]) -> Result<usize, Pr
 
 /// Whether a crash while writing explains the bytes: some sectors of the record were never written. A crash does not explain
 /// records that are complete but contradictory.
-fn is_torn(body: &[u8], record: u64, at: u64, cut: bool, problem: &Problem) -> bool {
+fn is_torn(body: &[u8], record_bytes: u64, at: u64, is_cut: bool, problem: &Problem) -> bool {
     let torn_kind = match problem {
         Problem::Checksum | Problem::Undecodable | Problem::Length(_) => true,
         Problem::Io(_)
@@ -395,8 +401,8 @@ fn is_torn(body: &[u8], record: u64, at: u64, cut: bool, problem: &Problem) -> b
         | Problem::Commit { .. }
         | Problem::Missing(_) => false,
     };
-    let header = begins_record(body, record) || has_zero_sector(body, at, HEADER_BYTES);
-    torn_kind && header && (cut || has_zero_sector(body, at, body.len()))
+    let has_plausible_header = begins_record(body, record_bytes) || has_zero_sector(body, at, HEADER_BYTES);
+    torn_kind && has_plausible_header && (is_cut || has_zero_sector(body, at, body.len()))
 }
 
 /// Whether the bytes are the beginning of a header of a record with this size.

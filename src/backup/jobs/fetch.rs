@@ -30,7 +30,7 @@ pub struct FetchJob<'a> {
     /// The version of etcd that must be able to open the snapshot.
     pub version: Option<Minor>,
     pub drop_leases: bool,
-    /// Whether a database without a checksum is taken.
+    /// Whether a database without a checksum is accepted.
     pub member_file: bool,
     /// The member on whose volume the new file is.
     pub member: Option<RestoredMember>,
@@ -65,13 +65,13 @@ impl FetchJob<'_> {
     /// Deletes what an earlier attempt has left on the member's volume.
     pub async fn clean(&self) -> Result<(), JobError> {
         let files = if self.member.is_some() { self.directory().list().await? } else { Vec::new() };
-        for left in Store::unfinished(&files) {
-            self.directory().delete(&left.name).await?;
+        for leftover in Store::unfinished(&files) {
+            self.directory().delete(&leftover.name).await?;
         }
         Ok(())
     }
 
-    /// Lets the member start empty, if the store was read and has no file that could be of the cluster.
+    /// Tells the guard to start the member empty, if the store has no file that could be of the cluster. Returns whether it did.
     pub async fn start_empty(
         &self,
         catalog: &Catalog,
@@ -84,58 +84,59 @@ impl FetchJob<'_> {
         {
             return Ok(false);
         }
-        self.instruct(&json!({"empty": true})).await.map(|()| true)
+        self.write_instructions(&json!({"empty": true})).await.map(|()| true)
     }
 
     /// Writes the snapshot of the chosen state. `what` names the state in messages.
     pub async fn write(&self, catalog: &Catalog, choice: &Choice, what: &str) -> Result<Written, JobError> {
-        let (part, mut written) = self.write_part(choice).await?;
+        let (temp_file, mut written) = self.write_temp_file(choice).await?;
         let Snapshot { contents, bytes, .. } = written.snapshot();
         self.member.iter().try_for_each(|member| member.check_size(written.base.bytes, *bytes))?;
         // A minor version that is not known yet is newer than all known ones.
-        if let Some((wanted, has)) = self.version.zip(contents.minor)
-            && Minor::named(&format!("3.{has}")).is_none_or(|has| has > wanted)
+        if let Some((wanted, written_by)) = self.version.zip(contents.minor)
+            && Minor::named(&format!("3.{written_by}")).is_none_or(|written_by| written_by > wanted)
         {
-            return Err(JobError::Refused(format!("{what} needs etcd 3.{has} or newer")));
+            return Err(JobError::Refused(format!("{what} needs etcd 3.{written_by} or newer")));
         }
         if let Some(member) = &self.member {
-            let known = highest_revision(catalog, self.request, choice).max(member.above.unwrap_or(0));
-            let first = first_revision(known.max(contents.revision), member.raise_to);
+            let highest_known =
+                highest_revision(catalog, self.request, choice).max(member.above.unwrap_or(0));
+            let first = first_revision(highest_known.max(contents.revision), member.raise_to);
             let bump = first.and_then(|first| first.checked_sub(contents.last_record));
             let bump =
                 bump.ok_or_else(|| JobError::Refused("its revision is too high to be raised".to_owned()))?;
-            self.instruct(&json!({"bump": bump})).await?;
+            self.write_instructions(&json!({"bump": bump})).await?;
             written.first_revision = first;
         }
-        self.directory().keep(part, self.name(), true, |_, _| ()).await?;
+        self.directory().keep(temp_file, self.name(), true, |_, _| ()).await?;
         Ok(written)
     }
 
     /// Writes the snapshot under a temporary name: as a copy, unless it must differ from the one in the store.
-    async fn write_part(&self, choice: &Choice) -> Result<(NamedTempFile, Written), JobError> {
+    async fn write_temp_file(&self, choice: &Choice) -> Result<(NamedTempFile, Written), JobError> {
         let mut copy = self.directory().begin()?;
         let (base, sum) = if choice.pieces.is_empty() {
-            let synced = copy.as_file().try_clone().map_err(self.unwritten())?;
+            let synced = copy.as_file().try_clone().map_err(self.write_error())?;
             let download = async {
                 let sum = self.from.copy(&choice.file, &mut copy).await?;
                 self.inspect(copy.path(), sum, choice)
             };
-            while_syncing(synced, download).await.map_err(self.unwritten())??
+            while_syncing(synced, download).await.map_err(self.write_error())??
         } else {
             let Unchecked { path, sum, copy: _copy } = self.from.fetch_unchecked(&choice.file).await?;
             self.inspect(&path, sum, choice)?
         };
         let has_checksum = sum.is_some();
-        // The checksum takes longest, so the new snapshot is written meanwhile. If it is wrong, that explains any other failure.
+        // The checksum takes longest, so the new snapshot is written meanwhile. A wrong checksum is reported before a failed rebuild.
         let rebuilt = self.rebuild_if_needed(&base, has_checksum, choice).await;
         if let Some(sum) = sum {
-            sum.check().map_err(self.unusable(choice))?;
+            sum.check().map_err(self.unusable_error(choice))?;
         }
-        let (part, rebuilt) = match rebuilt? {
+        let (temp_file, rebuilt) = match rebuilt? {
             Some((file, snapshot)) => (file, Some(snapshot)),
             None => (copy, None),
         };
-        Ok((part, Written { base, rebuilt, has_checksum, first_revision: None }))
+        Ok((temp_file, Written { base, rebuilt, has_checksum, first_revision: None }))
     }
 
     async fn rebuild_if_needed(
@@ -144,10 +145,11 @@ impl FetchJob<'_> {
         has_checksum: bool,
         choice: &Choice,
     ) -> Result<Option<(NamedTempFile, Snapshot)>, JobError> {
-        let has = base.contents.revision;
+        let base_revision = base.contents.revision;
         let revision = choice.revision.unwrap_or(base.contents.revision);
-        if choice.pieces.is_empty() && revision != has {
-            let what = format!("{} has revision {has}, but its manifest says {revision}", choice.file);
+        if choice.pieces.is_empty() && revision != base_revision {
+            let what =
+                format!("{} has revision {base_revision}, but its manifest says {revision}", choice.file);
             return Err(JobError::Refused(what));
         }
         let member = self.member.as_ref();
@@ -159,14 +161,14 @@ impl FetchJob<'_> {
             return Ok(None);
         }
         let file = self.directory().begin()?;
-        let synced = file.as_file().try_clone().map_err(self.unwritten())?;
+        let synced = file.as_file().try_clone().map_err(self.write_error())?;
         let rebuild = async {
             self.from
                 .rebuild(base, Changes { pieces: &choice.pieces, revision }, &edits, revision, &file)
                 .await?;
             add_checksum(&file).map_err(failure_of("the rebuilt snapshot cannot be used"))
         };
-        let snapshot = while_syncing(synced, rebuild).await.map_err(self.unwritten())??;
+        let snapshot = while_syncing(synced, rebuild).await.map_err(self.write_error())??;
         Ok(Some((file, snapshot)))
     }
 
@@ -183,19 +185,19 @@ impl FetchJob<'_> {
             }
             found => found.map(|(found, sum)| (found, Some(sum))),
         };
-        found.map_err(self.unusable(choice))
+        found.map_err(self.unusable_error(choice))
     }
 
-    fn unusable(&self, choice: &Choice) -> impl FnOnce(InvalidSnapshot) -> JobError {
+    fn unusable_error(&self, choice: &Choice) -> impl FnOnce(InvalidSnapshot) -> JobError {
         failure_of(format!("{} cannot be used", self.from.store.place(&choice.file)))
     }
 
-    fn unwritten(&self) -> impl FnOnce(io::Error) -> JobError {
+    fn write_error(&self) -> impl FnOnce(io::Error) -> JobError {
         failure_of(format!("could not write {}", self.into.display()))
     }
 
     /// Writes the file that tells the guard how to restore the snapshot (`src/guard/restore.rs`).
-    async fn instruct(&self, how: &Value) -> Result<(), JobError> {
+    async fn write_instructions(&self, how: &Value) -> Result<(), JobError> {
         Ok(self.directory().write(&format!("{}.json", self.name()), how.to_string().as_bytes()).await?)
     }
 

@@ -45,14 +45,15 @@ impl FollowJob<'_> {
     ) -> Result<(), E> {
         let mut gap = false;
         let mut failures = 0;
-        let has_kept = Cell::new(false);
+        let has_stored_changes = Cell::new(false);
         loop {
             let begun = Instant::now();
             let is_after_gap = std::mem::take(&mut gap);
             let mut has_watched = false;
             let error = match reach().await {
                 Ok(members) => {
-                    let Err(error) = self.follow(&members, is_after_gap, &has_kept, stop.clone()).await
+                    let Err(error) =
+                        self.follow(&members, is_after_gap, &has_stored_changes, stop.clone()).await
                     else {
                         return Ok(());
                     };
@@ -66,7 +67,7 @@ impl FollowJob<'_> {
                 }
                 Err(error) => error,
             };
-            failures = if has_kept.take() || has_watched { 1 } else { failures + 1 };
+            failures = if has_stored_changes.take() || has_watched { 1 } else { failures + 1 };
             if failures == MAX_FAILURES_IN_A_ROW {
                 return Err(error);
             }
@@ -82,7 +83,7 @@ impl FollowJob<'_> {
         &self,
         members: &Reached,
         gap: bool,
-        has_kept: &Cell<bool>,
+        has_stored_changes: &Cell<bool>,
         stop: impl Future<Output = ()>,
     ) -> Result<(), JobError> {
         let (member, address) = members.best()?;
@@ -99,21 +100,22 @@ impl FollowJob<'_> {
         let now = Timestamp::now().as_millisecond();
         let (_, head) = read_with_quorum(&mut client, member).await?;
         let timeline = catalog.timeline(series.begin());
-        let before = if gap { None } else { timeline.and_then(Timeline::continued) };
-        if let Some(before) = before.filter(|before| before.last > head) {
+        let stored_window = if gap { None } else { timeline.and_then(Timeline::continued) };
+        if let Some(stored_window) = stored_window.filter(|stored_window| stored_window.last > head) {
             let what = format!(
                 "{member} is at revision {head}, but {} is kept already: its data were rolled back, or those of another member \
                  were discarded. If its data are right, make a new backup in the same place; otherwise use another directory",
-                before.last
+                stored_window.last
             );
             return Err(JobError::Refused(what));
         }
-        let (kept, since) = before.map_or((head, now), |before| (before.last, before.at));
+        let (kept, since) =
+            stored_window.map_or((head, now), |stored_window| (stored_window.last, stored_window.at));
         let note = timeline.and_then(|timeline| timeline.notes.get(&WatchNote::name(series)));
         (settings.report)(Event::Following { member, revision: kept, encrypts: place.store.encrypts() });
         let on_progress = |revision: i64, until: i64| {
-            // A note alone does not show that the watch works.
-            has_kept.set(has_kept.get() || revision > kept);
+            // Only a new revision shows that the watch works; a note alone does not.
+            has_stored_changes.set(has_stored_changes.get() || revision > kept);
             self.kept_until.store(until, Ordering::Relaxed);
         };
         let follower = Follower { client: &client, series, store: self.store, on_progress: &on_progress };
@@ -124,7 +126,7 @@ impl FollowJob<'_> {
         );
         // The snapshot is saved while the changes are followed, since etcd may compact its history before a large one is saved.
         let snapshot = async {
-            if before.is_none() {
+            if stored_window.is_none() {
                 SaveJob { members, place, settings, retention: None, lasting: false }.run().await?;
             }
             std::future::pending().await

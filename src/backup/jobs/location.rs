@@ -27,7 +27,7 @@ const MAX_NOTE_DELAY: Duration = Duration::from_secs(10);
 const REVISION_TIMEOUT: Duration = Duration::from_secs(30);
 const REVISION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Begins to show how much of a file is "read", "saved" or "written". The result is called with the bytes done and the total.
+/// Starts a progress display for a verb: "read", "saved" or "written". The returned function takes the bytes done and the total.
 pub type Progress = fn(&'static str) -> Box<dyn Fn(u64, u64)>;
 
 /// A directory or bucket, and the name of a file in it if one was given.
@@ -69,7 +69,7 @@ impl Location {
             let mut catalog = match Catalog::read_recent(&self.store, |cluster| request.concerns(cluster))
                 .await
             {
-                // A named file needs no permission for others.
+                // A named file can be restored without the permission to list the store.
                 Err(error)
                     if error.is_denied() && request.file.is_some() && request.target == Target::Backup =>
                 {
@@ -81,8 +81,8 @@ impl Location {
             let now = Timestamp::now().as_millisecond();
             let mut choice = choose_state(&self.store, &catalog, request, now).await;
             // The follower of an idle etcd notes only once a minute that nothing has happened.
-            let is_noted = catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
-            if matches!(choice, Err(Refusal::AfterEnd { until, .. }) if is_noted && is_fresh(until, now)) {
+            let has_notes = catalog.timelines.iter().any(|timeline| !timeline.notes.is_empty());
+            if matches!(choice, Err(Refusal::AfterEnd { until, .. }) if has_notes && is_fresh(until, now)) {
                 tokio::time::sleep(NOTE_POLL_INTERVAL).await;
                 continue;
             }
@@ -205,7 +205,7 @@ impl Location {
             self.rebuild(&base, Changes { pieces, revision }, &Edits::default(), compacted, &file).await?;
         drop(base);
         let made = add_checksum(&file)?;
-        // Without keys, the hash also covers what the later snapshot has discarded.
+        // Without living keys, the later snapshot's hash also covers compacted records, so the hashes are not compared.
         Ok(made.contents.keys() == keys && (keys == 0 || ours == theirs) && has_all_leases(&made)?)
     }
 
@@ -218,13 +218,13 @@ impl Location {
         for stretch in timeline.iter().flat_map(|timeline| timeline.stretches()) {
             let found = stretch.pairs().into_iter().find(|(_, (after, _))| Some(*after) == revision);
             let Some(((from, before), (to, _))) = found else { continue };
-            let wrong = || format!("the changes do not lead from {} to {name}", before.file);
+            let mismatch_message = || format!("the changes do not lead from {} to {name}", before.file);
             if !self
                 .leads_to(&before.file, &stretch.between(from, to), name)
                 .await
-                .map_err(failure_of(wrong()))?
+                .map_err(failure_of(mismatch_message()))?
             {
-                return Err(JobError::Refused(wrong()));
+                return Err(JobError::Refused(mismatch_message()));
             }
             return Ok(Some(before.file.clone()));
         }
@@ -232,7 +232,7 @@ impl Location {
     }
 }
 
-/// Whether a follower that has last written at this time still runs.
+/// Whether a follower's last write is so recent that it probably still runs.
 fn is_fresh(written: i64, now: i64) -> bool {
     u128::try_from(now - written).is_ok_and(|age| age < (NOTE_INTERVAL + MAX_NOTE_DELAY).as_millis())
 }

@@ -121,12 +121,12 @@ impl SaveJob<'_> {
         } else {
             None
         };
-        let found = match own {
+        let obstacle = match own {
             _ if store.has_wrong_key() => Some(Obstacle::WrongKey),
             Some(own) => find_obstacle(store, &catalog, own).await,
             None => None,
         };
-        manifest.not_recoverable = found.map(|found| shorten_message(&found.to_string()));
+        manifest.not_recoverable = obstacle.map(|obstacle| shorten_message(&obstacle.to_string()));
     }
 
     /// How many backups of the present size the store can keep, if it is a directory.
@@ -134,7 +134,7 @@ impl SaveJob<'_> {
         Some(Space::read(&self.place.store, series).await?.fitting_backups())
     }
 
-    /// The last ranges of revisions that can be restored, where changes are kept.
+    /// The last ranges of revisions that can be restored from stored changes. Empty if the change files cannot be listed.
     async fn windows(&self, catalog: &mut Catalog, series: &Series) -> Vec<Window> {
         let unrecorded =
             |one: &Timeline| (one.begin() == series.begin()).then(|| (one.unrecorded_after(), i64::MAX));
@@ -146,7 +146,7 @@ impl SaveJob<'_> {
         windows.split_off(windows.len().saturating_sub(MAX_REPORTED_WINDOWS))
     }
 
-    /// Nothing is deleted while the members' data differ.
+    /// The retention rules; `None` while the members' data differ, so that nothing is deleted then.
     fn retention(&self) -> Option<Retention> {
         if self.members.differ { None } else { self.retention }
     }
@@ -170,7 +170,7 @@ impl SaveJob<'_> {
         ))
     }
 
-    /// Adds to the error how many backups fit, if the store is full, and not the temporary directory.
+    /// Adds to the error how many backups fit, if it is the store that is full, and not the temporary directory.
     async fn with_remedy(&self, error: JobError, series: &Series) -> JobError {
         let space = Space::read(&self.place.store, series).await.filter(|space| !space.fits_another());
         let what = match space.map(Space::fitting_backups) {
@@ -193,17 +193,17 @@ impl SaveJob<'_> {
     ) -> Result<Option<Manifest>, JobError> {
         let Source { member, mut client, has_quorum } = source;
         let Self { members, place, settings, lasting, .. } = *self;
-        let mut catalog = self.free_space(series).await?;
+        let mut catalog = self.make_space(series).await?;
         let windows = self.windows(&mut catalog, series).await;
         let began = catalog.timeline(series.begin()).and_then(Timeline::began);
-        // Before the read, so that the snapshot has all that was written until then.
+        // The time is taken before the read, so that the snapshot has all that was written until then.
         let now = Timestamp::now();
         if has_quorum {
             // The address may be a Service, so this member may lag behind the one that has reported its state.
             read_with_quorum(&mut client, &member).await?;
         }
-        let (part, sum, reached) = download_snapshot(&mut client, &member, place).await?;
-        let snapshot = examine(part.path(), sum)
+        let (temp_file, sum, reached) = download_snapshot(&mut client, &member, place).await?;
+        let snapshot = examine(temp_file.path(), sum)
             .map_err(failure_of(format!("what {member} has sent cannot be used")))?;
         let tie = settings.tie || members.is_tie;
         let verification = if tie {
@@ -251,7 +251,7 @@ impl SaveJob<'_> {
         };
         // The snapshot holds the unencrypted file open.
         drop(snapshot);
-        store_snapshot(place, part, &manifest).await?;
+        store_snapshot(place, temp_file, &manifest).await?;
         (settings.report)(Event::Saved {
             file: place.store.place(&manifest.file),
             member: &member,
@@ -260,9 +260,9 @@ impl SaveJob<'_> {
         Ok(Some(manifest))
     }
 
-    /// Deletes what is outdated already, so that a full volume has space. One snapshot more than `keep` stays, unless the new one
+    /// Deletes what is outdated already, so that a full volume has space. One snapshot more than usual stays, unless the new one
     /// would not fit then. This step also finds an unusable bucket before etcd sends its data. Returns the catalog from before.
-    async fn free_space(&self, series: &Series) -> Result<Catalog, JobError> {
+    async fn make_space(&self, series: &Series) -> Result<Catalog, JobError> {
         if self.place.name.is_some() {
             return Ok(Catalog::default());
         }
@@ -286,7 +286,7 @@ impl SaveJob<'_> {
             }
         }
         let timeline = catalog.timeline(series.begin());
-        // Names have whole seconds.
+        // Names have whole seconds, so a second snapshot within one second waits for the next.
         if timeline
             .and_then(|timeline| timeline.backups.last())
             .is_some_and(|last| last.made / 1000 == Timestamp::now().as_second())
@@ -318,7 +318,7 @@ impl SaveJob<'_> {
             };
             result = result.and(deleted.await);
         }
-        // A snapshot that is still there keeps its changes.
+        // If a snapshot could not be deleted, no change file is: that snapshot may need them.
         result?;
         let deleted = stream::iter(others.iter().chain(&catalog.abandoned)).map(|name| store.delete(name));
         Ok(deleted.buffered(MAX_CONCURRENT_FILES).fold(Ok(()), async |first, next| first.and(next)).await?)
@@ -330,8 +330,12 @@ fn shorten_message(message: &str) -> String {
 }
 
 /// Puts the snapshot and its manifest into the store. An unverified snapshot replaces no file, since that file may be better.
-async fn store_snapshot(place: &Location, part: NamedTempFile, manifest: &Manifest) -> Result<(), JobError> {
-    match place.store.keep(part, &manifest.file, manifest.proven, (place.progress)("written")).await {
+async fn store_snapshot(
+    place: &Location,
+    temp_file: NamedTempFile,
+    manifest: &Manifest,
+) -> Result<(), JobError> {
+    match place.store.keep(temp_file, &manifest.file, manifest.proven, (place.progress)("written")).await {
         Err(StoreError::Exists(file)) => {
             let what = format!(
                 "{file} exists, and is not replaced by a snapshot that is not verified. {}",
@@ -354,18 +358,18 @@ async fn download_snapshot(
     member: &str,
     place: &Location,
 ) -> Result<(NamedTempFile, Sum, Option<i64>), JobError> {
-    let mut part = place.store.begin()?;
+    let mut temp_file = place.store.begin()?;
     let progress = (place.progress)("saved");
-    let first = Cell::new(None);
+    let first_bytes_at = Cell::new(None);
     let on_progress = |written, missing| {
-        first.set(first.get().or_else(|| Some(Timestamp::now().as_millisecond())));
+        first_bytes_at.set(first_bytes_at.get().or_else(|| Some(Timestamp::now().as_millisecond())));
         progress(written, written + missing);
     };
-    match save(client, part.as_file_mut(), on_progress).await {
-        Ok(sum) => Ok((part, sum, first.get())),
+    match save(client, temp_file.as_file_mut(), on_progress).await {
+        Ok(sum) => Ok((temp_file, sum, first_bytes_at.get())),
         Err(error @ SaveError::Silent) => Err(JobError::Late(format!("{member}: {error}"))),
         Err(SaveError::Write(error)) => {
-            Err(failure_of(format!("could not write {}", part.path().display()))(error))
+            Err(failure_of(format!("could not write {}", temp_file.path().display()))(error))
         }
         Err(error @ SaveError::Stream(_)) => {
             Err(failure_of(format!("could not save a snapshot of {member}"))(error))

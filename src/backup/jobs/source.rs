@@ -47,9 +47,9 @@ pub(super) async fn read_with_quorum(
     member: &str,
 ) -> Result<(ClusterId, i64), JobError> {
     let answer = client.get("x", Some(GetOptions::new().with_count_only()));
-    let late =
+    let timed_out =
         |_| JobError::Late(format!("{member} does not answer a read in {} s", STATUS_DEADLINE.as_secs()));
-    let answer = tokio::time::timeout(STATUS_DEADLINE, answer).await.map_err(late)??;
+    let answer = tokio::time::timeout(STATUS_DEADLINE, answer).await.map_err(timed_out)??;
     Ok(answer
         .header()
         .map_or((ClusterId(0), 0), |header| (ClusterId(header.cluster_id()), header.revision())))
@@ -61,8 +61,8 @@ pub(super) fn advertised_url(member: &etcd_client::Member) -> Option<(String, Ad
     Some((url.clone(), Address::of_url(url)?))
 }
 
-/// The URL of a member that reads with quorum while the client's member does not. A snapshot of the latter would count as the
-/// newest backup.
+/// The URL of another member that reads with quorum while the client's member does not. Then the client's member must not be saved:
+/// its old data would count as the newest backup.
 async fn find_member_with_quorum(members: &Reached, client: &mut Client) -> Option<String> {
     let list = tokio::time::timeout(STATUS_DEADLINE, client.member_list()).await.ok()?.ok()?;
     let own = list.header()?;

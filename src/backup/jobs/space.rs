@@ -46,7 +46,7 @@ impl Space {
         })
     }
 
-    /// Whether another snapshot like the newest one fits, with a tenth more.
+    /// Whether another snapshot fits that is a tenth larger than the newest one.
     pub(super) fn fits_another(self) -> bool {
         self.free_bytes >= self.newest_bytes + self.newest_bytes / 10
     }

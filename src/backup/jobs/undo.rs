@@ -8,13 +8,13 @@ use crate::deletions::{Deletion, Deletions};
 use crate::stored_changes::{StoredChange, StoredChanges};
 use crate::timeline::Timeline;
 
-/// The most backups that the search for the last deletion reads. Each may have only deletions of keys with leases.
+/// The most backups that the search for the last deletion reads. Several may be needed, since deletions of keys with leases are ignored.
 const MAX_BACKUPS: usize = 5;
 
 /// Which earlier deletions are needed.
 #[derive(Clone, Copy)]
 enum Goal {
-    /// The beginning of this series, or without one any deletion.
+    /// Back to the beginning of this series; with `None`, back to the last deletion.
     Series(Option<Deletion>),
     AllAfter(i64),
 }
@@ -36,13 +36,13 @@ impl<'a> Search<'a> {
     /// The last deletion, as far back as it is known, and whether it is certain that it began no earlier.
     pub async fn find_last(&mut self) -> Option<(Deletion, bool)> {
         let mut found = None;
-        for backups in 0..=MAX_BACKUPS {
-            let is_whole;
-            (found, is_whole) = self.continue_series(i64::MAX, found).await;
-            if is_whole {
+        for backups_read in 0..=MAX_BACKUPS {
+            let has_found_start;
+            (found, has_found_start) = self.continue_series(i64::MAX, found).await;
+            if has_found_start {
                 return Some((found?, true));
             }
-            if backups == MAX_BACKUPS || !self.read_earlier(Goal::Series(found)).await {
+            if backups_read == MAX_BACKUPS || !self.read_earlier(Goal::Series(found)).await {
                 break;
             }
         }
@@ -71,8 +71,8 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Adds the known requests that belong to a series, which begins `before` a revision. Also returns whether an earlier request
-    /// was found that does not belong to it.
+    /// Extends `series` backwards by the known requests that belong to it. Without a series, it begins with the last request below
+    /// the revision `before`. Also returns whether the series' start is certain, because an earlier request does not belong to it.
     async fn continue_series(
         &mut self,
         before: i64,

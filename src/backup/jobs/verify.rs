@@ -17,13 +17,13 @@ use crate::inspect::Snapshot;
 
 /// The comparison transfers the data a second time, so a larger snapshot is not compared.
 const MAX_COMPARED_BYTES: u64 = 2 << 30;
-/// A write or a compaction at the wrong time prevents a comparison.
+/// A write or a compaction at the wrong time prevents a comparison, so it is repeated.
 const MAX_ATTEMPTS: u32 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What is known of a snapshot that is whole, with a message.
 pub(super) enum Verification {
-    /// Another member has the same data, or there is none to ask.
+    /// Another member has the same data, there is no other voter, or the snapshot is too large to compare.
     Good(String),
     /// No other member could compare the snapshot.
     Unknown(String),
@@ -71,7 +71,7 @@ pub(super) async fn verify_snapshot(
         }
         unclear.clear();
         let mut different = Vec::new();
-        for Other { id, name, address } in &others {
+        for OtherVoter { id, name, address } in &others {
             let begun = Instant::now();
             let result = match &keys {
                 Some(keys) => compare_keys(members, *id, address, snapshot.contents.revision, keys).await,
@@ -148,15 +148,15 @@ async fn compare_hash(
 }
 
 /// Another voter, and how to reach it.
-struct Other {
+struct OtherVoter {
     id: MemberId,
     name: String,
     address: Address,
 }
 
-/// The other voters, by their IDs: an endpoint may be a Service with all of them behind it. `None` if there are some but none can
-/// be reached, or if the source does not list them.
-async fn list_other_voters(members: &Reached, client: &mut Client, source: &str) -> Option<Vec<Other>> {
+/// The other voters that can be reached, the leader last. They are found by ID, since an endpoint may be a Service with all of them
+/// behind it. `None` if there are some but none can be reached, or if the source does not list them.
+async fn list_other_voters(members: &Reached, client: &mut Client, source: &str) -> Option<Vec<OtherVoter>> {
     let ask = async {
         let status = client.status().await.ok()?;
         let list = client.member_list().await.ok()?;
@@ -167,26 +167,26 @@ async fn list_other_voters(members: &Reached, client: &mut Client, source: &str)
         list.members().iter().filter(|member| member.id() != own && !member.is_learner()).collect();
     listed.sort_by_key(|member| member.id() == leader);
     let mut others = Vec::new();
-    let has_listed = !listed.is_empty();
+    let has_other_voters = !listed.is_empty();
     // With fewer endpoints than members, some are Services, and the next connection may lead to another member.
-    let each_has_one = members.addresses.len() >= list.members().len();
+    let has_endpoint_per_member = members.addresses.len() >= list.members().len();
     for member in listed {
         let id = MemberId(member.id());
         let given =
             members.reading().into_iter().find(|(name, answer)| *name != source && answer.member_id == id);
-        if each_has_one
+        if has_endpoint_per_member
             && let Some((name, _)) = given
             && let Some((name, address)) = members.addresses.get_key_value(name)
         {
-            others.push(Other { id, name: name.clone(), address: address.clone() });
+            others.push(OtherVoter { id, name: name.clone(), address: address.clone() });
             continue;
         }
         let Some((url, address)) = advertised_url(member) else { continue };
         // A member may advertise an address that leads elsewhere from here, such as localhost.
         let found = survey([(url.clone(), address.clone())].into(), &members.dialer).await;
         if found.values().flatten().any(|answer| answer.member_id == id) {
-            others.push(Other { id, name: url, address });
+            others.push(OtherVoter { id, name: url, address });
         }
     }
-    (!has_listed || !others.is_empty()).then_some(others)
+    (!has_other_voters || !others.is_empty()).then_some(others)
 }

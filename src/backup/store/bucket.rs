@@ -21,11 +21,11 @@ use object_store::{
 };
 
 use super::error::StoreError;
-use super::settings::{StoreSettings, WORKLOAD_IDENTITY, of_cloud};
+use super::settings::{StoreSettings, WORKLOAD_IDENTITY, clean_cloud_settings};
 
 /// A file is sent and received in parts of this size. S3 takes 10,000 of them.
 const PART_BYTES: usize = 8 << 20;
-/// The most parts that are under way at the same time.
+/// The most parts that are transferred at the same time.
 const MAX_CONCURRENT_PARTS: usize = 3;
 /// A store that sends nothing for this time counts as failed.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -69,7 +69,7 @@ struct Cloud {
     variables_hint: &'static str,
 }
 
-/// For a Google store that asks for no credentials.
+/// The setting for a Google store that needs no credentials.
 const UNSIGNED: &str = "google_skip_signature";
 
 /// Credentials that the libraries use only together with further settings.
@@ -119,7 +119,7 @@ const CLOUDS: [Cloud; 3] = [
 ];
 
 impl Cloud {
-    /// Why the settings have no complete credentials. The libraries would then ask the cloud's metadata service.
+    /// Why the settings have no complete credentials; `None` if they have. Without them the libraries would ask the cloud's metadata service.
     fn missing_credentials(&self, settings: &StoreSettings) -> Option<String> {
         let mut why = if settings.contains_key(WORKLOAD_IDENTITY) {
             "the Pod was given no workload identity: check its service account and labels in store.podTemplate".to_owned()
@@ -203,7 +203,7 @@ impl Bucket {
         if bucket.is_empty() {
             return Err(unusable("it names no bucket"));
         }
-        let settings = of_cloud(settings, cloud.prefix).map_err(|why| unusable(&why))?;
+        let settings = clean_cloud_settings(settings, cloud.prefix).map_err(|why| unusable(&why))?;
         if let Some(why) = cloud.missing_credentials(&settings) {
             return Err(unusable(&why));
         }
@@ -236,14 +236,14 @@ impl Bucket {
         progress: impl Fn(u64, u64),
     ) -> Result<(), Error> {
         let mut file = File::open(file).map_err(to_io_error)?;
-        let all = file.metadata().map_err(to_io_error)?.len();
+        let total_bytes = file.metadata().map_err(to_io_error)?.len();
         let mut sent = 0;
         let key = self.key(name);
-        if all <= PART_BYTES as u64 {
+        if total_bytes <= PART_BYTES as u64 {
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes).map_err(to_io_error)?;
             self.uploads.put(&key, bytes.into()).await?;
-            progress(all, all);
+            progress(total_bytes, total_bytes);
             return Ok(());
         }
         let mut upload =
@@ -261,18 +261,18 @@ impl Bucket {
             }
             upload.write(buffer.get(..read).unwrap_or_default());
             sent += read as u64;
-            progress(sent, all);
+            progress(sent, total_bytes);
         }
         upload.finish().await?;
-        let kept = match self.objects.head(&key).await {
+        let stored_bytes = match self.objects.head(&key).await {
             // Credentials that may only write cannot read the size.
-            Err(error) if is_denied(&error) => all,
+            Err(error) if is_denied(&error) => total_bytes,
             found => found?.size,
         };
-        if kept == all {
+        if stored_bytes == total_bytes {
             return Ok(());
         }
-        let why = format!("it has {kept} of {all} bytes");
+        let why = format!("it has {stored_bytes} of {total_bytes} bytes");
         Err(Error::Generic { store: "bucket", source: why.into() })
     }
 
@@ -302,14 +302,14 @@ impl Bucket {
     }
 
     /// The first bytes of an object.
-    pub(super) async fn begin_of(&self, name: &str, bytes: u64) -> Result<Vec<u8>, Error> {
+    pub(super) async fn first_bytes(&self, name: &str, bytes: u64) -> Result<Vec<u8>, Error> {
         Ok(self.objects.get_range(&self.key(name), 0..bytes).await?.into())
     }
 
-    /// The content of an object that has at most `largest` bytes, with one request.
-    pub(super) async fn read(&self, name: &str, largest: u64) -> Result<Vec<u8>, Error> {
+    /// The content of an object that has at most `max_bytes` bytes, with one request.
+    pub(super) async fn read(&self, name: &str, max_bytes: u64) -> Result<Vec<u8>, Error> {
         let answer = self.objects.get(&self.key(name)).await?;
-        if answer.meta.size > largest {
+        if answer.meta.size > max_bytes {
             return Err(to_io_error(io::ErrorKind::FileTooLarge.into()));
         }
         Ok(answer.bytes().await?.into())
@@ -386,10 +386,10 @@ pub(super) fn to_store_error(what: String, error: &Error) -> StoreError {
 
 /// The store's own sentence, if its answer has one.
 fn store_message(error: &Error) -> String {
-    let mut all = error.to_string();
+    let mut root_cause = error.to_string();
     let mut cause = std::error::Error::source(error);
     while let Some(source) = cause {
-        all = source.to_string();
+        root_cause = source.to_string();
         cause = source.source();
     }
     let whole = error.to_string();
@@ -404,7 +404,7 @@ fn store_message(error: &Error) -> String {
         ("<Code>", "</Code>"),
     ];
     let mut message = message.into_iter().filter_map(|(begin, end)| between(begin, end));
-    let message = message.find(|message| !message.is_empty()).unwrap_or(all);
+    let message = message.find(|message| !message.is_empty()).unwrap_or(root_cause);
     message.lines().next().unwrap_or_default().to_owned()
 }
 

@@ -24,6 +24,7 @@ pub enum StoreError {
     /// The bucket or the object does not exist.
     #[error("{what}: {message}")]
     NotFound { what: String, message: String },
+    /// Any other failure of a request to a bucket.
     #[error("{what}: {message}")]
     Refused { what: String, message: String },
     #[error("the store does not list its files in the order of their names")]

@@ -111,16 +111,16 @@ impl Store {
 
     /// An empty temporary file for what will be stored. Only this user can read it, and it is deleted when it is dropped.
     pub fn begin(&self) -> Result<NamedTempFile, StoreError> {
-        self.draft(!self.encrypts() && !self.compresses)
+        self.temp_file_in(!self.encrypts() && !self.compresses)
     }
 
     /// An empty file in the temporary directory, which is deleted when it is dropped.
     pub(crate) fn scratch(&self) -> Result<NamedTempFile, StoreError> {
-        self.draft(false)
+        self.temp_file_in(false)
     }
 
-    /// An empty file, in the directory or elsewhere.
-    fn draft(&self, in_directory: bool) -> Result<NamedTempFile, StoreError> {
+    /// An empty temporary file: in the store itself if that is a directory and `in_directory` is set, otherwise in the temporary directory.
+    fn temp_file_in(&self, in_directory: bool) -> Result<NamedTempFile, StoreError> {
         let directory = match &self.backend {
             Backend::Directory(directory) if in_directory && directory.as_os_str().is_empty() => {
                 PathBuf::from(".")
@@ -132,23 +132,25 @@ impl Store {
         made.map_err(|source| file_error(format!("no file can be made in {}", directory.display()), source))
     }
 
-    /// Puts a file into the store under this name. `progress` gets the bytes written and the total.
+    /// Puts a temporary file into the store under this name, compressed and encrypted as configured. An existing file is an error
+    /// unless `replaces` is set. `progress` gets the bytes sent to a bucket, and the total.
     pub async fn keep(
         &self,
-        part: NamedTempFile,
+        temp_file: NamedTempFile,
         name: &str,
         replaces: bool,
         progress: impl Fn(u64, u64),
     ) -> Result<(), StoreError> {
         let compresses = self.compresses || name.ends_with(COMPRESSED);
-        let part = if self.encrypts() || compresses { self.packed(part, compresses)? } else { part };
-        self.put(part, name, replaces, progress).await
+        let temp_file =
+            if self.encrypts() || compresses { self.packed_copy(temp_file, compresses)? } else { temp_file };
+        self.put(temp_file, name, replaces, progress).await
     }
 
     /// Puts a file into the store as it is.
     async fn put(
         &self,
-        part: NamedTempFile,
+        temp_file: NamedTempFile,
         name: &str,
         replaces: bool,
         progress: impl Fn(u64, u64),
@@ -157,11 +159,13 @@ impl Store {
             Backend::Directory(directory) => {
                 let path = directory.join(name);
                 // Otherwise a power failure could leave the name and not the content.
-                part.as_file()
+                temp_file
+                    .as_file()
                     .sync_all()
                     .map_err(|source| file_error(format!("could not write {}", path.display()), source))?;
-                let done = if replaces { part.persist(&path) } else { part.persist_noclobber(&path) };
-                match done {
+                let result =
+                    if replaces { temp_file.persist(&path) } else { temp_file.persist_noclobber(&path) };
+                match result {
                     Ok(_) => Ok(()),
                     Err(refused) if !replaces && refused.error.kind() == ErrorKind::AlreadyExists => {
                         Err(StoreError::Exists(self.place(name)))
@@ -176,7 +180,7 @@ impl Store {
                 if !replaces && self.has(name).await {
                     return Err(StoreError::Exists(self.place(name)));
                 }
-                bucket.send(part.path(), name, progress).await.map_err(failed)
+                bucket.send(temp_file.path(), name, progress).await.map_err(failed)
             }
         }
     }
@@ -205,12 +209,12 @@ impl Store {
     pub async fn write(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         // What a manifest or note says must be known without the key.
         let is_plain = name.ends_with(manifest::END);
-        let mut part = if is_plain { self.draft(true)? } else { self.begin()? };
-        part.write_all(bytes).map_err(|source| file_error(format!("could not write {name}"), source))?;
+        let mut temp_file = if is_plain { self.temp_file_in(true)? } else { self.begin()? };
+        temp_file.write_all(bytes).map_err(|source| file_error(format!("could not write {name}"), source))?;
         if is_plain {
-            self.put(part, name, true, |_, _| ()).await
+            self.put(temp_file, name, true, |_, _| ()).await
         } else {
-            self.keep(part, name, true, |_, _| ()).await
+            self.keep(temp_file, name, true, |_, _| ()).await
         }
     }
 
@@ -219,7 +223,7 @@ impl Store {
         let mut bytes = Vec::new();
         let unpacked = match &self.backend {
             Backend::Directory(directory) => unpack(
-                self.opened(&directory.join(name), name)?,
+                self.open_file(&directory.join(name), name)?,
                 &self.identities,
                 MAX_READ_BYTES,
                 &mut bytes,
@@ -235,7 +239,7 @@ impl Store {
                 unpack(Cursor::new(found), &self.identities, MAX_READ_BYTES, &mut bytes)
             }
         };
-        unpacked.map(|()| bytes).map_err(|source| self.not_unpacked(name, source))
+        unpacked.map(|()| bytes).map_err(|source| self.unpack_error(name, source))
     }
 
     /// Files with changes, in this order.
@@ -244,11 +248,11 @@ impl Store {
         stream::iter(pieces).map(read).buffered(MAX_CONCURRENT_PIECES)
     }
 
-    /// The path of a file that can be read where it is.
+    /// The path of a file that needs no copy: it is in a directory, and neither compressed nor encrypted.
     pub(crate) fn plain_path(&self, name: &str) -> Result<Option<PathBuf>, StoreError> {
         let Backend::Directory(directory) = &self.backend else { return Ok(None) };
         let path = directory.join(name);
-        self.opened(&path, name)?;
+        self.open_file(&path, name)?;
         Ok((!is_packed_file(&path)).then_some(path))
     }
 
@@ -289,7 +293,7 @@ impl Store {
             Backend::Bucket(bucket) => bucket,
         };
         let failed = |error| to_store_error(format!("could not copy {}", self.place(name)), &error);
-        if !is_packed(&bucket.begin_of(name, MAGIC.len() as u64).await.map_err(failed)?) {
+        if !is_packed(&bucket.first_bytes(name, MAGIC.len() as u64).await.map_err(failed)?) {
             return bucket.receive(name, into, progress).await.map_err(failed);
         }
         let mut packed = self.scratch()?;
@@ -297,38 +301,38 @@ impl Store {
         self.unpack_file(packed.path(), name, into)
     }
 
-    /// Copies a file to where it can get its name, compressed and encrypted.
-    fn packed(&self, part: NamedTempFile, compresses: bool) -> Result<NamedTempFile, StoreError> {
-        let mut copy = self.draft(true)?;
-        let done = part.reopen().and_then(|plain| {
+    /// A compressed or encrypted copy, or both, in a temporary file that [`Self::put`] can rename or send.
+    fn packed_copy(&self, temp_file: NamedTempFile, compresses: bool) -> Result<NamedTempFile, StoreError> {
+        let mut copy = self.temp_file_in(true)?;
+        let result = temp_file.reopen().and_then(|plain| {
             let mut into = BufWriter::with_capacity(1 << 20, copy.as_file_mut());
             pack(plain, compresses, &self.recipients, &mut into)?;
             into.flush()
         });
-        drop(part);
-        done.map_err(|source| file_error(format!("could not write {}", copy.path().display()), source))?;
+        drop(temp_file);
+        result.map_err(|source| file_error(format!("could not write {}", copy.path().display()), source))?;
         Ok(copy)
     }
 
-    fn opened(&self, path: &Path, name: &str) -> Result<File, StoreError> {
+    fn open_file(&self, path: &Path, name: &str) -> Result<File, StoreError> {
         File::open(path).map_err(|source| file_error(format!("could not read {}", self.place(name)), source))
     }
 
-    fn not_unpacked(&self, name: &str, source: OpenError) -> StoreError {
+    fn unpack_error(&self, name: &str, source: OpenError) -> StoreError {
         StoreError::Sealed { what: format!("could not open {}", self.place(name)), source }
     }
 
     fn unpack_file(&self, path: &Path, name: &str, into: &mut File) -> Result<(), StoreError> {
-        let mut from = self.opened(path, name)?;
+        let mut from = self.open_file(path, name)?;
         if !is_packed_file(path) {
             let copied = io::copy(&mut from, into).map(drop);
             return copied
                 .map_err(|source| file_error(format!("could not copy {}", self.place(name)), source));
         }
         let mut into = BufWriter::with_capacity(1 << 20, into);
-        let done =
+        let result =
             unpack(from, &self.identities, MAX_SNAPSHOT_BYTES, &mut into).and_then(|()| Ok(into.flush()?));
-        done.map_err(|source| self.not_unpacked(name, source))
+        result.map_err(|source| self.unpack_error(name, source))
     }
 
     /// Deletes a file. It is no error if it is gone.
@@ -350,7 +354,7 @@ impl Store {
         files.iter().filter(|file| file.name.starts_with(UNFINISHED_PREFIX))
     }
 
-    /// The unfinished files that were left more than a day ago.
+    /// The unfinished files that were last written more than a day ago.
     pub fn abandoned(files: &[Kept]) -> impl Iterator<Item = &str> {
         let old = |file: &&Kept| file.changed.elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
         Self::unfinished(files).filter(old).map(|file| file.name.as_str())

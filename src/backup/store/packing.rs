@@ -31,50 +31,52 @@ pub(super) fn pack(
 }
 
 /// Whether a file with these first bytes must be unpacked.
-pub(super) fn is_packed(begin: &[u8]) -> bool {
-    [MAGIC, ZSTD, GZIP, ZIP].iter().any(|magic| begin.starts_with(magic))
+pub(super) fn is_packed(head: &[u8]) -> bool {
+    [MAGIC, ZSTD, GZIP, ZIP].iter().any(|magic| head.starts_with(magic))
 }
 
-/// Writes the content of a file, which may have at most `largest` bytes.
+/// Writes the content of a file, which may have at most `max_bytes` bytes.
 pub(super) fn unpack(
     from: impl Read + Seek,
     identities: &[PrivateKey],
-    largest: u64,
+    max_bytes: u64,
     into: &mut impl Write,
 ) -> Result<(), OpenError> {
     let mut from = BufReader::with_capacity(BUFFER_BYTES, from);
-    let begin = from.fill_buf()?;
-    if begin.starts_with(ZIP) {
+    let head = from.fill_buf()?;
+    if head.starts_with(ZIP) {
         let mut archive = zip::ZipArchive::new(from).map_err(|_| OpenError::Damaged)?;
         if archive.len() != 1 {
             return Err(io::Error::other("it is a zip archive of several files: unpack the snapshot").into());
         }
         let file = archive.by_index(0).map_err(io::Error::other)?;
-        decompress(BufReader::with_capacity(BUFFER_BYTES, file), largest, into)
-    } else if begin.starts_with(MAGIC) {
+        decompress(BufReader::with_capacity(BUFFER_BYTES, file), max_bytes, into)
+    } else if head.starts_with(MAGIC) {
         decompress(
             BufReader::with_capacity(BUFFER_BYTES, decrypting_reader(identities, from)?),
-            largest,
+            max_bytes,
             into,
         )
     } else {
-        decompress(from, largest, into)
+        decompress(from, max_bytes, into)
     }
 }
 
-fn decompress(mut from: impl BufRead, largest: u64, into: &mut impl Write) -> Result<(), OpenError> {
-    let begin = from.fill_buf().map_err(OpenError::of)?;
-    let mut from: Box<dyn Read> = if begin.starts_with(ZSTD) {
+fn decompress(mut from: impl BufRead, max_bytes: u64, into: &mut impl Write) -> Result<(), OpenError> {
+    let head = from.fill_buf().map_err(OpenError::of)?;
+    let mut from: Box<dyn Read> = if head.starts_with(ZSTD) {
         Box::new(zstd::stream::read::Decoder::with_buffer(from)?)
-    } else if begin.starts_with(GZIP) {
+    } else if head.starts_with(GZIP) {
         Box::new(flate2::bufread::MultiGzDecoder::new(from))
     } else {
         Box::new(from)
     };
-    if io::copy(&mut from.by_ref().take(largest + 1), into).map_err(OpenError::of)? > largest {
-        return Err(
-            io::Error::other(format!("it has more than {} GiB when it is unpacked", largest >> 30)).into()
-        );
+    if io::copy(&mut from.by_ref().take(max_bytes + 1), into).map_err(OpenError::of)? > max_bytes {
+        return Err(io::Error::other(format!(
+            "it has more than {} GiB when it is unpacked",
+            max_bytes >> 30
+        ))
+        .into());
     }
     Ok(())
 }

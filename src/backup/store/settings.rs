@@ -28,7 +28,7 @@ const ALIASES: [(&str, &str); 2] = [
 
 /// The settings of a cloud, without the spaces and quotes that files and editors add. What cannot stand in a request is refused,
 /// since the libraries would panic.
-pub(super) fn of_cloud(settings: &StoreSettings, prefix: &str) -> Result<StoreSettings, String> {
+pub(super) fn clean_cloud_settings(settings: &StoreSettings, prefix: &str) -> Result<StoreSettings, String> {
     let mut clean = StoreSettings::new();
     for (name, value) in settings.iter().filter(|(name, _)| !name.starts_with("age")) {
         let value = strip_quotes(value);
@@ -36,7 +36,10 @@ pub(super) fn of_cloud(settings: &StoreSettings, prefix: &str) -> Result<StoreSe
         if leads_to_metadata(name, value) {
             continue;
         }
-        if is_of(prefix, name) && !MULTILINE.contains(&name.as_str()) && !name.ends_with("_certificate") {
+        if belongs_to_cloud(prefix, name)
+            && !MULTILINE.contains(&name.as_str())
+            && !name.ends_with("_certificate")
+        {
             if value.contains(['\n', '\r']) {
                 return wrong("has more than one line");
             }
@@ -66,7 +69,7 @@ pub(super) fn of_cloud(settings: &StoreSettings, prefix: &str) -> Result<StoreSe
 }
 
 /// Whether a setting belongs to the cloud with this prefix. The libraries also know most names without their prefix.
-fn is_of(prefix: &str, name: &str) -> bool {
+fn belongs_to_cloud(prefix: &str, name: &str) -> bool {
     name.starts_with(prefix)
         || (prefix == "aws_" && name.parse::<AmazonS3ConfigKey>().is_ok())
         || (prefix == "azure_" && name.parse::<AzureConfigKey>().is_ok())
@@ -125,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_credential_is_taken_as_editors_save_it_or_refused_by_its_name() {
-        let read = |value| of_cloud(&one("aws_access_key_id", value), "aws_");
+        let read = |value| clean_cloud_settings(&one("aws_access_key_id", value), "aws_");
         for value in ["KEY", "KEY\r", "KEY\r\n", " \"KEY\" \n", "'KEY'"] {
             assert_eq!(read(value), Ok(one("aws_access_key_id", "KEY")), "{value:?}");
         }
@@ -135,7 +138,7 @@ mod tests {
                     .is_err_and(|why| why.starts_with("AWS_ACCESS_KEY_ID has") && !why.contains("KEY\n"))
             );
         }
-        assert!(of_cloud(&one("aws_endpoint_url", "minio:9000"), "aws_").is_err());
+        assert!(clean_cloud_settings(&one("aws_endpoint_url", "minio:9000"), "aws_").is_err());
     }
 
     #[test]
@@ -145,9 +148,9 @@ mod tests {
             ("aws_container_credentials_relative_uri", "/v2"),
             ("azure_credential_type", "managed_identity"),
         ] {
-            assert_eq!(of_cloud(&one(name, value), "aws_"), Ok(StoreSettings::new()));
+            assert_eq!(clean_cloud_settings(&one(name, value), "aws_"), Ok(StoreSettings::new()));
         }
-        assert!(of_cloud(&one("session_token", "A\nB"), "aws_").is_err());
+        assert!(clean_cloud_settings(&one("session_token", "A\nB"), "aws_").is_err());
     }
 
     #[test]

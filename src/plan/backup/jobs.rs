@@ -109,7 +109,7 @@ pub(super) fn find_missed_run(
     (!is_tried && !is_about_to_run(schedule, cron_job, now)).then_some(due)
 }
 
-/// Whether Kubernetes still begins a run of the CronJob whose time has come.
+/// Whether a run of the CronJob is due, and Kubernetes will still begin it.
 fn is_about_to_run(schedule: &Schedule, cron_job: &Value, now: Timestamp) -> bool {
     let time = |path: &str| cron_job.pointer(path)?.as_str()?.parse::<Timestamp>().ok();
     let last_run = time("/status/lastScheduleTime").or_else(|| time("/metadata/creationTimestamp"));

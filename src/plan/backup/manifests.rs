@@ -40,7 +40,7 @@ const STARTING_DEADLINE_SECONDS: u32 = 600;
 /// The follower's Pod is ready while the last stored state is at most this old. For an idle etcd it is renewed every minute.
 pub const LONGEST_LAG: SignedDuration = SignedDuration::from_secs(90);
 /// An extra Job is deleted this long after its end. If the Job has failed, it is then created again.
-const EXTRA_JOB_SECONDS: u32 = 3600;
+const EXTRA_JOB_TTL_SECONDS: u32 = 3600;
 /// How often a failed or evicted backup is retried. A `podFailurePolicy` could exempt drains, but with one Kubernetes does not
 /// replace a Pod on a dead node.
 const MAX_RETRIES: u32 = 4;
@@ -71,9 +71,9 @@ impl Workloads<'_> {
         self.job_manifest(name, &self.job_annotations(), None)
     }
 
-    /// A Job beside the schedule, for a backup that cannot wait.
+    /// A Job outside the schedule, for a backup that cannot wait.
     pub(super) fn extra_job(self, name: &str) -> Value {
-        self.job_manifest(name, &self.job_annotations(), Some(EXTRA_JOB_SECONDS))
+        self.job_manifest(name, &self.job_annotations(), Some(EXTRA_JOB_TTL_SECONDS))
     }
 
     /// The Job for the backup before a hibernation. `request` is from [`hibernation::backup_request`].
@@ -276,7 +276,8 @@ fn connection_flags(cluster: &EtcdCluster, hosts: impl Iterator<Item = String>) 
     flags
 }
 
-/// A Pod like those of the schedule's own CronJob, for a user's command. By its container's name it does not count as a backup.
+/// A Pod like those of the schedule's own CronJob, for a user's command. Its container has another name, so that the operator does not
+/// take it for a backup.
 pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> Option<Value> {
     let template = cron_job.pointer("/spec/jobTemplate/spec/template")?;
     if !is_controlled_by(&task.uid, cron_job) {
@@ -292,7 +293,7 @@ pub fn pod_for_command(task: &Task, cron_job: &Value, arguments: &[String]) -> O
     "command".clone_into(&mut container.name);
     container.args = Some(literal(arguments));
     container.env.get_or_insert_default().push(fetch_report());
-    // The certificate goes with the EtcdCluster, and then its backups are needed most.
+    // The certificate is deleted with the EtcdCluster, and the Pod must still start: then the backups are needed most.
     for volume in pod.spec.volumes.iter_mut().flatten().filter(|volume| volume.name == "tls") {
         volume.secret.as_mut()?.optional = Some(true);
     }
@@ -314,7 +315,7 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     let mut command: Vec<String> = ["backup", verb].map(str::to_owned).into();
     command.extend(arguments);
     if let Work::Backup = work {
-        // Without these flags nothing is deleted. An old backup may be the only evidence of whose data are right.
+        // During a dispute the `--keep` flags are left out, so nothing is deleted: an old backup may be the only evidence of whose data are right.
         let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
         let retention = if dispute.is_none() { task.schedule.as_ref() } else { None };
         command.extend(tie_flag(cluster));
@@ -338,12 +339,12 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
         volumes.push(secret_volume("tls", &secret));
         mounts.push(read_only_mount("tls", TLS));
     }
-    let usual =
+    let default_resources =
         || resource_requirements(&[("cpu", "50m"), ("memory", "128Mi")], &[("cpu", "1"), ("memory", "1Gi")]);
     let mut container = Container {
         args: Some(literal(&command)),
         env: Some(variables),
-        resources: Some(task.resources.clone().unwrap_or_else(usual)),
+        resources: Some(task.resources.clone().unwrap_or_else(default_resources)),
         volume_mounts: Some(mounts),
         ..restricted_container(name, &installation.image)
     };
@@ -352,24 +353,25 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
             Some(Probe { timeout_seconds: Some(5), ..http_probe("/readyz", PORT, 2, None) });
         container.ports = Some(vec![container_port("metrics", PORT)]);
     }
-    let own = task.store.pod_template.clone().unwrap_or_default();
-    let members = base::cluster_pod_spec(installation, &cluster.spec);
+    let store_template = task.store.pod_template.clone().unwrap_or_default();
+    let member_spec = base::cluster_pod_spec(installation, &cluster.spec);
     // With the store's own tolerations, the members' nodes may not take the Pod.
-    let inherited = if own.tolerations.is_empty() { members.node_selector } else { None };
+    let inherited = if store_template.tolerations.is_empty() { member_spec.node_selector } else { None };
     let spec = PodSpec {
         restart_policy: Some(restart_policy.to_owned()),
         containers: vec![container],
         volumes: Some(volumes),
-        node_selector: non_empty(&own.node_selector).or(inherited),
-        tolerations: non_empty(&own.tolerations).or(members.tolerations),
-        priority_class_name: own.priority_class_name,
-        ..members
+        node_selector: non_empty(&store_template.node_selector).or(inherited),
+        tolerations: non_empty(&store_template.tolerations).or(member_spec.tolerations),
+        priority_class_name: store_template.priority_class_name,
+        ..member_spec
     };
     let mut pod = PodManifest {
         metadata: pod_metadata(task, work.component()),
         spec: base::add_unhashed_fields(installation, spec),
     };
-    // Whether the Secret has a key to encrypt is not known here. A volume takes the packed copy itself.
+    // Whether the Secret has a key to encrypt is not known here. A volume holds the packed copy itself; a bucket needs one more
+    // copy on the Pod's disk.
     let may_pack = task.compress || task.store.secret_ref.is_some();
     request_disk(
         &mut pod,

@@ -43,7 +43,7 @@ pub struct Observed {
     pub fitting_backups: Option<u64>,
     /// The Deployment of the follower, which stores the changes between backups.
     pub follower: Option<Value>,
-    /// Why the follower stores no changes.
+    /// Why a Pod of the follower does not work, or does not exist.
     pub stuck: Option<String>,
     /// Whether a Pod of the follower has not had the time to start yet.
     pub follower_starts: bool,
@@ -101,7 +101,7 @@ fn has_container(pod: &Pod, name: &str) -> bool {
     containers.into_iter().any(|container| container.name == name)
 }
 
-/// Whether a Pod keeps the changes between backups.
+/// Whether a Pod is a follower, which stores the changes between backups.
 pub fn keeps_changes(pod: &Pod) -> bool {
     has_container(pod, CHANGES)
 }
@@ -117,7 +117,7 @@ pub fn was_disrupted(pod: &Pod, now: Timestamp) -> bool {
     pod.disrupted && pod.phase == "Failed"
 }
 
-/// Whether a follower's Pod still may wait for its node, volume or image, or has just begun to run.
+/// Whether a follower's Pod is still within its time to start: it waits for its node, volume or image, or has just begun to run.
 pub fn is_starting(pod: &Pod, now: Timestamp) -> bool {
     let container = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten()).next();
     if container.is_some_and(|container| container.restart_count > 0) {
@@ -139,7 +139,7 @@ pub fn stuck(pod: &Pod) -> Option<String> {
         found?.message.clone()
     };
     let Some(container) = status.container_statuses.iter().flatten().next() else { return unscheduled() };
-    // The last error also counts while the container runs again and is not ready, so that the status does not change at each try.
+    // The last error is also reported while the container runs again and is not ready, so that the status does not change at each try.
     let last = if container.ready {
         None
     } else {
@@ -180,7 +180,7 @@ pub fn refused(deployment: &Value) -> Option<String> {
 }
 
 impl Observed {
-    /// Whether the cluster's members are stopped or stop: for hibernation, or for a restore until that has a new cluster ID.
+    /// Whether the cluster's members are stopped or stopping: it hibernates, or has no cluster ID, as during a restore.
     pub(super) fn is_stopped(&self) -> bool {
         let Some(status) = self.cluster.as_ref().and_then(|cluster| cluster.status.as_ref()) else {
             return false;
@@ -295,12 +295,12 @@ impl Observed {
         is_missing.then(without_pod)
     }
 
-    /// When the Job was created that makes the first backup, if it has not ended.
+    /// When the Job was created that makes the first backup, if it has not ended: it has no conditions.
     fn first_job_created_at(&self) -> Option<Timestamp> {
         let is_job = |job: &&Value| job.pointer("/spec/schedule").is_none();
         let job = self.first_job.as_ref().or(self.job.as_ref()).filter(is_job)?;
-        let runs = job.pointer("/status/conditions").is_none();
-        if !runs {
+        let is_unfinished = job.pointer("/status/conditions").is_none();
+        if !is_unfinished {
             return None;
         }
         job.pointer("/metadata/creationTimestamp")?.as_str()?.parse().ok()

@@ -14,6 +14,7 @@ use crate::installation::Installation;
 use crate::kind::ObjectKind;
 use crate::manifests::common::{digest, is_as_sealed, is_controlled_by};
 
+/// Whether the cluster has its cluster ID.
 pub fn has_formed(cluster: &EtcdCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
 }
@@ -86,8 +87,8 @@ impl<'a> Inputs<'a> {
         self.observed.jobs.iter().filter(is_outdated).collect()
     }
 
-    /// A text that is the same for as long as one backup is needed: the first one of a new cluster ID, the one before a minor upgrade,
-    /// or one that was missed or has failed before a hibernation.
+    /// Identifies the reason for an extra backup; the text stays the same until that backup is made. The reasons are a new cluster ID,
+    /// a minor upgrade, a backup before a hibernation that has failed, and a missed run.
     fn backup_occasion(self) -> Option<String> {
         let Self { task, observed, cluster, status, .. } = self;
         let id = cluster.cluster_id()?;
@@ -126,7 +127,8 @@ impl<'a> Inputs<'a> {
         Some(format!("{id} {due}"))
     }
 
-    /// A Job cannot be changed, and one that has ended is not made again.
+    /// The Job of an EtcdBackup, or a schedule's first one, if it must be created. A Job cannot be changed, and one that has ended is
+    /// not made again.
     fn one_time_job(
         self,
         job: Value,
@@ -142,7 +144,7 @@ impl<'a> Inputs<'a> {
         let Self { observed, cluster, status, .. } = self;
         let manifest = |waits: bool| self.workloads().deployment(&paused_if(schedule, waits));
         let running = manifest(false);
-        // A follower that starts without a backup in the store makes one of its own, beside the first one.
+        // A follower that starts without a backup in the store would make one of its own. So it waits for the end of the first backup.
         let has_base = status.last.as_ref().is_some_and(|last| is_of(last, cluster.cluster_id()));
         let has_failed =
             observed.last_end().is_some_and(|end| !end.result.as_ref().is_ok_and(|made| made.proven));
@@ -153,8 +155,8 @@ impl<'a> Inputs<'a> {
     }
 
     fn may_begin_job(self) -> bool {
-        let runs = self.task.schedule.as_ref().is_some_and(|schedule| !schedule.paused);
-        runs && !self.observed.store.has_changed && self.observed.store.missing.is_empty()
+        let is_active = self.task.schedule.as_ref().is_some_and(|schedule| !schedule.paused);
+        is_active && !self.observed.store.has_changed && self.observed.store.missing.is_empty()
     }
 
     fn serves(self) -> bool {

@@ -30,13 +30,13 @@ use crate::observed::member_pod::STARTING;
 
 /// A test that has failed is repeated after this time, since there may be a newer backup.
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_hours(1);
-/// After this time a change is in the store.
+/// A follower has stored a change within this time.
 pub(crate) const CHANGE_STORAGE_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
 /// What to do next.
 #[derive(Debug, PartialEq)]
 pub enum RestoreTestStep {
-    /// The Pod is created: with few requests, or with a member's where Kubernetes refuses less.
+    /// The Pod is created from the first manifest, with small requests; or from the second, with a member's, where Kubernetes refuses less.
     Begin([Value; 2]),
     /// The Pod with this UID is deleted.
     End { uid: String },
@@ -107,9 +107,9 @@ pub fn next(
         at.checked_add(pause(test)).ok()
     });
     // The last changes before a backup reach the store some seconds after it.
-    let kept =
+    let changes_stored_at =
         last.time.parse::<Timestamp>().ok().and_then(|made| made.checked_add(CHANGE_STORAGE_DELAY).ok());
-    let until = if schedule.continuous { until.max(kept) } else { until };
+    let until = if schedule.continuous { until.max(changes_stored_at) } else { until };
     if until.is_some_and(|until| now < until) {
         return None;
     }
@@ -147,10 +147,10 @@ pub fn test_pod_manifests(
         ..pod_metadata(task, "drill")
     };
     // Policies that select members by the user's labels must hold for this Pod, too.
-    let members =
+    let member_metadata =
         desired.spec.pod_template.as_ref().and_then(|template| template.metadata.clone()).unwrap_or_default();
-    pod.label(members.labels);
-    pod.annotate(members.annotations);
+    pod.label(member_metadata.labels);
+    pod.annotate(member_metadata.annotations);
     pod.annotate(string_map([(names::START_FROM, mark(from).as_str())]));
     keep_node(&mut pod);
     prefer_node_of_store(&mut pod, from.store.as_ref()?);

@@ -188,7 +188,7 @@ fn is_continuous(task: &Task) -> bool {
     task.schedule.as_ref().is_some_and(|schedule| schedule.continuous)
 }
 
-/// The state that the newest Pod shows.
+/// The reason and message for the status, from the first case that applies.
 fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now: Timestamp) -> BackupFinding {
     let next_step = if task.schedule.is_some() {
         "The next one is made as scheduled"
@@ -269,13 +269,13 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             let BackupMade { file, revision, keys, size, proof, encrypted, not_deleted, unreadable, .. } =
                 last;
             let encrypted = encrypted.map_or("", |is| if is { ", encrypted" } else { ", not encrypted" });
-            let left = not_deleted
+            let not_deleted_note = not_deleted
                 .map(|why| format!(" Outdated files are NOT deleted: {}.", why.trim_end_matches('.')))
                 .unwrap_or_default();
             let unreadable = unreadable
                 .map(|why| format!(" Older backups cannot be read ({}).", why.trim_end_matches('.')))
                 .unwrap_or_default();
-            let more = match (is_continuous(task), observed.follows()) {
+            let changes_note = match (is_continuous(task), observed.follows()) {
                 (false, _) => "",
                 (true, false) => " The changes since then are not kept yet.",
                 (true, true) => " Every change since then is kept, too.",
@@ -283,7 +283,7 @@ fn current_finding(status: &BackupStatus, task: &Task, observed: &Observed, now:
             (
                 Reason::BackupDone,
                 format!(
-                    "{file} has revision {revision}, {}, {size}{encrypted}. {proof}{more}{test}{left}{unreadable}",
+                    "{file} has revision {revision}, {}, {size}{encrypted}. {proof}{changes_note}{test}{not_deleted_note}{unreadable}",
                     quorate_report::counted_plainly(keys, "key")
                 ),
             )
@@ -337,14 +337,14 @@ fn set_conditions(
         vec![statement(READY, true)]
     } else {
         let is = |other| reason == other;
-        let what = if is(Reason::BackupRunning) {
+        let condition_type = if is(Reason::BackupRunning) {
             RECONCILING
         } else if is(Reason::PausedByUser) || is(Reason::Hibernated) {
             PAUSED
         } else {
             STALLED
         };
-        vec![statement(what, true), statement(READY, false)]
+        vec![statement(condition_type, true), statement(READY, false)]
     };
     statements.extend(after.drill.as_ref().map(restore_test_condition).into_iter().chain(changes));
     let (headline_reason, summary) = headline(statements.first());

@@ -1,7 +1,7 @@
 //! What a store depends on in Kubernetes, and whether it is still the one that has a schedule's last backup.
 //!
 //! The status has no field for the store, so the CronJob records it as a [`StoreId`]. When that changes, the operator first removes
-//! `status.last`, and only then updates the CronJob. A Pod's report counts only if the Pod has the present ID.
+//! `status.last`, and only then updates the CronJob. A Pod's report is used only if the Pod has the current ID.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -55,14 +55,14 @@ impl References {
             self.claim_uid = object.pointer("/metadata/uid").and_then(Value::as_str).map(str::to_owned);
         } else if kind == NeededKind::Secret {
             self.secret = Some(SecretHashes {
-                address: hash_of_keys(object, names_the_address),
+                address: hash_of_keys(object, is_address_key),
                 encryption_keys: hash_of_keys(object, |key| key.starts_with("age_")),
             });
         }
     }
 }
 
-fn names_the_address(key: &str) -> bool {
+fn is_address_key(key: &str) -> bool {
     key == "azure_storage_account" || ADDRESS_KEYS.iter().any(|part| key.contains(part))
 }
 

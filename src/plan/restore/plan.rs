@@ -26,7 +26,7 @@ use crate::names;
 use crate::observed::member_pod::MemberPod;
 use crate::observed::next_pod::Missing;
 
-/// How long the members may take to stop.
+/// How long the members may take to stop. It also limits the age of a survivor's choice, and the wait for the cluster's status.
 const STOP_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// A Pod that has a node and has not started after this time waits for something.
@@ -40,9 +40,9 @@ pub struct Observed {
     pub order: Option<RestoreOrder>,
     /// The members that have a Pod.
     pub members: Vec<String>,
-    /// During the check of a survivor.
+    /// During the check of a survivor: how many of the members' Pods run, and are ready.
     pub pods: Option<PodCount>,
-    /// During the check: the volumes that go as soon as no Pod uses them.
+    /// During the check: the volumes that are being deleted, and disappear as soon as no Pod uses them.
     pub deleted_volumes: Vec<String>,
     /// During the check: the volumes of this EtcdCluster, by its UID.
     pub volumes: Vec<String>,
@@ -79,6 +79,7 @@ pub enum Next {
     Wait(String),
     /// Reports what a user has to solve; then the restore goes on.
     Stall(Reason, String),
+    /// Nothing is left to do: the EtcdRestore has ended.
     Rest,
 }
 
@@ -180,7 +181,7 @@ fn awaits_status(restore: &EtcdRestore, observed: &Observed, now: Timestamp) -> 
     is_contradicted && restore.creation_timestamp().is_some_and(|at| now.duration_since(at.0) <= STOP_TIMEOUT)
 }
 
-/// Under an alarm a cluster with quorum is not Ready.
+/// Whether the status says that a member has quorum. Ready alone does not show that: it is false under an alarm.
 fn claims_quorum(status: &EtcdClusterStatus) -> bool {
     is_true(&status.conditions, READY) || status.ready_replicas > 0
 }
@@ -189,7 +190,7 @@ fn is_unreachable(status: &EtcdClusterStatus) -> bool {
     status.conditions.iter().any(|one| one.type_ == READY && one.reason == Reason::Unreachable.to_string())
 }
 
-/// The cluster, if it has the data that are discarded and no other restore.
+/// The cluster, if it may be restored: it has the ID in `givesUp` and no other restore, and for a survivor no quorum.
 fn target_cluster<'a>(restore: &EtcdRestore, observed: &'a Observed) -> Result<&'a EtcdCluster, String> {
     let name = &restore.spec.cluster_ref.name;
     let given = &restore.spec.gives_up;
@@ -338,12 +339,12 @@ fn is_point_in_time(from: &RestoreFrom) -> bool {
 fn check_backup(
     restore: &EtcdRestore,
     observed: &Observed,
-    own: Option<&RestoreTestPod>,
+    test_pod: Option<&RestoreTestPod>,
     installation: &Installation,
     now: Timestamp,
 ) -> Result<Next, String> {
     let task = restore.task();
-    let asked = &restore.spec.from;
+    let requested = &restore.spec.from;
     let cluster = target_cluster(restore, observed)?;
     let name = &task.cluster;
     let pod = pod_name(&task);
@@ -356,7 +357,7 @@ fn check_backup(
     let mut members = cluster.status.iter().flat_map(|status| &status.members).map(|member| &member.name);
     if let Some(member) = members.find(|member| observed.deleted_volumes.contains(member)) {
         // Without quorum no member is replaced.
-        let remedy = if asked.survivor.is_some() {
+        let remedy = if requested.survivor.is_some() {
             "To do without that volume, delete its Pod"
         } else {
             "Wait until that member is replaced, or delete its Pod"
@@ -365,12 +366,12 @@ fn check_backup(
             "The volume {member} is being deleted and would go when the members stop, so {name} could not wake as it was. {remedy}"
         ));
     }
-    if let Some(member) = &asked.survivor {
+    if let Some(member) = &requested.survivor {
         return check_survivor(restore, observed, cluster, member, now);
     }
     let from = requested_state(&restore.spec, observed)?;
     let store = from.store.clone().unwrap_or_default();
-    let Some(own) = own else {
+    let Some(test_pod) = test_pod else {
         let revision = restore.annotations().get(names::AWAIT_REVISION).and_then(|text| text.parse().ok());
         if revision.is_none() && may_lack_last_writes(restore, observed, now) {
             let message = "The check begins when the last writes have reached the store.";
@@ -383,7 +384,7 @@ fn check_backup(
             None => pods,
         }));
     };
-    let waits = describe_wait(&own.pod, &pod, &observed.missing, now);
+    let waits = describe_wait(&test_pod.pod, &pod, &observed.missing, now);
     let checking = Next::Report(
         Phase::Checking,
         match waits {
@@ -392,22 +393,22 @@ fn check_backup(
             None => format!("etcd tries the backup in the Pod {pod}, and {name} stays as it is."),
         },
     );
-    if own.pod.deleting {
+    if test_pod.pod.deleting {
         return Ok(checking);
     }
-    // The store of a schedule can be edited. A Pod that a drain has ended has shown nothing.
-    if own.pod.starts_from != Some(mark(&from)) || (own.pod.disrupted && own.pod.ended()) {
-        return Ok(Next::EndCheck(own.pod.uid.clone()));
+    // The test is repeated if the store of the schedule was edited, or if a drain has ended the Pod before it had a result.
+    if test_pod.pod.starts_from != Some(mark(&from)) || (test_pod.pod.disrupted && test_pod.pod.ended()) {
+        return Ok(Next::EndCheck(test_pod.pod.uid.clone()));
     }
-    let Some(shown) = restore_test::test_result(own, now) else { return Ok(checking) };
-    if let Some(why) = shown.problem {
+    let Some(result) = restore_test::test_result(test_pod, now) else { return Ok(checking) };
+    if let Some(why) = result.problem {
         let why = match observed.missing.as_slice() {
             [] => why,
             missing => format!("{}, and {why}", describe_missing(missing)),
         };
         return Err(describe_unusable_backup(&from, &why));
     }
-    let report = own
+    let report = test_pod
         .fetch_report()
         .ok_or_else(|| format!("The Pod {pod} does not report which backup was checked"))?;
     Ok(Next::Pin(checked_backup(report, store, now)))
@@ -453,11 +454,11 @@ fn carry_out(
     let restoring = |cluster| {
         report_progress(cluster, Phase::Restoring, format!("{name} restarts from {}.", source.name))
     };
-    let has_begun = |cluster: &&EtcdCluster| {
+    let has_restarted = |cluster: &&EtcdCluster| {
         let record = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
         cluster.cluster_id() != Some(given.as_str()) && record.is_some_and(|record| record.uid == uid)
     };
-    if let Some(cluster) = observed.cluster.as_ref().filter(has_begun) {
+    if let Some(cluster) = observed.cluster.as_ref().filter(has_restarted) {
         let mirrors = match observed.mirrors.as_str() {
             "" => "If mirrors use it, check their status.".to_owned(),
             known => format!("Check the status of the EtcdMirrors that use it: {known}."),
@@ -473,10 +474,10 @@ fn carry_out(
         });
     }
     let cluster = target_cluster(restore, observed)?;
-    let runs = !observed.members.is_empty();
+    let has_pods = !observed.members.is_empty();
     let members = observed.members.join(", ");
     let is_late = source.since.is_some_and(|at| now.duration_since(at) > STOP_TIMEOUT);
-    match (stage, runs) {
+    match (stage, has_pods) {
         (Some(RestoreStage::Failed(why)), _) => Err(format!(
             "{}. {name} continues with its former data",
             describe_unusable_backup(&source.from, why)

@@ -91,7 +91,8 @@ impl Voter {
         self.pod.ready || (self.pod.fatal_failure().is_none() && (self.pod.running || self.is_whole()))
     }
 
-    /// A volume that only one Pod may mount cannot be read while its member has a Pod, but it can be afterwards.
+    /// Whether a recovery may start from this voter. An unread volume may qualify: if only one Pod may mount it, it can be read only
+    /// after its member has stopped.
     fn can_be_source(&self) -> bool {
         let is_broken =
             matches!(self.pod.fatal_failure(), Some(Failure::DatabaseDamaged | Failure::DatabaseUnreadable));
@@ -135,10 +136,10 @@ pub fn evidence_rows(members: &[Voter]) -> Vec<[String; 6]> {
     let row = |member: &Voter| {
         let numbers =
             member.data().map(|data| [data.term, data.index, data.index.saturating_sub(data.commit).max(0)]);
-        let [term, index, above] =
+        let [term, index, uncommitted] =
             numbers.map_or_else(|| ["-"; 3].map(str::to_owned), |numbers| numbers.map(|one| one.to_string()));
         let node = member.pod.node.as_deref().or(member.status.node.as_deref()).unwrap_or("-");
-        [member.status.name.clone(), node.to_owned(), term, index, above, member.state()]
+        [member.status.name.clone(), node.to_owned(), term, index, uncommitted, member.state()]
     };
     std::iter::once(heading).chain(members.iter().map(row)).collect()
 }
@@ -166,8 +167,8 @@ pub fn plan<'a>(name: &str, all: &'a [Voter], chosen: Option<&str>) -> Result<Re
     Ok(RecoveryPlan { source, lost: member_names(all, |member| !member.is_alive()), all })
 }
 
-/// The plan for a single member beside one foreign voter, which counts as lost. Each acknowledged write needed both, so the member has
-/// all of them, and the other cannot go on alone.
+/// The plan for a single member with one foreign voter, which counts as lost. Each acknowledged write needed both, so the member has
+/// all of them, and the foreign voter cannot go on alone.
 pub fn without_foreign_voter<'a>(all: &'a [Voter], foreign: &'a [ForeignMember]) -> Option<RecoveryPlan<'a>> {
     let ([source], [other]) = (all, foreign) else { return None };
     (!other.learner && source.pod.running && source.can_be_source()).then(|| RecoveryPlan {
@@ -211,17 +212,20 @@ impl RecoveryPlan<'_> {
         }
         if let Some(BackupMade { file, time, .. }) = backup {
             let parsed = |text: &str| text.parse::<Timestamp>().ok();
-            let failed = unhealthy_since.as_deref().and_then(parsed);
-            let is_newer = failed.is_some() && parsed(time) > failed;
+            let unhealthy_at = unhealthy_since.as_deref().and_then(parsed);
+            let is_newer = unhealthy_at.is_some() && parsed(time) > unhealthy_at;
             let age =
                 if is_newer { "is NEWER than the source's last healthy state" } else { "is the last one" };
             text += &format!("Backup    {file} of {time} {age}: see `kubectl quorate restore {name}`\n");
         }
-        let unsure = member_names(self.all, |one| {
+        let unread_on_nodes = member_names(self.all, |one| {
             matches!(one.volume, VolumeEvidence::Unread(_)) && one.pod.node.is_some()
         });
-        if !unsure.is_empty() {
-            text += &format!("Nodes     all Pods must end first, also {}. {DEAD_NODES}\n", unsure.join(", "));
+        if !unread_on_nodes.is_empty() {
+            text += &format!(
+                "Nodes     all Pods must end first, also {}. {DEAD_NODES}\n",
+                unread_on_nodes.join(", ")
+            );
         }
         text
     }

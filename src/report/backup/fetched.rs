@@ -19,7 +19,7 @@ pub const AWAIT_REVISION_VARIABLE: &str = "QUORATE_AWAIT_REVISION";
 pub struct FetchReport {
     /// The snapshot. Absent if the store was empty.
     pub file: Option<String>,
-    /// Present if the state is not asked for as that of a snapshot.
+    /// Absent if the snapshot's own state was asked for; present for a revision, a time, or changes up to `latest`.
     pub revision: Option<i64>,
     /// A [`Summary`] of the state, or why the cluster starts empty.
     pub contents: String,

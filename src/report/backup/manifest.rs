@@ -21,7 +21,7 @@ pub struct Manifest {
     pub bytes: u64,
     /// How the snapshot was compared with another member, or why not.
     pub proof: String,
-    /// Whether the snapshot is verified: it was compared, or there was no other member.
+    /// Whether the snapshot is verified: another member has the same data, there was no other voter, or it was too large to compare.
     pub proven: bool,
     /// Whether the snapshot is encrypted. Manifests that 0.1.0 has written lack the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,7 +121,7 @@ impl FromStr for Restored {
 /// Ends the name of a manifest.
 pub const END: &str = ".json";
 
-/// The name of the file beside a snapshot.
+/// The name of a snapshot's manifest.
 pub fn beside(snapshot: &str) -> String {
     format!("{}{END}", snapshot.trim_end_matches(COMPRESSED).trim_end_matches(super::name::END))
 }

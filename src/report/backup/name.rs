@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 /// Ends the name of a snapshot.
 pub const END: &str = ".db";
-/// Marks a snapshot that no other member has compared.
+/// Marks a snapshot that is not verified.
 pub const UNPROVEN: &str = ".unproven";
 /// Marks a snapshot that stays when older ones are deleted.
 pub const LASTING: &str = ".lasting";
@@ -24,7 +24,7 @@ pub struct Name<'a> {
     pub cluster: &'a str,
     /// When the snapshot was made, such as 20261224T021700Z.
     pub time: &'a str,
-    /// Whether the snapshot was compared with another member, or there was none.
+    /// Whether the snapshot is verified, as in its manifest.
     pub proven: bool,
     /// Whether the snapshot stays when older ones are deleted.
     pub lasting: bool,
@@ -39,12 +39,12 @@ impl Name<'_> {
     }
 }
 
-/// A time for a name, from milliseconds since 1970.
+/// Formats milliseconds since 1970 as the time in a name.
 pub fn stamp(at: i64) -> String {
     Timestamp::from_millisecond(at).unwrap_or_default().strftime(TIME).to_string()
 }
 
-/// The milliseconds since 1970 of a time in a name.
+/// Parses the time in a name into milliseconds since 1970.
 pub fn moment(time: &str) -> Option<i64> {
     let time = jiff::civil::DateTime::strptime(TIME, time).ok()?;
     Some(time.to_zoned(jiff::tz::TimeZone::UTC).ok()?.timestamp().as_millisecond())

@@ -39,7 +39,7 @@ pub struct AgentConfig {
     /// A user's decision that a site is lost, and that `active` goes on without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gives_up: Option<GivesUp>,
-    /// Whether the revision rises across a switch.
+    /// Whether the revision rises across a switchover.
     #[serde(default, skip_serializing_if = "Revisions::are_independent")]
     pub revisions: Revisions,
     /// The site that was last active, as far as the file's writer knows. Used while a site does not answer.
@@ -73,7 +73,7 @@ pub struct AgentConfig {
     /// What happens after another client writes mirrored keys in the target.
     #[serde(default)]
     pub foreign_writes: ForeignWrites,
-    /// How often both sides are compared; absent: only on request.
+    /// How often source and target are compared; absent: only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<Verify>,
     /// Limits of the write rate.
@@ -289,8 +289,8 @@ impl CredentialFiles {
     pub fn of_root(&self, root: &Self) -> Self {
         let own = self.clone();
         let root = root.clone();
-        let with_own = root.certificate_file.is_none() && root.user_file.is_some();
-        let (certificate_file, key_file) = if with_own {
+        let uses_own_certificate = root.certificate_file.is_none() && root.user_file.is_some();
+        let (certificate_file, key_file) = if uses_own_certificate {
             (own.certificate_file, own.key_file)
         } else {
             (root.certificate_file, root.key_file)

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// Number of holding leases. With 100,000 leased keys, a put checks 400 keys, which takes etcd half a millisecond.
-const LEASES: i64 = 256;
+const HOLDING_LEASE_COUNT: i64 = 256;
 
 /// How keys with a lease are copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,12 +74,15 @@ impl HoldingLeases {
         };
         // 0 means no lease.
         let former = hash("quorate parking lease ").max(1);
-        Self { first: (hash("quorate parking leases ") & !(LEASES - 1)).max(LEASES), former }
+        Self {
+            first: (hash("quorate parking leases ") & !(HOLDING_LEASE_COUNT - 1)).max(HOLDING_LEASE_COUNT),
+            former,
+        }
     }
 
     /// The lease for the copy of a key, by its name in the target.
     pub fn of(self, key: &[u8]) -> i64 {
-        self.first + i64::from(crc32c::crc32c(key)) % LEASES
+        self.first + i64::from(crc32c::crc32c(key)) % HOLDING_LEASE_COUNT
     }
 
     /// Whether a lease is one of the holding leases.
@@ -89,7 +92,7 @@ impl HoldingLeases {
 
     /// The leases for new copies.
     pub fn ids(self) -> Range<i64> {
-        self.first..self.first + LEASES
+        self.first..self.first + HOLDING_LEASE_COUNT
     }
 
     /// All leases that may have keys.

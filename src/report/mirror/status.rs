@@ -54,7 +54,7 @@ pub struct AgentStatus {
     /// The current scan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scan: Option<ScanProgress>,
-    /// Number of mirrored keys, as counted at the follower.
+    /// Number of mirrored keys, as counted in the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
     /// Counters since the agent started.
@@ -245,7 +245,7 @@ reasons! {
 }
 
 impl ProblemReason {
-    /// Whether the problem ends by itself once the network or the other side has recovered.
+    /// Whether the problem may end by itself: a site is unreachable, or another agent has taken over.
     pub fn may_pass(self) -> bool {
         matches!(self, Self::SourceUnreachable | Self::TargetUnreachable | Self::AnotherAgent)
     }
