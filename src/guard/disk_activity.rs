@@ -75,7 +75,7 @@ mod tests {
 
     /// The mebibytes read and written, and the number of the wait that one thread is in.
     fn activity(read: u64, written: u64, wait: Option<u64>) -> DiskActivity {
-        let waits = wait.map(|number| Wait { thread: "7".into(), number }).into_iter().collect();
+        let waits = wait.map(|sleep_count| Wait { thread: "7".into(), sleep_count }).into_iter().collect();
         DiskActivity { bytes_read: read << 20, bytes_written: written << 20, waits }
     }
 

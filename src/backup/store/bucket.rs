@@ -119,7 +119,8 @@ const CLOUDS: [Cloud; 3] = [
 ];
 
 impl Cloud {
-    /// Why the settings have no complete credentials; `None` if they have. Without them the libraries would ask the cloud's metadata service.
+    /// Why the settings have no complete credentials; `None` if they have. Without them the libraries would ask the cloud's
+    /// metadata service.
     fn missing_credentials(&self, settings: &StoreSettings) -> Option<String> {
         let mut why = if settings.contains_key(WORKLOAD_IDENTITY) {
             "the Pod was given no workload identity: check its service account and labels in store.podTemplate".to_owned()

@@ -315,7 +315,8 @@ fn pod_template(task: &Task, cluster: &EtcdCluster, installation: &Installation,
     let mut command: Vec<String> = ["backup", verb].map(str::to_owned).into();
     command.extend(arguments);
     if let Work::Backup = work {
-        // During a dispute the `--keep` flags are left out, so nothing is deleted: an old backup may be the only evidence of whose data are right.
+        // During a dispute the `--keep` flags are left out, so nothing is deleted: an old backup may be the only evidence of
+        // whose data are right.
         let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
         let retention = if dispute.is_none() { task.schedule.as_ref() } else { None };
         command.extend(tie_flag(cluster));
