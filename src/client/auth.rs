@@ -56,7 +56,7 @@ pub async fn has_role(address: &Address, dialer: &Dialer, user: &str) -> Result<
     let asked = async {
         let client = dialer.connect(address).await?;
         match client.auth_client().user_get(user).await {
-            Ok(known) => Ok(!known.roles().is_empty()),
+            Ok(details) => Ok(!details.roles().is_empty()),
             Err(error) if classify(&error) == Some(EtcdError::UserNotFound) => Ok(false),
             Err(error) => Err(refusal_of("show a user")(error)),
         }
@@ -66,23 +66,23 @@ pub async fn has_role(address: &Address, dialer: &Dialer, user: &str) -> Result<
 
 /// Turns auth on. `user` gets read and write access to every key, unless it or its role already has permissions.
 pub async fn turn_on(address: &Address, dialer: &Dialer, user: &str) -> Result<(), AuthError> {
-    let done = async {
+    let request = async {
         let mut client = dialer.connect(address).await?;
         ensure_user(&mut client, ROOT, ROOT).await?;
         ensure_role(&mut client, user).await?;
         ensure_user(&mut client, user, user).await?;
         client.auth_enable().await.map(|_| ()).map_err(refusal_of("turn auth on"))
     };
-    tokio::time::timeout(DEADLINE, done).await.map_err(|_| AuthError::Deadline)?
+    tokio::time::timeout(DEADLINE, request).await.map_err(|_| AuthError::Deadline)?
 }
 
 /// Turns auth off. Users and roles stay.
 pub async fn turn_off(address: &Address, dialer: &Dialer) -> Result<(), AuthError> {
-    let done = async {
+    let request = async {
         let mut client = dialer.connect(address).await?;
         client.auth_disable().await.map(|_| ()).map_err(refusal_of("turn auth off"))
     };
-    tokio::time::timeout(DEADLINE, done).await.map_err(|_| AuthError::Deadline)?
+    tokio::time::timeout(DEADLINE, request).await.map_err(|_| AuthError::Deadline)?
 }
 
 /// Creates a role for every key, unless a role of that name already has permissions.
@@ -91,23 +91,24 @@ async fn ensure_role(client: &mut Client, role: &str) -> Result<(), AuthError> {
     if !roles.roles().iter().any(|known| known == role) {
         client.role_add(role).await.map_err(refusal_of("make a role"))?;
     }
-    let known = client.role_get(role).await.map_err(refusal_of("show a role"))?;
-    if known.permissions().is_empty() {
+    let details = client.role_get(role).await.map_err(refusal_of("show a role"))?;
+    if details.permissions().is_empty() {
         let everything = Permission::read_write(vec![0]).with_all_keys();
         client.role_grant_permission(role, everything).await.map_err(refusal_of("grant a permission"))?;
     }
     Ok(())
 }
 
-/// Creates a user without a password, who can log in with a certificate only. `root` always gets its role.
+/// Creates a user without a password, who can log in with a certificate only. The user gets `role` if it has no role yet; `root`
+/// gets its role even if it has others.
 async fn ensure_user(client: &mut Client, user: &str, role: &str) -> Result<(), AuthError> {
     let users = client.user_list().await.map_err(refusal_of("list users"))?;
     if !users.users().iter().any(|known| known == user) {
         let options = UserAddOptions::new().with_no_pwd();
         client.user_add(user, "", Some(options)).await.map_err(refusal_of("make a user"))?;
     }
-    let known = client.user_get(user).await.map_err(refusal_of("show a user"))?;
-    let roles = known.roles();
+    let details = client.user_get(user).await.map_err(refusal_of("show a user"))?;
+    let roles = details.roles();
     if roles.is_empty() || (role == ROOT && !roles.iter().any(|known| known == ROOT)) {
         client.user_grant_role(user, role).await.map_err(refusal_of("grant a role"))?;
     }

@@ -15,9 +15,9 @@ use crate::error::{EtcdError, classify};
 /// How long the TCP and TLS handshakes may take together.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Keep-alive interval and timeout for long requests: without pings a lost node would go unnoticed. etcd accepts a ping
-/// every 5 s (`--grpc-keepalive-min-time`).
-const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
+/// Long requests need pings, or a lost node would go unnoticed. etcd accepts a ping every 5 s (`--grpc-keepalive-min-time`).
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A login costs the member a bcrypt hash and the cluster a log entry, so a shared connection is used for this time.
 const SESSION_LIFETIME: Duration = Duration::from_secs(30);
@@ -76,7 +76,7 @@ impl Dialer {
     async fn dial(&self, address: &Address, options: ConnectOptions) -> Result<Client, ConnectError> {
         let mut options = options
             .with_connect_timeout(CONNECT_DEADLINE)
-            .with_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1)
+            .with_keep_alive(KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT)
             .with_keep_alive_while_idle(false);
         if let Some(Login { user, password }) = &self.login {
             options = options.with_user(user, password).with_auto_token_refresh(true);

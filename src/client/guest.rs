@@ -59,6 +59,8 @@ fn parse(page: &str) -> GuestMetrics {
     GuestMetrics { quota_bytes: metrics.whole(QUOTA), dialled: dialled.collect() }
 }
 
+/// Finds out a guest's auth and kind of tokens, whether it has v2 keys, and whether it stores the EtcdCluster itself, whose `key` in a
+/// kube-apiserver's etcd and `uid` are given. An encrypted value under that key counts as the EtcdCluster.
 pub(crate) async fn inspect_guest(
     address: &Address,
     dialer: &Dialer,

@@ -72,7 +72,7 @@ pub(crate) async fn find_failure(address: &Address, identity: &ClientIdentity) -
         Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA)) => Some(TlsFailure::UnknownCa),
         Some(rustls::Error::AlertReceived(AlertDescription::CertificateExpired)) => Some(TlsFailure::Expired),
         Some(rustls::Error::AlertReceived(alert)) => Some(TlsFailure::OtherAlert(format!("{alert:?}"))),
-        // Its text has the present time, and would change the status in each reconcile.
+        // rustls' text contains the current time, and would change the status in each reconcile.
         Some(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
             Some(TlsFailure::ServerCertificate("it has expired".to_owned()))
         }

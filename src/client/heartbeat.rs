@@ -121,7 +121,7 @@ impl Heartbeat {
     }
 
     async fn status(&mut self) -> Option<Status> {
-        // An error has no message.
+        // A gRPC error has an empty body, so `get` below returns `None` for it.
         let message = self.call("Maintenance/Status", &EMPTY_MESSAGE).await?;
         let status = Status::decode(message.get(EMPTY_MESSAGE.len()..)?).ok()?;
         self.revision = status.header.as_ref()?.revision;
@@ -144,10 +144,10 @@ impl Heartbeat {
         body.send_data(Bytes::from_static(message), true).ok()?;
         let mut body = response.await.ok()?.into_body();
         let mut message = Vec::new();
-        while let Some(part) = body.data().await {
-            let part = part.ok().filter(|part| message.len() + part.len() <= MAX_ANSWER_BYTES)?;
-            body.flow_control().release_capacity(part.len()).ok()?;
-            message.extend_from_slice(&part);
+        while let Some(chunk) = body.data().await {
+            let chunk = chunk.ok().filter(|chunk| message.len() + chunk.len() <= MAX_ANSWER_BYTES)?;
+            body.flow_control().release_capacity(chunk.len()).ok()?;
+            message.extend_from_slice(&chunk);
         }
         self.connection = Some(connection);
         Some(message)

@@ -17,7 +17,8 @@ use crate::handshake::{client_config, connect_tls};
 
 /// Metrics and states are answered from memory, so a longer wait means a network that drops packets.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// etcd's metrics have about 100 KiB. A longer page is cut off, since the beginning of `/v2/keys` shows that there are some.
+/// etcd's metrics have about 100 KiB. A page above the limit is cut off, not refused: the beginning of `/v2/keys` is enough to show
+/// that v2 keys exist.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 type Answer = io::Result<(StatusCode, Vec<u8>)>;

@@ -79,7 +79,7 @@ async fn hash_pages(client: &mut Client, mut pages: KeyPages) -> Result<u32, etc
                 [key.create_revision(), key.mod_revision(), key.version(), key.lease()],
             );
         }
-        pace.rest(begun.elapsed()).await;
+        pace.pause_if_due(begun.elapsed()).await;
     }
     Ok(sum)
 }

@@ -9,23 +9,23 @@ use crate::key_ranges::{FullPage, KeyRanges};
 /// The size that a page should have, going by the values of the last one.
 const PAGE_BYTES: u64 = 1 << 20;
 /// The client refuses larger answers, so that it needs little memory.
-const LARGEST_PAGE: usize = 4 << 20;
-/// Only a single key may be larger.
-pub(crate) const LARGEST_KEY: usize = 32 << 20;
+const MAX_PAGE_BYTES: usize = 4 << 20;
+/// The limit for an answer with a single key, which may be larger than a page.
+pub(crate) const MAX_KEY_BYTES: usize = 32 << 20;
 
 #[derive(Clone)]
 pub struct KeyPages {
     /// The revision at which one member's own data are read; `None` for the cluster's current ones.
     revision: Option<i64>,
     ranges: KeyRanges,
-    /// The limit of the next request, and the highest that the member can bear.
-    keys: u64,
+    /// The limit of the next request, in keys, and the highest limit that the member can bear.
+    limit: u64,
     most_keys: u64,
 }
 
 impl KeyPages {
     pub fn of(prefix: &[u8]) -> Self {
-        Self { revision: None, ranges: KeyRanges::of(prefix), keys: 1, most_keys: MOST_KEYS }
+        Self { revision: None, ranges: KeyRanges::of(prefix), limit: 1, most_keys: MOST_KEYS }
     }
 
     /// Limits all pages to what the member can bear.
@@ -36,13 +36,13 @@ impl KeyPages {
 
     /// The keys that the connected member has at a revision.
     pub(crate) fn of_member(ranges: KeyRanges, revision: i64, most_keys: u64) -> Self {
-        Self { revision: Some(revision), ranges, keys: 1, most_keys }
+        Self { revision: Some(revision), ranges, limit: 1, most_keys }
     }
 
     /// The next keys, in order. A page may be empty.
     pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<KeyValue>>, Error> {
-        let Some((from, options, largest)) = self.request() else { return Ok(None) };
-        match client.kv_client().max_decoding_message_size(largest).get(from, Some(options)).await {
+        let Some((from, options, max_bytes)) = self.request() else { return Ok(None) };
+        match client.kv_client().max_decoding_message_size(max_bytes).get(from, Some(options)).await {
             Err(Error::GRpcStatus(status))
                 if EtcdError::of(status.message()) == Some(EtcdError::ResponseTooLarge) && self.shrink() =>
             {
@@ -56,32 +56,32 @@ impl KeyPages {
         self.ranges.next_key()
     }
 
-    /// The key and the options of the next request, and the most bytes of its answer.
+    /// The key and the options of the next request, and the maximum size of its answer in bytes.
     pub(crate) fn request(&self) -> Option<(Vec<u8>, GetOptions, usize)> {
         let (from, end) = self.ranges.current()?;
-        let options = GetOptions::new().with_range(end).with_limit(self.keys.cast_signed());
+        let options = GetOptions::new().with_range(end).with_limit(self.limit.cast_signed());
         let options = match self.revision {
             Some(revision) => options.with_revision(revision).with_serializable(),
             None => options,
         };
-        Some((from, options, if self.keys == 1 { LARGEST_KEY } else { LARGEST_PAGE }))
+        Some((from, options, if self.limit == 1 { MAX_KEY_BYTES } else { MAX_PAGE_BYTES }))
     }
 
     /// Returns to pages of one key. The result is whether pages had more before. etcd has built the whole answer that was too large, so
     /// halving the page would make it build several more.
     pub(crate) fn shrink(&mut self) -> bool {
-        std::mem::replace(&mut self.keys, 1) > 1
+        std::mem::replace(&mut self.limit, 1) > 1
     }
 
     /// Takes the answers of one or more members to [`Self::request`], and returns the keys of each in the range that all have covered.
     pub(crate) fn accept(&mut self, answers: Vec<GetResponse>) -> Vec<Vec<KeyValue>> {
-        let fitting = answers.iter().filter_map(fitting_keys).fold(self.most_keys, u64::min).max(1);
+        let keys_per_page = answers.iter().filter_map(fitting_keys).fold(self.most_keys, u64::min).max(1);
         if let Some(page) = answers.iter().filter_map(full_page).min_by_key(|page| page.last) {
-            self.keys = fitting.min(self.keys * 2);
-            self.ranges.continue_after(page, fitting);
+            self.limit = keys_per_page.min(self.limit * 2);
+            self.ranges.continue_after(page, keys_per_page);
         } else {
-            self.keys = fitting.min(self.keys);
-            self.ranges.leave();
+            self.limit = keys_per_page.min(self.limit);
+            self.ranges.finish_range();
         }
         let covered = |mut answer: GetResponse| {
             let mut keys = answer.take_kvs();

@@ -9,7 +9,7 @@ const MANY_PAGES: u64 = 32;
 const FEW_KEYS: u64 = 1024;
 /// A range with fewer pages is followed by a wider one.
 const FEW_PAGES: u64 = 4;
-/// A narrowed range has so many bits fewer than the keys of the last page share, which makes it about 16 pages wide.
+/// A narrowed range has this many bits fewer than the keys of the last page share, which makes it about 16 pages wide.
 const MARGIN_BITS: usize = 4;
 /// Keeps requests small, however long the keys are.
 const MAX_BITS: usize = 8 << 10;
@@ -20,11 +20,11 @@ const UNBOUNDED: [u8; 1] = [0];
 pub(crate) struct KeyRanges {
     /// The next key to read; `None` at the end.
     from: Option<Vec<u8>>,
-    /// The current range has the keys that share so many bits with `from`.
+    /// The current range has the keys that share this many leading bits with `from`.
     bits: usize,
     /// The bits of the ranges around it, widest first: the prefix, and those that had too many keys.
     enclosing: Vec<usize>,
-    /// The next widening drops so many bits. It doubles until a range has more than one page.
+    /// Number of bits that the next widening drops. It doubles until a range has more than one page.
     step: usize,
     /// Full pages of the current range so far.
     pages: u64,
@@ -74,7 +74,7 @@ impl KeyRanges {
     }
 
     /// Continues after the current range, which has no more keys.
-    pub(crate) fn leave(&mut self) {
+    pub(crate) fn finish_range(&mut self) {
         let Some(from) = self.from.take() else { return };
         let next = range_end(&from, self.bits);
         while self.enclosing.pop_if(|bits| range_end(&from, *bits) == next).is_some() {}
@@ -89,7 +89,7 @@ impl KeyRanges {
     }
 }
 
-/// The end of the range of all keys that share so many bits with this one.
+/// The end of the range of all keys that share their first `bits` bits with `key`.
 fn range_end(key: &[u8], bits: usize) -> Vec<u8> {
     let mut end: Vec<u8> = key.iter().copied().chain(std::iter::repeat(0)).take(bits.div_ceil(8)).collect();
     if !bits.is_multiple_of(8)
@@ -148,7 +148,7 @@ mod tests {
                     page as u64,
                 );
             } else {
-                ranges.leave();
+                ranges.finish_range();
             }
         }
         assert_eq!(wanted.next(), None, "{prefix:?}, {page}");

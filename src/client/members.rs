@@ -210,7 +210,7 @@ impl Members for Dialled {
     ) -> Asked<'_, Result<(), ChangeError>> {
         Box::pin(with_deadline(async move {
             let mut client = connect_to_member(&member, &self.dialer(identity)).await?;
-            ask_for(&mut client, call).await.map_err(|error| change_error(&error))
+            send_call(&mut client, call).await.map_err(|error| change_error(&error))
         }))
     }
 }
@@ -245,7 +245,7 @@ async fn ask_roll(client: &mut Client) -> Result<Roll, Error> {
     })
 }
 
-async fn ask_for(client: &mut Client, call: Call) -> Result<(), Error> {
+async fn send_call(client: &mut Client, call: Call) -> Result<(), Error> {
     match call {
         Call::AddLearner(url) => {
             let options = MemberAddOptions::new().with_is_learner();

@@ -8,10 +8,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 pub(crate) const LONG_DEADLINE: Duration = Duration::from_mins(30);
 /// The reader pauses whenever its waits for a member add up to this time.
 const BURST_DURATION: Duration = Duration::from_millis(20);
-/// How many large members are read at the same time, of all clusters; as many small ones are read beside them. Each needs up to 8 MiB.
+/// Maximum number of large members that are read at the same time, of all clusters. Small ones have a separate limit of the same
+/// size. Each reader needs up to 8 MiB.
 const MAX_CONCURRENT_READERS: u32 = 9;
 
-/// Waits until so many members may be read. A large one takes minutes, so small ones have a queue of their own.
+/// Waits until this number of members may be read. A large one takes minutes, so small ones have a queue of their own.
 pub(crate) async fn wait_for_turn(members: usize, is_large: bool) -> Option<SemaphorePermit<'static>> {
     static LARGE: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READERS as usize);
     static SMALL: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READERS as usize);
@@ -35,7 +36,7 @@ impl Pace {
     }
 
     /// Pauses if that is due. `busy` is the longest time that one member took for the last page.
-    pub(crate) async fn rest(&mut self, busy: Duration) {
+    pub(crate) async fn pause_if_due(&mut self, busy: Duration) {
         self.busy += busy;
         if self.busy >= BURST_DURATION {
             tokio::time::sleep_until((self.since + self.busy * 2).into()).await;

@@ -17,8 +17,9 @@ pub struct Reached {
     pub survey: Survey,
     /// The members whose data were found wrong, and that have not left yet.
     pub discarded: BTreeSet<String>,
-    /// Whether the operator has recorded that the members' data differ, and that it is not decided whose are right.
+    /// Whether the operator has recorded that the members' data differ.
     pub differ: bool,
+    /// Whether it is undecided whose data are right.
     pub is_tie: bool,
 }
 

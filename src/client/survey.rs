@@ -92,19 +92,19 @@ pub async fn hashes(
     let leads = |answer: &Answer| answer.leader == Some(answer.member_id);
     let mut members: Vec<(String, Address)> = members.into_iter().collect();
     members.sort_by_key(|(name, _)| answers.get(name).is_some_and(|answer| answer.as_ref().is_ok_and(leads)));
-    let mut found = BTreeMap::new();
-    let mut late = false;
+    let mut by_member = BTreeMap::new();
+    let mut has_timed_out = false;
     for (name, address) in members {
         let begun = Instant::now();
-        let answer = if late {
+        let answer = if has_timed_out {
             Err("not asked, because another member is still computing its hash".to_owned())
         } else {
             comparable_hash(&address, dialer, revision, INTERACTIVE_HASH_DEADLINE).await
         };
-        late |= begun.elapsed() >= INTERACTIVE_HASH_DEADLINE;
-        found.insert(name, answer);
+        has_timed_out |= begun.elapsed() >= INTERACTIVE_HASH_DEADLINE;
+        by_member.insert(name, answer);
     }
-    found
+    by_member
 }
 
 /// One member's hash, for a comparison with those of others. If no key is alive, etcd also hashes the revisions that a running compaction

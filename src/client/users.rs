@@ -31,7 +31,7 @@ use crate::survey::survey_one;
 /// Longer than etcd's own timeout.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// A password costs the member a bcrypt hash. With one at a time it keeps a processor for its clients.
-const MAX_CONCURRENT_HASHES: usize = 1;
+const MAX_CONCURRENT_PASSWORD_HASHES: usize = 1;
 /// Changes of users and roles are sent for this long, and then pause.
 const CHANGE_BURST_DURATION: Duration = Duration::from_secs(2);
 /// etcd starts a login again if any user has changed during its bcrypt hash. Without pauses no client could log in until the last change.
@@ -42,7 +42,7 @@ pub struct Admin {
     client: Client,
     address: Address,
     identity: ClientIdentity,
-    hashes: Semaphore,
+    password_hashes: Semaphore,
     /// Whether changes pause so that clients can log in. Without clients the pauses would only prolong an outage.
     pub pauses_for_logins: bool,
     /// When the first change since the last pause was sent.
@@ -63,7 +63,7 @@ impl Admin {
             client,
             address: address.clone(),
             identity: identity.clone(),
-            hashes: Semaphore::new(MAX_CONCURRENT_HASHES),
+            password_hashes: Semaphore::new(MAX_CONCURRENT_PASSWORD_HASHES),
             pauses_for_logins: true,
             changing_since: Mutex::default(),
         })
@@ -134,8 +134,8 @@ impl Admin {
             }
             Ok(())
         };
-        let late = |_| Err(format!("the keys were not read within {}s", LONG_DEADLINE.as_secs()));
-        tokio::time::timeout(LONG_DEADLINE, all).await.unwrap_or_else(late)
+        let on_timeout = |_| Err(format!("the keys were not read within {}s", LONG_DEADLINE.as_secs()));
+        tokio::time::timeout(LONG_DEADLINE, all).await.unwrap_or_else(on_timeout)
     }
 
     pub async fn is_auth_on(&self) -> Result<bool, NoAnswer> {
@@ -162,14 +162,14 @@ impl Admin {
         Ok(AuthStore { users, roles, roles_of, grants_of })
     }
 
-    /// Whether an existing user has this credential. Only a login shows that, so auth must be on. etcd refuses one for a user without
-    /// a password with another error than a wrong password.
+    /// Whether an existing user has this credential. Only a login shows that, so auth must be on. A user without a password is
+    /// recognized by etcd's error, which differs from that for a wrong password.
     pub async fn has_credential(&self, user: &str, credential: &Credential) -> Result<bool, NoAnswer> {
         let password = match credential {
             Credential::Certificate => "",
             Credential::Password(password) => password,
         };
-        let _turn = if password.is_empty() { None } else { Some(self.hashes.acquire().await) };
+        let _turn = if password.is_empty() { None } else { Some(self.password_hashes.acquire().await) };
         with_deadline(async {
             match self.client.auth_client().authenticate(user.to_owned(), password.to_owned()).await {
                 Ok(_) => Ok(*credential != Credential::Certificate),
@@ -185,7 +185,7 @@ impl Admin {
 
     pub async fn change(&self, change: &AuthChange) -> Result<(), NoAnswer> {
         let is_hashed = matches!(change, AuthChange::AddUser(_, Credential::Password(_)));
-        let _turn = if is_hashed { Some(self.hashes.acquire().await) } else { None };
+        let _turn = if is_hashed { Some(self.password_hashes.acquire().await) } else { None };
         if self.pauses_for_logins {
             self.leave_time_for_logins().await;
         }

@@ -31,16 +31,17 @@ pub async fn sample(members: &BTreeMap<String, Address>, identity: Option<&Clien
     let measured = join_all(
         members.iter().map(async |(name, address)| Some((name.clone(), sample_vitals(address).await?))),
     );
-    // An idle member does not sync, so each commits an entry that changes nothing. A member that fails to do so has no time for a sync.
+    // An idle member does not sync its log, so each is asked to commit an entry that changes nothing. If a member fails to do so,
+    // its sync time may be unknown.
     let etcd = Dialled::default();
-    let entries = async {
+    let commit_entries = async {
         tokio::time::sleep(SAMPLE_DURATION / 4).await;
         join_all(
             members.values().map(|address| etcd.change(address.clone(), identity.cloned(), Call::Nudge(1))),
         )
         .await
     };
-    let (measured, _) = tokio::join!(measured, tokio::time::timeout(SAMPLE_DURATION, entries));
+    let (measured, _) = tokio::join!(measured, tokio::time::timeout(SAMPLE_DURATION, commit_entries));
     measured.into_iter().flatten().collect()
 }
 
@@ -75,11 +76,12 @@ async fn sample_vitals(address: &Address) -> Option<Vitals> {
     })
 }
 
+/// Whether the member is being defragmented, transfers or applies a snapshot, or computes a hash.
 fn is_occupied(metrics: &Metrics) -> bool {
-    let runs = |method: &str| {
+    let is_call_running = |method: &str| {
         let label = format!("grpc_method=\"{method}\"");
         metrics.sum("grpc_server_started_total", &label) > metrics.sum("grpc_server_handled_total", &label)
     };
     IN_FLIGHT.iter().any(|name| metrics.sum(name, "") > 0.0)
-        || ["Snapshot", "HashKV", "Hash"].into_iter().any(runs)
+        || ["Snapshot", "HashKV", "Hash"].into_iter().any(is_call_running)
 }

@@ -65,15 +65,15 @@ impl Cache {
         what: &str,
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let (known, events) = {
+        let (cached, events) = {
             let mut kinds = lock(&self.0);
             let answers = kinds.entry(kind.to_owned()).or_default();
             let json = answers.json.entry(what.to_owned()).or_default();
-            let known = if reads == Reads::Cached { json.clone() } else { None };
-            (known, answers.events)
+            let cached = if reads == Reads::Cached { json.clone() } else { None };
+            (cached, answers.events)
         };
-        if let Some(known) = known.and_then(|json| serde_json::from_str(&json).ok()) {
-            return Ok(known);
+        if let Some(cached) = cached.and_then(|json| serde_json::from_str(&json).ok()) {
+            return Ok(cached);
         }
         let mut found = request.await?;
         found.trim(kind);

@@ -18,28 +18,30 @@ impl fmt::Display for Key {
     }
 }
 
-/// The metadata of a custom resource by which an edit is told from a write of its status.
+/// The metadata of a custom resource that distinguishes an edit from a write of its status.
 #[derive(Clone, Debug)]
-pub(crate) struct Revision {
+pub(crate) struct ObjectVersion {
     pub(crate) uid: String,
     pub(crate) generation: Option<i64>,
     /// Hash of the annotations, by which users ask for restarts and the like, and of the labels, which children may inherit.
-    pub(crate) annotations: u64,
+    pub(crate) metadata_hash: u64,
     pub(crate) resource_version: String,
 }
 
-impl Revision {
-    pub(crate) fn has_spec_of(&self, other: &Self) -> bool {
-        (&self.uid, self.generation, self.annotations) == (&other.uid, other.generation, other.annotations)
+impl ObjectVersion {
+    /// Whether both are the same object, with the same spec, labels and annotations.
+    pub(crate) fn has_same_spec_and_metadata(&self, other: &Self) -> bool {
+        (&self.uid, self.generation, self.metadata_hash)
+            == (&other.uid, other.generation, other.metadata_hash)
     }
 }
 
 /// What a watch reports.
 pub(crate) enum Change {
     /// A custom resource existed when its watch began. `is_quiet` means that its status shows nothing to do.
-    Listed { key: Key, version: Revision, is_quiet: bool },
+    Listed { key: Key, version: ObjectVersion, is_quiet: bool },
     /// A custom resource has changed, or is gone.
-    Own { key: Key, version: Option<Revision> },
+    Own { key: Key, version: Option<ObjectVersion> },
     /// An object that belongs to a custom resource has changed.
     Child { kind: String, owner: Key },
     /// An object that any custom resource may read has changed.

@@ -115,14 +115,14 @@ pub(crate) async fn reconcile_changes<C: Controller>(
     mut changes: impl Stream<Item = Change> + Unpin,
     shared: &Arc<Shared>,
 ) {
-    let (objects, mut new) = Objects::new(&C::kind());
+    let (objects, mut new_objects) = Objects::new(&C::kind());
     let controller = Arc::new(controller);
     let objects = Arc::new(objects);
     let mut tasks = JoinSet::new();
     loop {
         tokio::select! {
             Some(change) = changes.next() => objects.apply(change),
-            Some((key, object)) = new.recv() => {
+            Some((key, object)) = new_objects.recv() => {
                 let task = Task { shared: shared.clone(), objects: objects.clone(), controller: controller.clone(), key, object };
                 tasks.spawn(task.run());
             }
@@ -218,12 +218,12 @@ impl<C: Controller> Task<C> {
 
     fn schedule(&self, action: Action) {
         match action {
-            Action::Wait(least) | Action::Quiet(least) => {
+            Action::Wait(min_pause) | Action::Quiet(min_pause) => {
                 self.object.set_waiting(matches!(action, Action::Wait(_)));
                 let pause = if C::IS_CACHED {
-                    self.objects.pace(&self.object).time_until_check(least)
+                    self.objects.pace(&self.object).time_until_check(min_pause)
                 } else {
-                    least
+                    min_pause
                 };
                 self.object.schedule_check(pause.mul_f64(rand::random_range(0.9..1.0)));
             }

@@ -7,8 +7,9 @@ use crate::permit::NotLeader;
 use crate::remedy::{lacks_permission, remedy};
 use crate::requests::REQUEST_DEADLINE;
 
-/// First and longest pause after a failure.
-const BACK_OFF_RANGE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+/// The pause after a failure doubles, from the first to the longest.
+const FIRST_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Why a reconcile has failed.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +56,6 @@ impl ReconcileError {
 
 /// The pause after a failure: none after a conflict, else longer each time. `jitter` is a number from 0 to 1.
 pub(crate) fn pause_after(error: &ReconcileError, failures: u32, jitter: f64) -> Duration {
-    let (first, longest) = BACK_OFF_RANGE;
     let failures = match error {
         ReconcileError::Apply(error) if error.is_conflict() => return Duration::ZERO,
         // A panic has no cause outside, so it would happen again at once.
@@ -65,7 +65,7 @@ pub(crate) fn pause_after(error: &ReconcileError, failures: u32, jitter: f64) ->
         | ReconcileError::Observe(_)
         | ReconcileError::Apply(_) => failures,
     };
-    first.saturating_mul(1 << failures.min(10)).min(longest).mul_f64(0.5 + jitter / 2.0)
+    FIRST_BACKOFF.saturating_mul(1 << failures.min(10)).min(MAX_BACKOFF).mul_f64(0.5 + jitter / 2.0)
 }
 
 /// Kubernetes could not be read. The reconcile ends, because a decision would be a guess.
@@ -143,7 +143,7 @@ pub enum ApplyError {
     /// The observation came from the cache. The reconcile is repeated without it.
     #[error("not written, because the observation came from the cache")]
     Cached,
-    /// The apiserver has refused the write.
+    /// The request has failed: the apiserver has refused it, or could not be reached. [`Self::is_refusal`] distinguishes the two.
     #[error("cannot {verb} {what}")]
     Refused {
         verb: Verb,
@@ -170,14 +170,14 @@ impl ApplyError {
     }
 
     /// Whether the object was changed or deleted meanwhile, so that the reconcile must start again at once.
-    pub(crate) fn is_overtaken(&self) -> bool {
+    pub(crate) fn is_conflict_or_gone(&self) -> bool {
         let Self::Refused { verb, source: kube::Error::Api(status), .. } = self else { return false };
         let is_deleted = status.code == 404 && *verb != Verb::Create;
         self.is_conflict() || is_deleted
     }
 
     /// Whether a PodDisruptionBudget does not permit an eviction now.
-    pub(crate) fn is_too_early(&self) -> bool {
+    pub(crate) fn is_blocked_by_budget(&self) -> bool {
         matches!(self, Self::Refused { source: kube::Error::Api(status), .. } if status.code == 429)
     }
 
@@ -239,6 +239,6 @@ mod tests {
     #[test]
     fn a_mistake_of_ours_is_not_made_again_soon() {
         let error = ReconcileError::Panic("index out of bounds".to_owned());
-        assert_eq!(pause_after(&error, 0, 1.0), BACK_OFF_RANGE.1);
+        assert_eq!(pause_after(&error, 0, 1.0), MAX_BACKOFF);
     }
 }

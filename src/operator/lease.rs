@@ -79,7 +79,7 @@ impl LeaseTimes {
         self.renew_deadline.saturating_sub(self.retry_period) * 3 / 8
     }
 
-    /// A restarted replica waits this long after it has released its Lease, in which every other replica makes an attempt.
+    /// A restarted replica waits this long after it has released its Lease, so that every other replica makes an attempt first.
     fn head_start(self) -> Duration {
         self.retry_period * 3 / 2
     }
@@ -234,6 +234,7 @@ impl Candidate {
         )
     }
 
+    /// Whether the Lease has no holder, is this replica's, or has expired. Remembers when each of its versions was first seen.
     fn is_free(&mut self, lease: &Lease) -> bool {
         let spec = lease.spec.clone().unwrap_or_default();
         let holder = spec.holder_identity.unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::read::read;
 use crate::write::apiserver_message;
 
-/// How often a change is tried while others write.
+/// Maximum number of attempts of a change that conflicts with other writes.
 const MAX_ATTEMPTS: usize = 4;
 
 /// Returns the ledger after the change. `None` if the cluster has no ledger yet, or an unreadable one, which its status reports.

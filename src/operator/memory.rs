@@ -216,18 +216,18 @@ impl Memory {
         self.change_existing(uid, |state| state.temporary_slot = None);
     }
 
-    /// What a member's log said about refused peers, unless it is older than `pause`.
+    /// What a member's log showed about refused peers, unless it was read `max_age` ago or earlier.
     #[expect(clippy::option_option, reason = "the log may be unread, or have said nothing")]
     pub(crate) fn cached_translated_peer(
         &self,
         uid: &str,
-        pause: SignedDuration,
+        max_age: SignedDuration,
     ) -> Option<Option<Translated>> {
         let (read, found) = self.read(uid, |state| state.translated_peer.clone())?;
-        ((self.clock)().duration_since(read) < pause).then_some(found)
+        ((self.clock)().duration_since(read) < max_age).then_some(found)
     }
 
-    pub(crate) fn keep_translated(&self, uid: &str, found: Option<Translated>) {
+    pub(crate) fn store_translated_peer(&self, uid: &str, found: Option<Translated>) {
         let now = (self.clock)();
         self.change(uid, |state| state.translated_peer = Some((now, found)));
     }
@@ -241,11 +241,11 @@ impl Memory {
     /// Records that a write was refused. Returns whether the finding is new.
     pub(crate) fn note_refusal(&self, desired: &Desired, what: &str, finding: Finding) -> bool {
         let now = (self.clock)();
-        self.change(&desired.uid, |state| state.refusals.refused(what, desired.generation, now, finding))
+        self.change(&desired.uid, |state| state.refusals.note_refusal(what, desired.generation, now, finding))
     }
 
     pub(crate) fn note_accepted(&self, desired: &Desired, what: &str) {
-        self.change_existing(&desired.uid, |state| state.refusals.accepted(what));
+        self.change_existing(&desired.uid, |state| state.refusals.note_accepted(what));
     }
 
     /// Records that an apply has not changed the object's resourceVersion, because an admission policy reverts it.
@@ -277,20 +277,25 @@ impl Memory {
         })
     }
 
-    /// The state of all nodes, unless it is older than `pause`.
-    pub(crate) fn cached_fleet(&self, pause: SignedDuration) -> Option<Fleet> {
+    /// The state of all nodes, unless it is older than `max_age`.
+    pub(crate) fn cached_fleet(&self, max_age: SignedDuration) -> Option<Fleet> {
         let (read, fleet) = lock(&self.nodes).fleet.clone()?;
-        ((self.clock)().duration_since(read) < pause).then_some(fleet)
+        ((self.clock)().duration_since(read) < max_age).then_some(fleet)
     }
 
-    pub(crate) fn keep_fleet(&self, fleet: Fleet) -> Fleet {
+    pub(crate) fn store_fleet(&self, fleet: Fleet) -> Fleet {
         let now = (self.clock)();
         lock(&self.nodes).fleet = Some((now, fleet.clone()));
         fleet
     }
 
-    /// The taints that a node has had for at least `pause`: network plugins, for example, set some for a moment.
-    pub(crate) fn lasting_taints(&self, node: &str, taints: Vec<Taint>, pause: SignedDuration) -> Vec<Taint> {
+    /// The taints that a node has had for at least `min_age`: network plugins, for example, set some for a moment.
+    pub(crate) fn lasting_taints(
+        &self,
+        node: &str,
+        taints: Vec<Taint>,
+        min_age: SignedDuration,
+    ) -> Vec<Taint> {
         let now = (self.clock)();
         let mut nodes = lock(&self.nodes);
         let before = nodes.taints.remove(node).unwrap_or_default();
@@ -299,7 +304,7 @@ impl Memory {
             (taint, since)
         };
         let seen: Vec<_> = taints.into_iter().map(since).collect();
-        let lasting = seen.iter().filter(|(_, since)| now.duration_since(*since) >= pause);
+        let lasting = seen.iter().filter(|(_, since)| now.duration_since(*since) >= min_age);
         let lasting = lasting.map(|(taint, _)| taint.clone()).collect();
         if !seen.is_empty() {
             nodes.taints.insert(node.to_owned(), seen);
@@ -315,7 +320,7 @@ impl Memory {
     }
 
     /// From now on, an init container copies the guard into new members in this namespace.
-    pub(crate) fn copy_guard(&self, namespace: &str) {
+    pub(crate) fn note_guard_must_be_copied(&self, namespace: &str) {
         lock(&self.nodes).namespaces_copying_guard.insert(namespace.to_owned());
     }
 }

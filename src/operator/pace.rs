@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 /// The shortest and the longest interval of the checks of a quiet object, which is one that waits for nothing.
-const CHECK_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(2));
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_mins(2);
 /// The interval of the checks grows by this time for each object of the kind.
 const CHECK_INTERVAL_PER_OBJECT: Duration = Duration::from_millis(250);
 /// Secrets are not watched. The interval at which they are read grows by this time for each object of the kind.
@@ -36,11 +37,11 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// The time until the next check, if the reconcile has asked for `least`.
-    pub(crate) fn time_until_check(self, least: Duration) -> Duration {
+    /// The time until the next check. It is at least `min_pause`, which the reconcile has asked for.
+    pub(crate) fn time_until_check(self, min_pause: Duration) -> Duration {
         let longest =
-            (CHECK_INTERVAL_PER_OBJECT * self.objects).clamp(CHECK_INTERVAL_RANGE.0, CHECK_INTERVAL_RANGE.1);
-        least.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF_DIVISOR) })
+            (CHECK_INTERVAL_PER_OBJECT * self.objects).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+        min_pause.max(if self.is_quiet { longest } else { longest.min(self.unchanged / BACK_OFF_DIVISOR) })
     }
 
     /// The age of the cache at which a check reads everything anew.
@@ -49,7 +50,7 @@ impl Pace {
             return MAX_CACHE_AGE;
         }
         (READ_INTERVAL_PER_WAITING_OBJECT * self.waiting)
-            .max((self.unchanged / BACK_OFF_DIVISOR).clamp(CHECK_INTERVAL_RANGE.0, SETTLING_PERIOD))
+            .max((self.unchanged / BACK_OFF_DIVISOR).clamp(MIN_CHECK_INTERVAL, SETTLING_PERIOD))
             .min(MAX_CACHE_AGE)
     }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::lock::lock;
 
-/// Every so many places, one goes to the object that has waited longest, whatever its urgency.
+/// Of this many places, one goes to the object that has waited longest, whatever its urgency.
 const OLDEST_EVERY: u8 = 4;
 /// The position, within each cycle of [`OLDEST_EVERY`] places, of the place that goes to an edited object if one waits.
 const PLACE_OF_EDITS: u8 = 2;
@@ -32,11 +32,11 @@ pub(crate) enum Urgency {
 pub(crate) struct Queue(Mutex<State>);
 
 struct State {
-    free: usize,
+    free_places: usize,
     /// Oldest first.
     waiters: VecDeque<Waiter>,
     /// Places given since the oldest waiter last got one.
-    given: u8,
+    cycle_position: u8,
 }
 
 struct Waiter {
@@ -55,15 +55,15 @@ pub(crate) struct Place {
 
 impl Queue {
     pub(crate) fn new(places: usize) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(State { free: places, waiters: VecDeque::new(), given: 0 })))
+        Arc::new(Self(Mutex::new(State { free_places: places, waiters: VecDeque::new(), cycle_position: 0 })))
     }
 
     /// Waits for a place.
     pub(crate) async fn enter(self: &Arc<Self>, urgency: impl Fn() -> Urgency + Send + 'static) -> Place {
         let granted = {
             let mut state = lock(&self.0);
-            if let Some(free) = state.free.checked_sub(1) {
-                state.free = free;
+            if let Some(free_places) = state.free_places.checked_sub(1) {
+                state.free_places = free_places;
                 return Place { queue: self.clone(), has_waited: false };
             }
             let (grant, granted) = oneshot::channel();
@@ -88,10 +88,10 @@ impl Queue {
 impl State {
     fn next(&mut self) -> Option<Waiter> {
         self.waiters.retain(|waiter| !waiter.grant.is_closed());
-        self.given = (self.given + 1) % OLDEST_EVERY;
+        self.cycle_position = (self.cycle_position + 1) % OLDEST_EVERY;
         let most_urgent = || self.waiters.iter().enumerate().min_by_key(|(_, waiter)| (waiter.urgency)());
         let edited = || self.waiters.iter().position(|waiter| (waiter.urgency)() == Urgency::Edited);
-        let at = match self.given {
+        let at = match self.cycle_position {
             0 => 0,
             PLACE_OF_EDITS => edited().or_else(|| Some(most_urgent()?.0))?,
             _ => most_urgent()?.0,
@@ -104,10 +104,10 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.0);
         let Some(waiter) = state.next() else {
-            state.free += 1;
+            state.free_places += 1;
             return;
         };
-        // A place that is not taken is dropped again, which needs the lock.
+        // If the waiter has gone meanwhile, the new place is dropped, too, which needs the lock.
         drop(state);
         drop(waiter.grant.send(Self { queue: self.queue.clone(), has_waited: true }));
     }

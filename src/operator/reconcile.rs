@@ -28,7 +28,7 @@ use crate::requests::REQUEST_DEADLINE;
 use crate::scope::Scope;
 use crate::write::{Notes, publish_events, put_status, update_inherited};
 
-/// Pause after too many passes, and while this replica does not hold the lease.
+/// Pause after too many reconciles in a row, and while this replica does not hold the lease.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// When an object is reconciled next, unless it changes before.
@@ -203,11 +203,11 @@ async fn reconcile_and_inherit<K: Kind>(
 ) -> Result<Outcome, ReconcileError> {
     let context = context.for_resource(object.meta());
     let result = Box::pin(object.reconcile_once(&context, scope)).await;
-    let has_ended = match &result {
+    let is_last_in_a_row = match &result {
         Ok(outcome) => matches!(outcome, Outcome::Done(_)),
         Err(error) => matches!(error, ReconcileError::Apply(error) if error.is_refusal()),
     };
-    if has_ended && !object.defers_inheritance() {
+    if is_last_in_a_row && !object.defers_inheritance() {
         update_inherited(&context, object).await?;
     }
     result
@@ -241,8 +241,8 @@ async fn report_unreadable<K: Kind>(
     };
     let object = parse_with(None).map_err(|source| ReconcileError::Get(kube::Error::SerdeError(source)))?;
     let mut fields = found.data.get("spec").and_then(Value::as_object).into_iter().flatten();
-    let wrong = fields.find_map(|field| Some((field.0, parse_with(Some(field)).err()?)));
-    let why = match wrong {
+    let unreadable_field = fields.find_map(|field| Some((field.0, parse_with(Some(field)).err()?)));
+    let why = match unreadable_field {
         Some((field, why)) => format!("spec.{field}: {why}"),
         None => "spec: a field is missing".to_owned(),
     };
@@ -282,7 +282,7 @@ pub(crate) async fn write_status<K: Kind>(
     if !only_reports && context.view.reads == Reads::Cached {
         return Err(ApplyError::Cached.into());
     }
-    // Before the write, which may fail.
+    // The priority is noted first, because the write may fail.
     if let Some(object) = &context.view.object
         && let Ok(status) = serde_json::to_value(&after)
     {

@@ -32,7 +32,7 @@ pub(crate) fn lacks_permission(refusal: &Status) -> bool {
 /// Returns the advice as one sentence.
 pub(crate) fn remedy(refusal: &Status) -> String {
     let message = refusal.message.as_str();
-    let after = |prefix: &str| {
+    let word_after = |prefix: &str| {
         let rest = message.split_once(prefix)?.1;
         rest.split([',', ':', ' '])
             .find(|word| !word.is_empty())

@@ -1,6 +1,6 @@
 //! Whether a cluster has lost a member, and so goes first in the queue and has its own limit of reads.
 //!
-//! **Invariant:** the priority ends by itself. A cluster that stays as broken as it is competes with no new repair.
+//! **Invariant:** the priority ends by itself. So a cluster that stays broken does not compete with new repairs.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ enum Health {
     #[default]
     NothingToRepair,
     Healthy,
-    /// The condition's reason counts only for `is_replacing`, because it changes all the time while a member keeps crashing.
+    /// Of the condition's reason only `is_replacing` is kept, because the reason changes all the time while a member keeps crashing.
     Degraded {
         healthy_members: Option<i64>,
         is_replacing: bool,

@@ -15,12 +15,12 @@ use crate::repair_priority::RepairPriority;
 /// Concurrent reads for objects that are neither edited nor being repaired.
 const MAX_ROUTINE_READS: u32 = 12;
 /// Concurrent routine reads while an edited object is being read, and for [`YIELD_TO_AN_EDIT`] after that.
-const MAX_ROUTINE_READS_BESIDE_AN_EDIT: u32 = 2;
+const MAX_ROUTINE_READS_DURING_AN_EDIT: u32 = 2;
 const YIELD_TO_AN_EDIT: Duration = Duration::from_secs(1);
 /// Concurrent reads for clusters that have lost a member. One observation sends about ten at once.
 const MAX_REPAIR_READS: usize = 12;
 /// Concurrent reads for edited objects, for [`YIELD_TO_A_REPAIR`] after a read for a repair. At other times they have no limit.
-const MAX_EDIT_READS_BESIDE_A_REPAIR: usize = 12;
+const MAX_EDIT_READS_DURING_A_REPAIR: usize = 12;
 /// Long enough for the writes that follow the observation of a repair.
 const YIELD_TO_A_REPAIR: Duration = Duration::from_secs(3);
 
@@ -44,7 +44,7 @@ impl Default for Requests {
     fn default() -> Self {
         Self {
             repairs: Semaphore::new(MAX_REPAIR_READS),
-            edits: Semaphore::new(MAX_EDIT_READS_BESIDE_A_REPAIR),
+            edits: Semaphore::new(MAX_EDIT_READS_DURING_A_REPAIR),
             others: Semaphore::new(MAX_ROUTINE_READS as usize),
             last_repair_read: Mutex::default(),
             last_edit_read: Mutex::default(),
@@ -87,7 +87,7 @@ impl Requests {
             return Turn { priority: ReadPriority::Edit, _permit: permit };
         }
         let permits = if is_within(&self.last_edit_read, YIELD_TO_AN_EDIT) {
-            MAX_ROUTINE_READS / MAX_ROUTINE_READS_BESIDE_AN_EDIT
+            MAX_ROUTINE_READS / MAX_ROUTINE_READS_DURING_AN_EDIT
         } else {
             1
         };

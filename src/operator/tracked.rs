@@ -8,7 +8,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use crate::cache::Cache;
-use crate::change::{Change, Key, Revision};
+use crate::change::{Change, Key, ObjectVersion};
 use crate::cluster::monitor::Monitor;
 use crate::lock::lock;
 use crate::pace::{Pace, SETTLING_PERIOD, STAGGER_INTERVAL};
@@ -46,11 +46,11 @@ struct State {
     /// When the next check is due.
     due: Option<Instant>,
     /// The object as the watch has last reported it; `None` if it does not exist.
-    version: Option<Revision>,
+    version: Option<ObjectVersion>,
     /// The resourceVersion after the last status that only reported, and so needs no further reconcile.
-    reported: Option<String>,
-    edited: Option<Instant>,
-    changed: Option<Instant>,
+    reported_version: Option<String>,
+    edited_at: Option<Instant>,
+    changed_at: Option<Instant>,
     /// Whether the last reconcile has left the object waiting for something.
     waits: bool,
     /// Whether a member's heartbeat has changed since the last reconcile began.
@@ -60,7 +60,7 @@ struct State {
 impl State {
     /// The time since the last change. What happened before the operator's start counts as long ago.
     fn time_since_change(&self) -> Duration {
-        self.changed.map_or(SETTLING_PERIOD * 10, |changed| changed.elapsed())
+        self.changed_at.map_or(SETTLING_PERIOD * 10, |changed_at| changed_at.elapsed())
     }
 }
 
@@ -71,10 +71,10 @@ impl Tracked {
         state.cause = state.cause.max(Some(cause));
         match cause {
             Cause::Edit => {
-                state.edited = now;
-                state.changed = now;
+                state.edited_at = now;
+                state.changed_at = now;
             }
-            Cause::Change => state.changed = now,
+            Cause::Change => state.changed_at = now,
             Cause::Check | Cause::Version | Cause::Work => {}
         }
         self.woken.notify_one();
@@ -99,11 +99,11 @@ impl Tracked {
 
     /// Takes note that a reconcile has changed something, perhaps without any watch event.
     pub(crate) fn mark_changed(&self) {
-        lock(&self.state).changed = Some(Instant::now());
+        lock(&self.state).changed_at = Some(Instant::now());
     }
 
     pub(crate) fn note_reported_version(&self, resource_version: Option<String>) {
-        lock(&self.state).reported = resource_version;
+        lock(&self.state).reported_version = resource_version;
     }
 
     /// Returns when there is a cause for a reconcile.
@@ -112,7 +112,7 @@ impl Tracked {
             let due = {
                 let mut state = lock(&self.state);
                 let version = state.version.as_ref().map(|version| &version.resource_version);
-                if state.cause == Some(Cause::Version) && version == state.reported.as_ref() {
+                if state.cause == Some(Cause::Version) && version == state.reported_version.as_ref() {
                     state.cause = None;
                 }
                 if state.cause.is_some() {
@@ -142,7 +142,7 @@ impl Tracked {
     }
 
     pub(crate) fn is_recently_edited(&self) -> bool {
-        lock(&self.state).edited.is_some_and(|edited| edited.elapsed() < SETTLING_PERIOD)
+        lock(&self.state).edited_at.is_some_and(|edited_at| edited_at.elapsed() < SETTLING_PERIOD)
     }
 
     pub(crate) fn urgency(&self) -> Urgency {
@@ -168,7 +168,7 @@ impl Tracked {
     pub(crate) fn set_waiting(&self, waits: bool) {
         let mut state = lock(&self.state);
         if waits && !state.waits {
-            state.changed = Some(Instant::now());
+            state.changed_at = Some(Instant::now());
         }
         state.waits = waits;
     }
@@ -205,7 +205,7 @@ impl Objects {
                 let object = tracked(key);
                 let before = lock(&object.state).version.replace(version.clone());
                 match before {
-                    Some(before) if before.has_spec_of(&version) => {}
+                    Some(before) if before.has_same_spec_and_metadata(&version) => {}
                     Some(_) => object.wake(Cause::Edit),
                     None if is_quiet => object.schedule_check(delay),
                     None => object.wake(Cause::Change),
@@ -216,7 +216,9 @@ impl Objects {
                 object.cache.forget(&self.kind);
                 let before = std::mem::replace(&mut lock(&object.state).version, version.clone());
                 object.wake(match (before, version) {
-                    (Some(before), Some(version)) if before.has_spec_of(&version) => Cause::Version,
+                    (Some(before), Some(version)) if before.has_same_spec_and_metadata(&version) => {
+                        Cause::Version
+                    }
                     (_, Some(_)) => Cause::Edit,
                     (_, None) => Cause::Work,
                 });
@@ -281,11 +283,11 @@ mod tests {
         Key { namespace: "test".to_owned(), name: name.to_owned() }
     }
 
-    fn version(generation: i64, resource_version: &str) -> Revision {
-        Revision {
+    fn version(generation: i64, resource_version: &str) -> ObjectVersion {
+        ObjectVersion {
             uid: "uid".to_owned(),
             generation: Some(generation),
-            annotations: 0,
+            metadata_hash: 0,
             resource_version: resource_version.to_owned(),
         }
     }

@@ -19,7 +19,7 @@ use quorate_client::error::chain;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::change::{Change, Key, Revision, Watches};
+use crate::change::{Change, Key, ObjectVersion, Watches};
 use crate::reconcile::Kind;
 use crate::scope::Scope;
 
@@ -28,7 +28,7 @@ use crate::scope::Scope;
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Pause after a watch has failed because the RBAC permission or the CRD is missing.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// A watch is renewed after so many seconds, so a connection that is silent for longer is dead. Some load balancers drop one that is
+/// A watch is renewed after this time, so a connection that is silent for longer is dead. Some load balancers drop one that is
 /// silent for four minutes.
 const WATCH_RENEWAL_SECONDS: u32 = 180;
 /// Objects in a page of the list with which a watch begins.
@@ -43,7 +43,7 @@ pub(crate) fn config_for_watches(mut config: kube::Config) -> kube::Config {
 
 /// How a watch has learnt of an object.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum EventKind {
     Listed,
     Changed,
     Deleted,
@@ -58,21 +58,23 @@ fn is_refused(error: &watcher::Error) -> bool {
 /// Watches the objects of a kind. They are not parsed, so one that was stored under another version of the CRD does not hide others.
 pub(crate) fn objects<K: Kind>(scope: &Scope, client: &Client) -> Watches<K> {
     let api = scope.untyped(client, &ApiResource::erase::<K>(&()));
-    Watches::none().and(&K::kind(&()), api, watcher::Config::default(), |object, sight| {
+    Watches::none().and(&K::kind(&()), api, watcher::Config::default(), |object, event_kind| {
         let key = Key { namespace: object.namespace()?, name: object.name_any() };
         let uid = object.uid()?;
         let resource_version = object.resource_version()?;
-        let annotations =
+        let metadata_hash =
             BuildHasherDefault::<DefaultHasher>::new().hash_one((object.labels(), object.annotations()));
-        let version = Revision { uid, generation: object.metadata.generation, annotations, resource_version };
-        Some(match sight {
-            Sight::Listed => Change::Listed { key, version, is_quiet: is_quiet(object) },
-            Sight::Changed => Change::Own { key, version: Some(version) },
-            Sight::Deleted => Change::Own { key, version: None },
+        let version =
+            ObjectVersion { uid, generation: object.metadata.generation, metadata_hash, resource_version };
+        Some(match event_kind {
+            EventKind::Listed => Change::Listed { key, version, is_quiet: is_quiet(object) },
+            EventKind::Changed => Change::Own { key, version: Some(version) },
+            EventKind::Deleted => Change::Own { key, version: None },
         })
     })
 }
 
+/// Whether the status is of the current generation, and its conditions show nothing to do.
 fn is_quiet(object: &DynamicObject) -> bool {
     let conditions = object.data.pointer("/status/conditions").and_then(Value::as_array);
     let is_trouble = |condition: &Value| {
@@ -93,8 +95,8 @@ where
     Child: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
 {
     let ours = watcher::Config::default().labels(K::LABEL);
-    watches.and(&Child::kind(&()), scope.metadata::<Child>(client), ours, |child, sight| {
-        if sight == Sight::Listed {
+    watches.and(&Child::kind(&()), scope.metadata::<Child>(client), ours, |child, event_kind| {
+        if event_kind == EventKind::Listed {
             return None;
         }
         change_for_owner::<K>(&Child::kind(&()), child)
@@ -108,7 +110,7 @@ pub(crate) fn change_for_owner<K: Kind>(kind: &str, child: &impl ResourceExt) ->
 }
 
 /// Turns a watch event into changes. It is a trait object, so that a watch is compiled once for each type, not for each use.
-type ToChanges<T> = Box<dyn Fn(&T, Sight) -> Vec<Change> + Send>;
+type ToChanges<T> = Box<dyn Fn(&T, EventKind) -> Vec<Change> + Send>;
 
 fn watch_changes<T>(
     kind: &str,
@@ -125,10 +127,10 @@ where
             let mut pause = None;
             let change: Vec<Change> = match event {
                 Ok(Event::Init) => Vec::new(),
-                Ok(Event::InitApply(object)) => change(&object, Sight::Listed),
+                Ok(Event::InitApply(object)) => change(&object, EventKind::Listed),
                 Ok(Event::InitDone) => vec![Change::Watched { kind: kind.clone() }],
-                Ok(Event::Apply(object)) => change(&object, Sight::Changed),
-                Ok(Event::Delete(object)) => change(&object, Sight::Deleted),
+                Ok(Event::Apply(object)) => change(&object, EventKind::Changed),
+                Ok(Event::Delete(object)) => change(&object, EventKind::Deleted),
                 Err(error) => {
                     let is_refused = is_refused(&error);
                     if !(is_refused && was_refused) {
@@ -142,11 +144,11 @@ where
             (change, pause)
         });
     let paused = changes.flat_map(|(change, pause)| {
-        let rest = futures::stream::iter(pause).filter_map(async |pause| {
+        let wait = futures::stream::iter(pause).filter_map(async |pause| {
             tokio::time::sleep(pause).await;
             None
         });
-        futures::stream::iter(change).chain(rest)
+        futures::stream::iter(change).chain(wait)
     });
     paused.boxed()
 }
@@ -162,12 +164,12 @@ impl<K: Kind> Watches<K> {
         kind: &str,
         api: Api<T>,
         config: watcher::Config,
-        change: impl Fn(&T, Sight) -> Changes + Send + 'static,
+        change: impl Fn(&T, EventKind) -> Changes + Send + 'static,
     ) -> Self
     where
         T: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     {
-        let change = move |object: &T, sight| change(object, sight).into_iter().collect();
+        let change = move |object: &T, event_kind| change(object, event_kind).into_iter().collect();
         self.0.push(watch_changes(kind, api, config, Box::new(change)));
         self
     }
@@ -177,12 +179,17 @@ impl<K: Kind> Watches<K> {
     where
         T: Resource<DynamicType = ()> + Clone + Debug + Send + 'static,
     {
-        self.and(&T::kind(&()), scope.metadata::<T>(client), watcher::Config::default(), |object, sight| {
-            let kind = T::kind(&()).into_owned();
-            let namespace = object.namespace();
-            let name = object.name_any();
-            (sight != Sight::Listed).then_some(Change::Shared { kind, namespace, name })
-        })
+        self.and(
+            &T::kind(&()),
+            scope.metadata::<T>(client),
+            watcher::Config::default(),
+            |object, event_kind| {
+                let kind = T::kind(&()).into_owned();
+                let namespace = object.namespace();
+                let name = object.name_any();
+                (event_kind != EventKind::Listed).then_some(Change::Shared { kind, namespace, name })
+            },
+        )
     }
 
     /// Begins the other watches only when the first one has found a custom resource, because each costs a request at every renewal.

@@ -1,4 +1,4 @@
-//! All writes of the operator, including events, go through one function, which checks the permit to write.
+//! All writes of the operator, including events, go through [`send_if_leader`], which checks the permit to write.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -37,11 +37,11 @@ async fn write_boxed<T>(
     request: BoxFuture<'_, kube::Result<T>>,
 ) -> Result<T, ApplyError> {
     context.may_write()?;
-    send_report(context, verb, what, request).await
+    send_if_leader(context, verb, what, request).await
 }
 
 /// Sends a request if this replica still holds the lease. Statuses and events use it directly, so a cached reconcile may send them.
-async fn send_report<T>(
+async fn send_if_leader<T>(
     context: &Context,
     verb: Verb,
     what: String,
@@ -120,18 +120,18 @@ async fn unless_reverted(
     request: impl Future<Output = Result<DynamicObject, ApplyError>>,
 ) -> Result<bool, ApplyError> {
     let object = (kind, name_of(manifest));
-    let applied = fingerprint(manifest);
+    let hash = fingerprint(manifest);
     if before
-        .is_some_and(|before| context.memory.reverted_manifest_hash(owner, &object, before) == Some(applied))
+        .is_some_and(|before| context.memory.reverted_manifest_hash(owner, &object, before) == Some(hash))
     {
         return Ok(false);
     }
     let after = request.await?;
-    let same = before.filter(|before| after.resource_version().as_deref() == Some(*before));
-    if let Some(same) = same {
-        context.memory.note_reverted_manifest(owner, object, applied, same);
+    let unchanged_version = before.filter(|before| after.resource_version().as_deref() == Some(*before));
+    if let Some(unchanged_version) = unchanged_version {
+        context.memory.note_reverted_manifest(owner, object, hash, unchanged_version);
     }
-    Ok(same.is_none())
+    Ok(unchanged_version.is_none())
 }
 
 /// Creates an object, with the metadata that it inherits.
@@ -163,11 +163,13 @@ async fn with_inherited<Sent>(
 where
     Sent: Future<Output = Result<DynamicObject, ApplyError>>,
 {
-    let whole = context.inheritance.added_to(kind, manifest);
-    let inherits = whole != *manifest;
-    match send(whole).await {
-        Err(error) if inherits && error.is_refusal() && !error.is_overtaken() => {
-            send(manifest.clone()).await.map_err(|second| if second.is_overtaken() { second } else { error })
+    let full_manifest = context.inheritance.added_to(kind, manifest);
+    let inherits = full_manifest != *manifest;
+    match send(full_manifest).await {
+        Err(error) if inherits && error.is_refusal() && !error.is_conflict_or_gone() => {
+            send(manifest.clone())
+                .await
+                .map_err(|second| if second.is_conflict_or_gone() { second } else { error })
         }
         result => result,
     }
@@ -211,8 +213,8 @@ async fn patch_inherited(
     let owner = context.inheritance.owner.as_deref().unwrap_or_default();
     let version = patch.pointer("/metadata/resourceVersion").and_then(Value::as_str).unwrap_or_default();
     let key = (*kind, format!("{name}/inherited"));
-    let applied = fingerprint(patch);
-    if context.memory.reverted_manifest_hash(owner, &key, version) == Some(applied) {
+    let hash = fingerprint(patch);
+    if context.memory.reverted_manifest_hash(owner, &key, version) == Some(hash) {
         return Ok(None);
     }
     let parameters = merge_parameters();
@@ -224,11 +226,11 @@ async fn patch_inherited(
             Ok(after) if after.resource_version().as_deref() == Some(version) => None,
             Ok(_) => return Ok(None),
             // The object has changed or is gone, and the next reconcile compares it again.
-            Err(error) if error.is_overtaken() => return Ok(None),
+            Err(error) if error.is_conflict_or_gone() => return Ok(None),
             Err(error) if error.is_refusal() => Some(apiserver_message(&error)),
             Err(error) => return Err(error),
         };
-    context.memory.note_reverted_manifest(owner, key, applied, version);
+    context.memory.note_reverted_manifest(owner, key, hash, version);
     Ok(refused)
 }
 
@@ -261,8 +263,8 @@ where
     Ok(())
 }
 
-/// Deletes a canary Pod without a grace period, because its etcd has no data worth writing to disk.
-pub(crate) async fn delete_canary_pod(
+/// Deletes a canary Pod, or the Pod of a restore test, without a grace period: its etcd has no data worth writing to disk.
+pub(crate) async fn delete_pod_at_once(
     context: &Context,
     namespace: &str,
     name: &str,
@@ -298,7 +300,7 @@ where
     }));
     let parameters = PatchParams::apply(names::MANAGER).force();
     let request = Box::pin(api.patch_status(name, &parameters, &patch));
-    let written = send_report(context, Verb::WriteStatus, format!("{kind} {name}"), request).await?;
+    let written = send_if_leader(context, Verb::WriteStatus, format!("{kind} {name}"), request).await?;
     Ok(written.metadata)
 }
 
@@ -333,7 +335,7 @@ where
         };
         let reference = object.object_ref(&());
         let request = Box::pin(context.recorder.publish(&event, &reference));
-        if let Err(error) = send_report(context, Verb::PublishEvent, object.name_any(), request).await {
+        if let Err(error) = send_if_leader(context, Verb::PublishEvent, object.name_any(), request).await {
             tracing::warn!(error = %chain(&error), "cannot publish an event");
         }
     }

@@ -12,13 +12,14 @@ use quorate_etcd::hash::{CompactionHashes, Hashes, KeyHash, Participants};
 use super::member::{Connected, Member, NotCompared, ask_each};
 use crate::connect::Dialer;
 use crate::error::EtcdError;
-use crate::key_pages::LARGEST_KEY;
+use crate::key_pages::MAX_KEY_BYTES;
 
 /// A kube-apiserver writes the revision of each compaction to this key, and its next compaction goes up to that write
 /// (k8s.io/apiserver, pkg/storage/etcd3/compact.go).
 const KUBERNETES_KEY: &[u8] = b"compact_rev_key";
 
-/// `seen` is the last compaction that the caller knows. Returns `None` if there was no later one; only one voter is asked for that.
+/// The revision of the last compaction, and the hashes that the voters have stored for an earlier one. `seen` is the last compaction
+/// that the caller knows. Returns `None` if there was no later one; only one voter is asked for that.
 pub async fn compaction_hashes(
     voters: &Participants,
     dialer: &Dialer,
@@ -58,13 +59,15 @@ async fn compaction_after(member: &Member, revision: i64) -> Result<Option<i64>,
 /// Whether the member has compacted a revision. The read is linearizable, so the member has applied every compaction that another
 /// one has reported.
 async fn is_compacted(member: &Member, revision: i64) -> Result<bool, NotCompared> {
-    match member.range(&[0], GetOptions::new().with_revision(revision).with_count_only(), LARGEST_KEY).await {
+    match member.range(&[0], GetOptions::new().with_revision(revision).with_count_only(), MAX_KEY_BYTES).await
+    {
         Ok(_) => Ok(false),
         Err(error) if error.kind == Some(EtcdError::Compacted) => Ok(true),
         Err(error) => Err(error),
     }
 }
 
+/// The revision of a kube-apiserver's compaction before the one to `last`, if this is the etcd of a Kubernetes cluster.
 async fn kubernetes_compaction_before(member: &Member, last: i64) -> Option<i64> {
     let record = member.record(KUBERNETES_KEY, GetOptions::new().with_revision(last)).await.ok()??;
     str::from_utf8(&record.value).ok()?.parse().ok()

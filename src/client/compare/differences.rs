@@ -13,13 +13,14 @@ use super::revisions::{self, catch_up, has_diverged, read_common_revision};
 use crate::connect::Dialer;
 use crate::key_ranges::KeyRanges;
 
-/// How often a key is read again while clients change it.
+/// Maximum number of times that a key is read again while clients change it.
 const MAX_READ_ATTEMPTS: usize = 10;
 
 pub struct Differences<T> {
     /// The revision of each member. While clients write, these are not of the same instant.
     pub revisions: BTreeMap<MemberId, i64>,
-    /// Whether members give the same write different revisions. Every later key would differ in that, so only values and leases count then.
+    /// Whether members give the same write different revisions. The revisions of every later key would then differ, so only values
+    /// and leases are compared.
     pub diverged: bool,
     /// The first keys that differ, with the members that have them.
     pub keys: BTreeMap<Vec<u8>, BTreeMap<MemberId, T>>,
@@ -45,7 +46,7 @@ pub async fn find_differences<T>(
         diverged = diverged || has_diverged(learner, &members.voters).await?;
     }
     apply_log(members).await?;
-    let mut found = Differences {
+    let mut differences = Differences {
         revisions: ask_each(&members.all(), Member::local_revision).await?,
         diverged,
         keys: BTreeMap::new(),
@@ -58,24 +59,28 @@ pub async fn find_differences<T>(
     let mut pages = Lockstep::new(members, KeyRanges::of(prefix), revision);
     while let Some(keys) = pages.next_differences().await? {
         for (key, records) in keys {
-            match if diverged { recheck_key(members, &key, records).await? } else { Key::Differs(records) } {
-                Key::Equal => {}
-                Key::Changing => found.unsettled += 1,
-                Key::Differs(_) if found.keys.len() == limit => {
-                    return Ok(Differences { has_more_keys: true, ..found });
+            match if diverged {
+                recheck_key(members, &key, records).await?
+            } else {
+                KeyVerdict::Differs(records)
+            } {
+                KeyVerdict::Equal => {}
+                KeyVerdict::Changing => differences.unsettled += 1,
+                KeyVerdict::Differs(_) if differences.keys.len() == limit => {
+                    return Ok(Differences { has_more_keys: true, ..differences });
                 }
-                Key::Differs(records) => {
-                    found
+                KeyVerdict::Differs(records) => {
+                    differences
                         .keys
                         .insert(key, records.into_iter().map(|(id, record)| (id, keep(record))).collect());
                 }
             }
         }
     }
-    Ok(found)
+    Ok(differences)
 }
 
-enum Key {
+enum KeyVerdict {
     Equal,
     Differs(BTreeMap<MemberId, Record>),
     Changing,
@@ -86,12 +91,12 @@ async fn recheck_key(
     members: &Connected,
     key: &[u8],
     mut records: BTreeMap<MemberId, Record>,
-) -> Result<Key, NotCompared> {
+) -> Result<KeyVerdict, NotCompared> {
     for _ in 0..MAX_READ_ATTEMPTS {
         let all = members.voters.iter().chain(&members.learners);
         let contents = all.map(|member| records.get(&member.id).map(|record| (&record.value, record.lease)));
         if contents.clone().min() == contents.max() {
-            return Ok(Key::Equal);
+            return Ok(KeyVerdict::Equal);
         }
         apply_log(members).await?;
         let again =
@@ -99,11 +104,11 @@ async fn recheck_key(
                 .await?;
         let again = again.into_iter().filter_map(|(id, record)| Some((id, record?))).collect();
         if records == again {
-            return Ok(Key::Differs(records));
+            return Ok(KeyVerdict::Differs(records));
         }
         records = again;
     }
-    Ok(Key::Changing)
+    Ok(KeyVerdict::Changing)
 }
 
 /// Waits until every member has applied what is committed now.

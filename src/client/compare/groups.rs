@@ -30,7 +30,7 @@ impl Groups {
     }
 
     /// The groups as the result of a comparison. The numbers serve as hashes, which therefore cannot collide.
-    pub(super) fn about(self, subject: Subject) -> Compared {
+    pub(super) fn into_compared(self, subject: Subject) -> Compared {
         Compared {
             subject,
             hashes: self.0.into_iter().map(|(id, group)| (id, KeyHash::of_keys(group))).collect(),

@@ -11,8 +11,8 @@ use super::member::{Member, NotCompared, ask_each};
 use crate::error::EtcdError;
 use crate::pace::wait_for_turn;
 
-/// Three rounds rule out an entry that is created and deleted once. One that clients create again and again is present at one member and
-/// absent at another in at most a quarter of the rounds, on average.
+/// Three rounds rule out a false difference from an entry that is created and deleted once. The other rounds are for an entry that clients
+/// create again and again: it is present at one member and absent at another in at most a quarter of the rounds, on average.
 const MAX_ROUNDS: u32 = 20;
 /// The pause grows by this with each round, so that the rounds cannot stay in step with a periodic client.
 const PAUSE_INCREMENT: Duration = Duration::from_millis(2);

@@ -16,7 +16,7 @@ use crate::key_pages::KeyPages;
 use crate::key_ranges::KeyRanges;
 use crate::pace::Pace;
 
-/// How often one page is tried.
+/// Maximum number of attempts to read one page.
 const MAX_PAGE_ATTEMPTS: usize = 50;
 
 /// Keys that differ, with the record of each member that has them.
@@ -59,17 +59,18 @@ impl<'a> Lockstep<'a> {
         self.pages.next_key()
     }
 
-    /// What differs in the next page, in two readings of it; `None` at the end.
+    /// The keys that differ in the next page; `None` at the end. At a fixed revision, a page with differences is read again until two
+    /// readings in a row agree.
     pub(super) async fn next_differences(&mut self) -> Result<Option<Unequal>, NotCompared> {
         let position = self.pages.clone();
-        let mut seen = Unequal::new();
+        let mut previous = Unequal::new();
         for _ in 0..MAX_PAGE_ATTEMPTS {
-            let Some(found) = self.next_page().await?.map(find_unequal) else { return Ok(None) };
-            if found == seen || self.revision.is_none() {
-                return Ok(Some(found));
+            let Some(current) = self.next_page().await?.map(find_unequal) else { return Ok(None) };
+            if current == previous || self.revision.is_none() {
+                return Ok(Some(current));
             }
             self.pages = position.clone();
-            seen = found;
+            previous = current;
         }
         Err(NotCompared::because("the same request for keys gets different answers"))
     }
@@ -97,18 +98,19 @@ impl<'a> Lockstep<'a> {
     }
 
     async fn ask(&mut self) -> Result<BTreeMap<MemberId, GetResponse>, NotCompared> {
-        let Some((from, options, largest)) = self.pages.request() else { return Ok(BTreeMap::new()) };
+        let Some((from, options, max_bytes)) = self.pages.request() else { return Ok(BTreeMap::new()) };
         let options = options.with_revision(self.revision.unwrap_or_default());
         let mut answers = BTreeMap::new();
         let mut longest = Duration::ZERO;
         for members in &self.order {
             let begun = Instant::now();
-            answers.extend(ask_each(members, |member| member.range(&from, options.clone(), largest)).await?);
+            answers
+                .extend(ask_each(members, |member| member.range(&from, options.clone(), max_bytes)).await?);
             longest = longest.max(begun.elapsed());
         }
         let newest = answers.values().filter_map(|answer| Some(answer.header()?.revision())).max();
         if self.members.is_large && newest != self.first_revision {
-            self.pace.rest(longest).await;
+            self.pace.pause_if_due(longest).await;
         }
         Ok(answers)
     }

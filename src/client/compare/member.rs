@@ -11,7 +11,7 @@ use quorate_etcd::hash::{Participant, Participants};
 
 use crate::connect::{ConnectError, Dialer};
 use crate::error::{EtcdError, classify, error_message};
-use crate::key_pages::LARGEST_KEY;
+use crate::key_pages::MAX_KEY_BYTES;
 
 /// Longer than etcd's own timeout, whose message is more helpful.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -170,15 +170,15 @@ impl Member {
         }
     }
 
-    /// Reads a range of keys. `largest` limits the bytes of the answer.
+    /// Reads a range of keys. `max_bytes` limits the size of the answer.
     pub(super) async fn range(
         &self,
         key: &[u8],
         options: GetOptions,
-        largest: usize,
+        max_bytes: usize,
     ) -> Result<GetResponse, NotCompared> {
         let request = |client: &Client| {
-            let mut keys = client.kv_client().max_decoding_message_size(largest);
+            let mut keys = client.kv_client().max_decoding_message_size(max_bytes);
             let key = key.to_vec();
             let options = options.clone();
             async move { keys.get(key, Some(options)).await }
@@ -191,7 +191,7 @@ impl Member {
         key: &[u8],
         options: GetOptions,
     ) -> Result<Option<Record>, NotCompared> {
-        Ok(self.range(key, options, LARGEST_KEY).await?.take_kvs().pop().map(|pair| Record::of(pair).1))
+        Ok(self.range(key, options, MAX_KEY_BYTES).await?.take_kvs().pop().map(|pair| Record::of(pair).1))
     }
 
     /// A voter's revision, once it has applied all that was committed before this call.
@@ -205,7 +205,7 @@ impl Member {
     }
 
     async fn revision_by(&self, options: GetOptions) -> Result<i64, NotCompared> {
-        let answer = self.range(&[0], options.with_count_only(), LARGEST_KEY).await?;
+        let answer = self.range(&[0], options.with_count_only(), MAX_KEY_BYTES).await?;
         Ok(answer.header().map_or(0, ResponseHeader::revision))
     }
 

@@ -36,7 +36,7 @@ pub async fn compare(
     let mut members = members.clone();
     members.retain(|_, member| !member.learner || depth == Depth::Keys);
     let members = Connected::to(&members, dialer).await?;
-    let revisions = revisions::compare_revisions(&members.voters).await?.about(Subject::Revisions);
+    let revisions = revisions::compare_revisions(&members.voters).await?.into_compared(Subject::Revisions);
     if revisions.differs() || depth == Depth::Revisions {
         return Ok(revisions);
     }
@@ -45,7 +45,7 @@ pub async fn compare(
         return lists;
     }
     // Lists that are forbidden to this user must not hide keys that differ.
-    let keys = keys::compare_all_keys(&members, progress).await?.about(Subject::Keys);
+    let keys = keys::compare_all_keys(&members, progress).await?.into_compared(Subject::Keys);
     if keys.differs() { Ok(keys) } else { lists.and(Ok(keys)) }
 }
 
@@ -55,13 +55,14 @@ pub(crate) async fn compare_keys(
     revision: i64,
     progress: &Progress,
 ) -> Result<Hashes, NotCompared> {
-    Ok(keys::read_in_lockstep(members, Some(revision), progress).await?.about(Subject::Keys).hashes)
+    Ok(keys::read_in_lockstep(members, Some(revision), progress).await?.into_compared(Subject::Keys).hashes)
 }
 
 async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
     let mut groups = Groups::of(&members.voters);
     let leases = match lists::compare_leases(&members.voters).await {
-        // With an error, no comparison could succeed in such a cluster, so it would never get a new witness of its data.
+        // Leases are skipped if no voter can list them. Otherwise every comparison would fail, and the cluster would never get a new
+        // witness of its data.
         Err(error)
             if error.kind == Some(EtcdError::ResponseTooLarge)
                 && lists::all_have_too_many_leases(&members.voters).await =>
@@ -74,10 +75,10 @@ async fn compare_lists(members: &Connected) -> Result<Compared, NotCompared> {
         groups.split(|id| holders.contains(&id));
     }
     if groups.differ() {
-        return Ok(groups.about(Subject::Leases));
+        return Ok(groups.into_compared(Subject::Leases));
     }
     for holders in lists::compare_accounts(&members.voters).await?.values() {
         groups.split(|id| holders.contains(&id));
     }
-    Ok(groups.about(Subject::Users))
+    Ok(groups.into_compared(Subject::Users))
 }

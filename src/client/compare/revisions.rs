@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::groups::Groups;
 use super::member::{Member, NotCompared, Record, ask_each};
 use crate::error::EtcdError;
-use crate::key_pages::LARGEST_KEY;
+use crate::key_pages::MAX_KEY_BYTES;
 
-/// A round has no result if the writes pause in it, or a compaction overtakes it.
+/// A round has no result if the writes pause during it, or if its revisions are compacted meanwhile.
 const MAX_ROUNDS: usize = 30;
-/// How long a round waits for a write. Without one, the next round will probably find the members at rest.
+/// How long a round waits for a write. If none comes, the next round will probably find the members idle.
 const NEXT_WRITE_DEADLINE: Duration = Duration::from_millis(250);
 /// How long a learner may take to apply what the voters have.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(15);
@@ -52,15 +52,15 @@ async fn by_writes(
     revisions: &BTreeMap<MemberId, i64>,
 ) -> Result<Option<Groups>, NotCompared> {
     let mut groups = Groups::of(voters);
-    let mut rest = voters.to_vec();
+    let mut ungrouped = voters.to_vec();
     // The others may have compacted the revisions of a member that is far behind.
-    rest.sort_by_key(|member| revisions.get(&member.id));
-    while let [_, .., highest] = rest.as_slice() {
+    ungrouped.sort_by_key(|member| revisions.get(&member.id));
+    while let [_, .., highest] = ungrouped.as_slice() {
         let Some((key, revision)) = next_write(highest).await? else { return Ok(None) };
-        let changes = ask_each(&rest, |member| read_last_change(member, &key, revision)).await?;
+        let changes = ask_each(&ungrouped, |member| read_last_change(member, &key, revision)).await?;
         let expected @ Some(Some(_)) = changes.get(&highest.id) else { return Ok(None) };
         groups.split(|id| changes.get(&id) == expected);
-        rest.retain(|member| changes.get(&member.id) != expected);
+        ungrouped.retain(|member| changes.get(&member.id) != expected);
     }
     Ok(Some(groups))
 }
@@ -68,7 +68,7 @@ async fn by_writes(
 /// The key and the revision of the next write.
 async fn next_write(member: &Member) -> Result<Option<(Vec<u8>, i64)>, NotCompared> {
     let watch = |client: &Client| {
-        let mut client = client.watch_client().max_decoding_message_size(LARGEST_KEY);
+        let mut client = client.watch_client().max_decoding_message_size(MAX_KEY_BYTES);
         async move {
             let mut stream =
                 client.watch("", Some(WatchOptions::new().with_all_keys().with_fragment())).await?;

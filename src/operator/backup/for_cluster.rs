@@ -19,33 +19,45 @@ use crate::failure::ObserveError;
 use crate::read::read;
 use crate::state::HibernationRequest;
 
-/// The schedules of a cluster that are not paused, each with the revision of its last backup of the present cluster ID.
+/// The schedules of a cluster that are not paused, each with the revision of its last backup, if that is of the current cluster ID.
 pub(crate) async fn last_revisions(
     context: &Context,
     desired: &Desired,
     record: &Record,
 ) -> Result<BTreeMap<String, Option<i64>>, ObserveError> {
     let id = record.cluster_id.map(|id| id.to_string());
-    let last = |one: &EtcdBackupSchedule| {
-        one.status.as_ref()?.last.as_ref().filter(|last| is_of(last, id.as_deref())).map(|last| last.revision)
+    let last = |schedule: &EtcdBackupSchedule| {
+        schedule
+            .status
+            .as_ref()?
+            .last
+            .as_ref()
+            .filter(|last| is_of(last, id.as_deref()))
+            .map(|last| last.revision)
     };
-    Ok(list_running(context, desired).await?.iter().map(|one| (one.name_any(), last(one))).collect())
+    Ok(list_unpaused_schedules(context, desired)
+        .await?
+        .iter()
+        .map(|schedule| (schedule.name_any(), last(schedule)))
+        .collect())
 }
 
-/// Whether the members must not stop for hibernation yet. Once they have left the Service, no backup is awaited.
+/// Whether hibernation must wait for a schedule's final backup. It does not once the members have left the Service, or after
+/// [`MAX_WAIT`].
 pub(crate) async fn awaits_backup(
     context: &Context,
     desired: &Desired,
     pods: &BTreeMap<String, MemberPod>,
 ) -> Result<bool, ObserveError> {
-    let serves = pods.values().any(|pod| pod.voter_label && pod.ready && !pod.deleting);
-    if desired.spec.state != ClusterState::Hibernated || desired.restore.is_some() || !serves {
+    let is_any_in_service = pods.values().any(|pod| pod.voter_label && pod.ready && !pod.deleting);
+    if desired.spec.state != ClusterState::Hibernated || desired.restore.is_some() || !is_any_in_service {
         return Ok(false);
     }
     let generation = desired.generation;
     let now = context.now();
-    let known = context.memory.read(&desired.uid, |state| state.hibernation_request);
-    let since = known.filter(|known| known.generation == generation).map_or(now, |known| known.since);
+    let earlier = context.memory.read(&desired.uid, |state| state.hibernation_request);
+    let since =
+        earlier.filter(|earlier| earlier.generation == generation).map_or(now, |earlier| earlier.since);
     context.memory.change(&desired.uid, |state| {
         state.hibernation_request = Some(HibernationRequest { generation, since });
     });
@@ -54,7 +66,7 @@ pub(crate) async fn awaits_backup(
     }
     let jobs: Api<Job> = Api::namespaced(context.client.clone(), &desired.namespace);
     let request = hibernation::backup_request(&desired.uid, generation);
-    for schedule in list_running(context, desired).await? {
+    for schedule in list_unpaused_schedules(context, desired).await? {
         let name = hibernation::job_name(&schedule.name_any());
         let job = read(&format!("Job {name}"), jobs.get_opt(&name)).await?;
         if !job.is_some_and(|job| hibernation::has_ended(&job, &request)) {
@@ -64,7 +76,10 @@ pub(crate) async fn awaits_backup(
     Ok(false)
 }
 
-async fn list_running(context: &Context, desired: &Desired) -> Result<Vec<EtcdBackupSchedule>, ObserveError> {
+async fn list_unpaused_schedules(
+    context: &Context,
+    desired: &Desired,
+) -> Result<Vec<EtcdBackupSchedule>, ObserveError> {
     let resource = ApiResource::erase::<EtcdBackupSchedule>(&());
     let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &desired.namespace, &resource);
     let found = match read("EtcdBackupSchedules", api.list(&ListParams::default())).await {
@@ -73,5 +88,7 @@ async fn list_running(context: &Context, desired: &Desired) -> Result<Vec<EtcdBa
         found => found?,
     };
     let all = found.iter().filter_map(|found| json::parse::<EtcdBackupSchedule>(found).ok());
-    Ok(all.filter(|one| one.spec.cluster_ref.name == desired.name && !one.spec.paused).collect())
+    Ok(all
+        .filter(|schedule| schedule.spec.cluster_ref.name == desired.name && !schedule.spec.paused)
+        .collect())
 }

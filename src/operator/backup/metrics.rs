@@ -12,11 +12,11 @@ use crate::metrics::{Amount, ObjectGauge, Sample, boolean_series, one};
 pub struct ScheduleSample {
     /// Name of the schedule's EtcdCluster.
     pub cluster: String,
-    /// Whether nothing is wrong with the last backup.
+    /// Whether the schedule is not Stalled.
     pub ready: bool,
-    /// When the last verified backup was made.
+    /// When the last verified backup was made, in seconds of the Unix epoch.
     pub made: Option<i64>,
-    /// When the next backup is due, or was due.
+    /// When the next backup is due, or was due, in seconds of the Unix epoch.
     pub due: Option<i64>,
     /// Whether the last changes are in the store; `None` unless the schedule is continuous and runs.
     pub changes_kept: Option<bool>,
@@ -93,13 +93,13 @@ impl Measured for EtcdBackupSchedule {
         let made = status.last.as_ref().and_then(|last| last.time.parse::<Timestamp>().ok());
         // Until the first backup has ended, and during a pause, nothing is wrong.
         let ready = !is_true(&status.conditions, STALLED);
-        let changes = status.conditions.iter().find(|one| one.type_ == CHANGES_KEPT);
+        let changes = status.conditions.iter().find(|condition| condition.type_ == CHANGES_KEPT);
         ScheduleSample {
             cluster: self.spec.cluster_ref.name.clone(),
             ready,
             made: made.map(Timestamp::as_second),
             due: status.due.as_ref().and_then(|due| due.parse().ok()).map(Timestamp::as_second),
-            changes_kept: changes.map(|one| one.status == "True"),
+            changes_kept: changes.map(|condition| condition.status == "True"),
             retention_failed: status.last.as_ref().is_some_and(|last| last.not_deleted.is_some()),
         }
     }

@@ -46,8 +46,9 @@ pub(super) async fn observe(
     )?;
     let now = context.now();
     pods.sort_by_key(|pod| pod.creation_timestamp().map(|at| at.0));
-    let is_over = task.schedule.is_none() && before.last.is_some();
-    let references = if is_over { References::default() } else { references::of_task(context, task).await? };
+    let is_finished_backup = task.schedule.is_none() && before.last.is_some();
+    let references =
+        if is_finished_backup { References::default() } else { references::of_task(context, task).await? };
     let store = PresentStore::of(task, before, job.as_ref(), references);
 
     let (starting, started): (Vec<&Pod>, Vec<&Pod>) = pods
@@ -67,12 +68,14 @@ pub(super) async fn observe(
     let mut jobs = Vec::new();
     if task.schedule.is_some() {
         // After the CronJob and the Pods, so that the list has every Job that they refer to.
-        let all: Vec<Job> = list_labelled(context, task, "Job").await?;
-        jobs.extend(all.iter().filter_map(|one| ScheduleJob::of(one, task, job.as_ref(), &pods)));
+        let all_jobs: Vec<Job> = list_labelled(context, task, "Job").await?;
+        jobs.extend(
+            all_jobs.iter().filter_map(|listed_job| ScheduleJob::of(listed_job, task, job.as_ref(), &pods)),
+        );
         pods.retain(|pod| {
             let id = pod.annotations().get(names::STORE_ID).and_then(|id| StoreId::parse(id));
             let has_its_job = job_uid_of(pod)
-                .is_none_or(|uid| all.iter().any(|job| job.metadata.uid.as_ref() == Some(uid)));
+                .is_none_or(|uid| all_jobs.iter().any(|job| job.metadata.uid.as_ref() == Some(uid)));
             has_its_job && !store.has_changed && store.is_used_by(id.as_ref(), before)
         });
     }
@@ -90,7 +93,7 @@ pub(super) async fn observe(
         follower_starts,
         restore_test,
     };
-    // If the Pod of the last backup is gone, the remaining Pods report an outdated number.
+    // If the Pod of the last backup is gone, the remaining Pods report an outdated number of backups that fit into the store.
     let newest_end = observed.last_proven().map(|(end, _)| end.at);
     if before.last.as_ref().is_some_and(|last| newest_end < last.time.parse().ok()) {
         observed.fitting_backups = None;
@@ -108,6 +111,7 @@ async fn read_cluster(context: &Context, task: &Task) -> Result<Option<EtcdClust
     Ok(found.and_then(|found| json::parse(&found).ok()))
 }
 
+/// The Job of a backup; or the CronJob of a schedule, and the Job of its first backup.
 async fn read_jobs(context: &Context, task: &Task) -> Result<(Option<Value>, Option<Value>), ObserveError> {
     let namespace = &task.namespace;
     if task.schedule.is_none() {

@@ -36,7 +36,7 @@ use crate::failure::{ApplyError, ReconcileError, Verb};
 use crate::read::read_child;
 use crate::reconcile::{Action, Kind, Outcome, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, apiserver_message, delete_canary_pod, dynamic_api, server_side_apply, write};
+use crate::write::{Notes, apiserver_message, delete_pod_at_once, dynamic_api, server_side_apply, write};
 
 /// Time until the next reconcile. An event of the cluster, a Job or a Pod causes one at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -125,12 +125,14 @@ where
     }
     let mut changed = false;
     let step = restore_test::next(&task, &observed, &before, &context.installation, context.now());
-    let mut done = Vec::new();
+    let mut write_results = Vec::new();
     if let Some(RestoreTestStep::End { uid }) = &step {
-        done.push(match delete_canary_pod(context, &task.namespace, &restore_test::name(&task), uid).await {
-            Err(error) if !error.is_overtaken() => Err(to_refusal(error)),
-            Ok(()) | Err(_) => Ok(true),
-        });
+        write_results.push(
+            match delete_pod_at_once(context, &task.namespace, &restore_test::name(&task), uid).await {
+                Err(error) if !error.is_conflict_or_gone() => Err(to_refusal(error)),
+                Ok(()) | Err(_) => Ok(true),
+            },
+        );
     }
     match &observed.cluster {
         // Flux applies a schedule before its cluster, and gives up at once on anything that is Stalled.
@@ -154,38 +156,39 @@ where
         }
         Some(cluster) => {
             // A backup that has just ended is not in the stored status yet.
-            let known = status::status(&before, &task, &observed, None, context.now());
+            let interim_status = status::status(&before, &task, &observed, None, context.now());
             let inputs = Inputs {
                 installation: &context.installation,
                 task: &task,
                 observed: &observed,
                 cluster,
-                status: &known,
+                status: &interim_status,
                 now: context.now(),
             };
             for (kind, manifest, found) in inputs.wanted() {
-                done.push(apply_manifest(context, &task, kind, manifest, found).await);
+                write_results.push(apply_manifest(context, &task, kind, manifest, found).await);
             }
             for job in inputs.outdated_jobs() {
-                done.push(delete_job(context, &task, job).await);
+                write_results.push(delete_job(context, &task, job).await);
             }
             if let Some(job) = inputs.extra_job()
                 && read_child::<Job>(context, &task.namespace, ObjectKind::Job, name_of(&job))
                     .await?
                     .is_none()
             {
-                done.push(apply_manifest(context, &task, ObjectKind::Job, job, None).await);
+                write_results.push(apply_manifest(context, &task, ObjectKind::Job, job, None).await);
             }
             if let Some(RestoreTestStep::Begin(pods)) = step {
-                done.push(begin_restore_test(context, &task, observed.restore_test.as_ref(), pods).await);
+                write_results
+                    .push(begin_restore_test(context, &task, observed.restore_test.as_ref(), pods).await);
             }
         }
     }
-    for one in done {
-        match one {
-            Ok(done) => changed |= done,
-            Err(Refused::Reported(reported)) => finding = Some(reported),
-            Err(Refused::NamespaceEnds) => return Ok(Outcome::Done(Action::AwaitChange)),
+    for write_result in write_results {
+        match write_result {
+            Ok(has_changed) => changed |= has_changed,
+            Err(Refused::NeedsUser(reported)) => finding = Some(reported),
+            Err(Refused::NamespaceTerminating) => return Ok(Outcome::Done(Action::AwaitChange)),
             Err(Refused::Other(error)) => return Err(error.into()),
         }
     }
@@ -208,36 +211,37 @@ async fn delete_job(context: &Context, task: &Task, job: &ScheduleJob) -> Result
     let api = dynamic_api(context, &task.namespace, ObjectKind::Job);
     match write(context, Verb::Delete, format!("Job {}", job.name), api.delete(&job.name, &parameters)).await
     {
-        Err(error) if !error.is_overtaken() => Err(to_refusal(error)),
+        Err(error) if !error.is_conflict_or_gone() => Err(to_refusal(error)),
         Ok(_) | Err(_) => Ok(true),
     }
 }
 
-/// Creates the Pod of a restore test: with few requests, or with a member's if Kubernetes refuses those.
+/// Creates the Pod of a restore test: with small resource requests, or with a member's if Kubernetes refuses those.
 pub(super) async fn begin_restore_test(
     context: &Context,
     task: &Task,
     found: Option<&RestoreTestPod>,
-    [little, larger]: [Value; 2],
+    [small, larger]: [Value; 2],
 ) -> Result<bool, Refused> {
     let found = found.map(|test| &test.found);
-    match apply_manifest(context, task, ObjectKind::Pod, little, found).await {
-        Err(Refused::Reported((Reason::ReconcileError, _))) => {
+    match apply_manifest(context, task, ObjectKind::Pod, small, found).await {
+        Err(Refused::NeedsUser((Reason::ReconcileError, _))) => {
             apply_manifest(context, task, ObjectKind::Pod, larger, found).await
         }
-        done => done,
+        result => result,
     }
 }
 
-/// Why a write has not happened.
+/// Why a write has failed, or was not attempted.
 pub(super) enum Refused {
-    /// Only a user can help.
-    Reported(BackupFinding),
+    /// Only a user can help. The caller puts the finding into the status.
+    NeedsUser(BackupFinding),
     /// The namespace is being deleted.
-    NamespaceEnds,
+    NamespaceTerminating,
     Other(ApplyError),
 }
 
+/// Applies a manifest, unless `found` matches it or belongs to another application. Returns whether anything has changed.
 async fn apply_manifest(
     context: &Context,
     task: &Task,
@@ -250,7 +254,7 @@ async fn apply_manifest(
         let message = format!(
             "The {kind} {name} belongs to another application, so the operator does not change it. Delete it, or use another name."
         );
-        return Err(Refused::Reported((Reason::NameTaken, message)));
+        return Err(Refused::NeedsUser((Reason::NameTaken, message)));
     }
     if found.is_some_and(|found| is_as_sealed(&manifest, found)) {
         return Ok(false);
@@ -271,14 +275,14 @@ async fn apply_manifest(
 
 pub(super) fn to_refusal(error: ApplyError) -> Refused {
     if error.is_namespace_terminating() {
-        return Refused::NamespaceEnds;
+        return Refused::NamespaceTerminating;
     }
     if !error.is_refusal() || error.is_conflict() {
         return Refused::Other(error);
     }
     let cause = apiserver_message(&error);
     let message = format!("Kubernetes refuses a write: {}. {}", cause.trim_end_matches('.'), error.remedy());
-    Refused::Reported((Reason::ReconcileError, message.trim_end().to_owned()))
+    Refused::NeedsUser((Reason::ReconcileError, message.trim_end().to_owned()))
 }
 
 fn update_metrics<K: Kind + Measured>(context: &Context, object: &K, status: &BackupStatus) {

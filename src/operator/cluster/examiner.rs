@@ -20,12 +20,14 @@ use crate::lock::lock;
 
 /// Pause between two samples while a member is known to be slow.
 const SLOW_MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// If reads are slow and no single member is the cause, two samples are taken in this time, unless the reads get twice as slow.
+/// After two samples that found no single member as the cause of slow reads, no more are taken for this time, unless the reads get
+/// twice as slow.
 const RESAMPLE_COOLDOWN: Duration = Duration::from_secs(20);
 /// Intervals at which the members' memory use is read: while clients write, and while they do not.
-const MEMORY_READ_INTERVALS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
-/// A member that copies the leader's database this often within [`COPIES_PERIOD`] is reported. One copy after a start or a fault is
-/// normal.
+const BUSY_MEMORY_READ_INTERVAL: Duration = Duration::from_secs(15);
+const IDLE_MEMORY_READ_INTERVAL: Duration = Duration::from_mins(5);
+/// A member that receives the leader's database as a raft snapshot this often within [`COPIES_PERIOD`] is reported. One copy after a
+/// start or a fault is normal.
 const COPIES_BEFORE_REPORT: usize = 3;
 const COPIES_PERIOD: Duration = Duration::from_hours(1);
 
@@ -57,7 +59,7 @@ impl Examiner<'_> {
         let mut samples = Vec::new();
         let mut last_memory_read = Instant::now();
         let mut last_inconclusive = None::<(Instant, Duration)>;
-        let mut is_retry = false;
+        let mut may_retry = false;
         let mut copies = BTreeMap::new();
         while reads.changed().await.is_ok() {
             let read = *reads.borrow_and_update();
@@ -84,27 +86,28 @@ impl Examiner<'_> {
                     }
                     if samples.last().and_then(|last| find_slow_member(last, &limits)).is_none() {
                         // A sample without a slow member is repeated once, because it may have straddled the beginning of a fault.
-                        is_retry = !is_retry;
+                        may_retry = !may_retry;
                         last_inconclusive =
-                            if is_retry { None } else { read.map(|read| (Instant::now(), read)) };
+                            if may_retry { None } else { read.map(|read| (Instant::now(), read)) };
                         break;
                     }
                 }
             }
-            let (while_busy, while_idle) = MEMORY_READ_INTERVALS;
-            if last_memory_read.elapsed() >= if read.is_some() { while_busy } else { while_idle } {
+            let interval = if read.is_some() { BUSY_MEMORY_READ_INTERVAL } else { IDLE_MEMORY_READ_INTERVAL };
+            if last_memory_read.elapsed() >= interval {
                 Box::pin(self.read_memory(&mut after, &mut copies)).await;
                 last_memory_read = Instant::now();
             }
-            let verdict = |one: &Examination| {
-                let slow = one.slow.as_ref().map(|slow| slow.member.clone());
-                let has_no_clients = slow.as_ref().is_some_and(|name| one.without_clients.contains(name));
+            let verdict = |examination: &Examination| {
+                let slow = examination.slow.as_ref().map(|slow| slow.member.clone());
+                let has_no_clients =
+                    slow.as_ref().is_some_and(|name| examination.without_clients.contains(name));
                 (
                     slow,
                     has_no_clients,
-                    awaits_recovery.then(|| one.fast.clone()),
-                    one.short_of_memory.clone(),
-                    one.keeps_copying.clone(),
+                    awaits_recovery.then(|| examination.fast.clone()),
+                    examination.short_of_memory.clone(),
+                    examination.keeps_copying.clone(),
                 )
             };
             let has_new_verdict = verdict(&before) != verdict(&after);
@@ -130,6 +133,7 @@ impl Examiner<'_> {
         MemberLimits { spec: self.limits, pods: lock(&self.measurements.pod_limits).clone() }
     }
 
+    /// Updates which members are short of memory, and which keep copying the database. Only members with a memory limit are read.
     async fn read_memory(&self, examination: &mut Examination, copies: &mut BTreeMap<String, RecentCopies>) {
         let limits = self.member_limits();
         let mut limited = Vec::new();
@@ -163,7 +167,7 @@ struct RecentCopies {
 }
 
 impl RecentCopies {
-    /// Returns how many recent readings have found a higher count than the one before.
+    /// Records a reading of the counter. Returns how many readings within [`COPIES_PERIOD`] have found a higher count than the one before.
     fn note(&mut self, counter: Option<Copies>, now: Instant) -> usize {
         if let Some((before, after)) = self.counter.zip(counter) {
             let has_restarted = after.count < before.count || after.started > before.started + 1.0;

@@ -12,7 +12,7 @@ pub(super) fn is_set(object: &EtcdCluster) -> bool {
     object.finalizers().iter().any(|finalizer| finalizer == names::HANDOVER)
 }
 
-/// Whether the object should have the finalizer. One that was deleted beside guests keeps it as long as it has members, even if the
+/// Whether the object should have the finalizer. One that was deleted during a handover keeps it as long as it has members, even if the
 /// guests leave meanwhile: its members then have the only data.
 pub(super) fn is_needed(object: &EtcdCluster) -> bool {
     if object.spec.handover.is_none() {

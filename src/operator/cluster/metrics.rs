@@ -168,7 +168,8 @@ fn defect_series(KnownDefects { version, fixed_in, defects, affects_users }: &Kn
     defects.iter().map(series).collect()
 }
 
-/// `None` if the cluster asks for no auth, or if its state is unknown.
+/// Whether auth and revocations are enforced. Unless clients are known to get past them, this is `None` if the cluster asks for no
+/// auth, or if the state of auth is unknown.
 fn is_enforced(status: &EtcdClusterStatus, inputs: Inputs) -> Option<bool> {
     let spec = &inputs.desired.spec;
     if describe_auth_bypass(inputs).is_some() || spec.has_open_peer_port() {

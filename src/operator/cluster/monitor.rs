@@ -120,26 +120,26 @@ impl Monitor {
             };
             let slowest_read = if is_busy { answers.iter().map(|(_, read)| *read).max() } else { None };
             reads.send_replace(slowest_read);
-            let now: Vec<Pulse> = answers.into_iter().map(|(pulse, _)| pulse).collect();
+            let current: Vec<Pulse> = answers.into_iter().map(|(pulse, _)| pulse).collect();
             let newest = heartbeats.iter().map(Heartbeat::revision).max();
             if std::mem::replace(&mut revision, newest).is_some_and(|before| Some(before) != newest) {
                 last_write = Some(Instant::now());
             }
             let mut silent = self.silent.borrow().clone();
-            for (name, (before, now)) in addresses.keys().zip(before.iter().zip(&now)) {
-                if *now == Pulse::Silent || (before.lacks_leader() && now.lacks_leader()) {
+            for (name, (before, current)) in addresses.keys().zip(before.iter().zip(&current)) {
+                if *current == Pulse::Silent || (before.lacks_leader() && current.lacks_leader()) {
                     silent.insert(name.clone());
-                } else if *now != Pulse::Refused {
+                } else if *current != Pulse::Refused {
                     silent.remove(name);
                 }
             }
             self.silent.send_replace(silent);
             // Only answers are compared, because connections to a dead node are refused and time out in turn.
             let answer = |pulse: &Pulse| matches!(pulse, Pulse::Answered { .. }).then_some(*pulse);
-            if !now.iter().map(answer).eq(before.iter().map(answer)) {
+            if !current.iter().map(answer).eq(before.iter().map(answer)) {
                 changed();
             }
-            before = now;
+            before = current;
         }
     }
 
@@ -181,10 +181,10 @@ impl Monitor {
 }
 
 /// A member's status, and the time that the heartbeat took. A voter that does not complete a wanted read counts as silent.
-async fn send_heartbeat(heartbeat: &mut Heartbeat, reads: bool) -> (Pulse, Duration) {
+async fn send_heartbeat(heartbeat: &mut Heartbeat, with_read: bool) -> (Pulse, Duration) {
     let begun = Instant::now();
     match heartbeat.ask().await {
-        pulse @ Pulse::Answered { learner: false, .. } if reads => {
+        pulse @ Pulse::Answered { learner: false, .. } if with_read => {
             (if heartbeat.reads().await { pulse } else { Pulse::Silent }, begun.elapsed())
         }
         pulse @ (Pulse::Answered { .. } | Pulse::Refused | Pulse::Silent) => (pulse, begun.elapsed()),
@@ -206,35 +206,35 @@ pub(super) async fn survey_members(
         return ask(addresses.clone()).await;
     };
     let allowed = lock(&monitor.timeouts).begin();
-    let one = async |(name, address): (&String, &Address)| {
+    let ask_one = async |(name, address): (&String, &Address)| {
         let is_monitored = monitor.members.borrow().addresses.get(name) == Some(address);
         // The heartbeat may also time out while the survey waits.
-        let is_late = async {
+        let short_timeout = async {
             let mut silent = monitor.silent.subscribe();
             let mut severe_slowness_at = monitor.severe_slowness_at.subscribe();
-            let is_urgent = async {
+            let severe_slowness = async {
                 let is_recent =
                     |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < SHORT_TIMEOUT_PERIOD);
                 drop(severe_slowness_at.wait_for(is_recent).await);
                 tokio::time::sleep(SHORT_TIMEOUT).await;
             };
-            let is_silent = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };
+            let silence = async { drop(silent.wait_for(|silent| silent.contains(name)).await) };
             let used = tokio::select! {
-                () = is_silent => ShortTimeout::Silent,
-                () = is_urgent, if allowed == ShortTimeout::All => ShortTimeout::All,
+                () = silence => ShortTimeout::Silent,
+                () = severe_slowness, if allowed == ShortTimeout::All => ShortTimeout::All,
             };
             tokio::time::sleep(SHORT_TIMEOUT).await;
             used
         };
         tokio::select! {
             answer = ask([(name.clone(), address.clone())].into()) => answer,
-            used = is_late, if allowed != ShortTimeout::None && is_monitored => {
+            used = short_timeout, if allowed != ShortTimeout::None && is_monitored => {
                 lock(&monitor.timeouts).note(used);
                 [(name.clone(), Err(no_answer()))].into()
             }
         }
     };
-    let survey: Survey = join_all(addresses.iter().map(one)).await.into_iter().flatten().collect();
+    let survey: Survey = join_all(addresses.iter().map(ask_one)).await.into_iter().flatten().collect();
     monitor.start_monitoring(addresses, identity, &survey, limits, measurements);
     survey
 }

@@ -84,8 +84,8 @@ async fn note_memory_limits(
     let pods = plan.ensure.iter().filter_map(|ensure| {
         let Ensure::Create { kind: ObjectKind::Pod, manifest } = ensure else { return None };
         let name = name_of(manifest);
-        let is_attempted = context.memory.standing_refusal(desired, &format!("Pod {name}")).is_none();
-        is_attempted.then_some(async move {
+        let will_be_attempted = context.memory.standing_refusal(desired, &format!("Pod {name}")).is_none();
+        will_be_attempted.then_some(async move {
             (name, next_pod::admitted_memory_limit(context, desired, manifest).await)
         })
     });

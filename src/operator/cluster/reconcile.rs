@@ -40,7 +40,7 @@ use crate::context::Context;
 use crate::failure::{ApplyError, ReconcileError};
 use crate::reconcile::{Action, Kind, Outcome, report_invalid, write_status};
 use crate::scope::Scope;
-use crate::write::{Notes, delete_canary_pod, publish_events};
+use crate::write::{Notes, delete_pod_at_once, publish_events};
 
 /// Why a reconcile ends without the time of the next one.
 enum EarlyExit {
@@ -94,7 +94,7 @@ async fn remove_orphaned_restore_order<'a>(
     match put_order(context, object, None).await {
         Ok(()) => Err(EarlyExit::Repeat),
         // A missing RBAC permission or a policy must not keep the members stopped.
-        Err(error) if error.is_refusal() && !error.is_overtaken() => {
+        Err(error) if error.is_refusal() && !error.is_conflict_or_gone() => {
             tracing::warn!(%error, annotation = names::RESTORE_ORDER, "remove the annotation; it is ignored");
             let mut copy = object.clone();
             copy.annotations_mut().remove(names::RESTORE_ORDER);
@@ -202,7 +202,7 @@ async fn end_failed_restore(
     put_order(context, object, Some(&RestoreOrder { stage: RestoreStage::Failed(why), ..order })).await?;
     // The next EtcdRestore of the same backup would take this failure for its own.
     if let Some(canary) = &observed.objects.canary_pod {
-        delete_canary_pod(context, &desired.namespace, &names::canary_pod(&desired.name), &canary.uid)
+        delete_pod_at_once(context, &desired.namespace, &names::canary_pod(&desired.name), &canary.uid)
             .await?;
     }
     Err(EarlyExit::Repeat)

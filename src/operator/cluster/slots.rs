@@ -35,17 +35,17 @@ pub(super) async fn carry_out(
     object: &EtcdCluster,
     change: SlotChange,
 ) -> Result<Outcome, ReconcileError> {
-    let own = format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any());
+    let own_name = format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any());
     let mut known = context.memory.slots.lock().await;
     let recent = known.as_ref().filter(|(at, _)| context.now().duration_since(*at) < LIST_VALIDITY);
     let mut holders = recent.map(|(_, holders)| holders.clone()).unwrap_or_default();
     let mut at: Timestamp = recent.map_or_else(|| context.now(), |(at, _)| *at);
-    holders.remove(&own);
+    holders.remove(&own_name);
     let slot: RollOutSlot = match change {
         SlotChange::Request(slot, limit) => {
             if holders.len() < limit {
                 holders.extend(list_slot_holders(context).await?);
-                holders.remove(&own);
+                holders.remove(&own_name);
             }
             if holders.len() >= limit {
                 *known = Some((at, holders.clone()));
@@ -57,8 +57,8 @@ pub(super) async fn carry_out(
     };
     context.may_write()?;
     if slot.since.is_some() {
-        // Before the write, which may be carried out although it fails.
-        holders.insert(own);
+        // The slot counts as taken before the write, because a write that reports an error may still take effect.
+        holders.insert(own_name);
         at = context.now();
     }
     *known = Some((at, holders));
@@ -75,11 +75,13 @@ async fn list_slot_holders(context: &Context) -> Result<BTreeSet<String>, Observ
         let mut parameters = ListParams::default().limit(CLUSTERS_PER_PAGE);
         for _ in 0..MAX_PAGES {
             let page = read("EtcdClusters", api.list(&parameters)).await?;
-            let held =
-                page.items.iter().filter(|one| one.data.pointer("/status/rollOutSlot/since").is_some());
-            holders.extend(
-                held.map(|one| format!("{}/{}", one.namespace().unwrap_or_default(), one.name_any())),
-            );
+            let held = page
+                .items
+                .iter()
+                .filter(|cluster| cluster.data.pointer("/status/rollOutSlot/since").is_some());
+            holders.extend(held.map(|cluster| {
+                format!("{}/{}", cluster.namespace().unwrap_or_default(), cluster.name_any())
+            }));
             parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
             if parameters.continue_token.is_none() {
                 break;

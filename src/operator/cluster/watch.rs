@@ -15,7 +15,7 @@ use quorate_plan::observed::member_pod::MemberPod;
 use crate::change::{Change, Key, Watches};
 use crate::context::Context;
 use crate::scope::Scope;
-use crate::watch::{Sight, change_for_owner, children, objects};
+use crate::watch::{EventKind, change_for_owner, children, objects};
 
 /// Watches EtcdClusters, and what belongs to them.
 pub(super) fn watch_clusters(scope: &Scope, context: &Arc<Context>) -> Watches<EtcdCluster> {
@@ -23,14 +23,15 @@ pub(super) fn watch_clusters(scope: &Scope, context: &Arc<Context>) -> Watches<E
     let context = context.clone();
     // Whole Pods, because the last event of one has the guard's last report.
     let members = watcher::Config::default().labels(names::CLUSTER);
-    let watches = objects(scope, client).and("Pod", scope.api::<Pod>(client), members, move |pod, sight| {
-        context.memory.note_end(pod);
-        let change = change_for_owner::<EtcdCluster>("Pod", pod)?;
-        if sight == Sight::Listed && MemberPod::of(pod, context.now()).ready {
-            return None;
-        }
-        Some(change)
-    });
+    let watches =
+        objects(scope, client).and("Pod", scope.api::<Pod>(client), members, move |pod, event_kind| {
+            context.memory.note_end(pod);
+            let change = change_for_owner::<EtcdCluster>("Pod", pod)?;
+            if event_kind == EventKind::Listed && MemberPod::of(pod, context.now()).ready {
+                return None;
+            }
+            Some(change)
+        });
     let watches = children::<_, PersistentVolumeClaim>(watches, scope, client);
     let watches = children::<_, Service>(watches, scope, client);
     let watches = children::<_, ConfigMap>(watches, scope, client);
@@ -47,8 +48,8 @@ pub(super) fn watch_clusters(scope: &Scope, context: &Arc<Context>) -> Watches<E
 }
 
 /// The change for the cluster that a replacement names. The spec is not parsed, so an invalid replacement does not hide others.
-fn change_for_replacement(replacement: &DynamicObject, sight: Sight) -> Option<Change> {
-    if sight == Sight::Listed && replacement.data.pointer("/status/finishedAt").is_some() {
+fn change_for_replacement(replacement: &DynamicObject, event_kind: EventKind) -> Option<Change> {
+    if event_kind == EventKind::Listed && replacement.data.pointer("/status/finishedAt").is_some() {
         return None;
     }
     let name = replacement.data.pointer("/spec/clusterRef/name")?.as_str()?.to_owned();

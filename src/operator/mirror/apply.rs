@@ -25,7 +25,7 @@ pub async fn apply(
     let mut refused = None;
     for ensure in &plan.ensure {
         match carry_out(context, desired, observed, ensure).await {
-            Ok(done) => changed |= done,
+            Ok(has_changed) => changed |= has_changed,
             Err(error @ ApplyError::Refused { .. })
                 if !error.is_conflict() && !error.is_namespace_terminating() =>
             {

@@ -48,18 +48,18 @@ pub(super) async fn provide_certificates(context: &Context, desired: &Desired, o
         let copy = copy.and_then(|copy| serde_json::from_value(copy.clone()).ok()).map(Fields::of);
         let is_current = !is_due && known.as_ref().is_some_and(|(checked, _)| *checked == shared);
         // A certificate whose Secret could not be written yet is reused, so that the ledger does not fill up.
-        let present = known.map(|(_, own)| own).or(copy);
-        let checked = if is_current && let Some(own) = &present {
+        let existing = known.map(|(_, own)| own).or(copy);
+        let checked = if is_current && let Some(own) = &existing {
             Ok(own.clone())
         } else {
-            current_or_new_certificate(context, desired, &cluster.namespace, &cluster.name, present.as_ref())
+            current_or_new_certificate(context, desired, &cluster.namespace, &cluster.name, existing.as_ref())
                 .await
         };
         match &checked {
             Ok(own) => drop(after.insert(site.clone(), (shared, own.clone()))),
             Err(why) => cluster.certificate_failure = Some(why.clone()),
         }
-        *fields = checked.ok().or(present.filter(|present| present.has("tls.crt")));
+        *fields = checked.ok().or(existing.filter(|existing| existing.has("tls.crt")));
     }
     context.memory.change(&desired.uid, |state| state.mirror_certificates = after);
 }
@@ -70,7 +70,7 @@ async fn current_or_new_certificate(
     mirror: &Desired,
     namespace: &str,
     name: &str,
-    present: Option<&Fields>,
+    existing: Option<&Fields>,
 ) -> Result<Fields, String> {
     let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), namespace);
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
@@ -88,7 +88,7 @@ async fn current_or_new_certificate(
     let ca = ClientCa::of(&authority);
     let holder = Holder::mirror(&mirror.namespace, &mirror.name);
     let now = context.now();
-    let label = format!("mirror {}/{}", mirror.namespace, mirror.name);
+    let unit = format!("mirror {}/{}", mirror.namespace, mirror.name);
     let record = async |fields: BTreeMap<String, String>| {
         let certificate = fields.get("tls.crt").cloned().unwrap_or_default();
         let ledger = ledger::update_ledger(context, &cluster, |ledger: &mut Ledger| {
@@ -99,16 +99,16 @@ async fn current_or_new_certificate(
         let fields = Fields(fields.into_iter().map(|(name, value)| (name, value.into_bytes())).collect());
         Ok::<_, String>((!ledger.is_revoked(&certificate)).then_some(fields))
     };
-    let present = certificate_fields(|name| present?.text(name));
-    if ca.is_current(&present, cluster.lifetimes.renew_before, now)
-        && present.get("tls.crt").and_then(|certificate| organizational_unit(certificate)).as_ref()
-            == Some(&label)
-        && let Some(fields) = record(present).await?
+    let existing = certificate_fields(|name| existing?.text(name));
+    if ca.is_current(&existing, cluster.lifetimes.renew_before, now)
+        && existing.get("tls.crt").and_then(|certificate| organizational_unit(certificate)).as_ref()
+            == Some(&unit)
+        && let Some(fields) = record(existing).await?
     {
         return Ok(fields);
     }
     let user = names::client_certificate(name);
     let issued =
-        issue_client(&ca, Some(&user), &label, cluster.lifetimes.leaf, now).map_err(|error| chain(&error))?;
+        issue_client(&ca, Some(&user), &unit, cluster.lifetimes.leaf, now).map_err(|error| chain(&error))?;
     record(issued).await?.ok_or_else(|| "its new certificate is revoked".to_owned())
 }

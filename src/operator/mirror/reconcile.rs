@@ -142,9 +142,9 @@ async fn reconcile_once(
 }
 
 fn poll_interval(desired: &Desired, status: &EtcdMirrorStatus) -> Duration {
-    let moves = ["Starting", "Switching"].map(Some);
+    let busy_phases = ["Starting", "Switching"].map(Some);
     let gives_up = desired.spec.gives_up.as_ref().is_some_and(|gives_up| Some(gives_up.term) == status.term);
-    if moves.contains(&status.phase.as_deref()) || (gives_up && !is_true(&status.conditions, STALLED)) {
+    if busy_phases.contains(&status.phase.as_deref()) || (gives_up && !is_true(&status.conditions, STALLED)) {
         BUSY_POLL_INTERVAL
     } else {
         IDLE_POLL_INTERVAL

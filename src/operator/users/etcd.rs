@@ -78,7 +78,7 @@ struct Session<'a> {
 /// What was done for one user.
 struct Applied {
     /// The changes that etcd has confirmed.
-    done: Vec<AuthChange>,
+    confirmed: Vec<AuthChange>,
     /// `Err` if the user is not as wanted.
     result: Result<(), InEtcd>,
     /// The user's credential in etcd, if it is known for certain.
@@ -133,18 +133,18 @@ impl Known {
 
         // A fence that has closed meanwhile may not have seen the new permissions (U-4).
         self.fenced = members.read_fences(&*session.admin).await?;
-        for Applied { done, result, .. } in &mut applied {
-            let undo = done.iter().filter_map(|change| {
+        for Applied { confirmed, result, .. } in &mut applied {
+            let undo = confirmed.iter().filter_map(|change| {
                 let AuthChange::Grant(role, grant) = change else { return None };
                 self.fenced.forbid(grant).then(|| AuthChange::Grant(role.clone(), read_only(grant)))
             });
             let undo: Vec<AuthChange> = undo.collect();
-            let undone = session.apply(undo, done).await;
+            let undone = session.apply(undo, confirmed).await;
             *result = result.clone().and(undone);
         }
 
-        let changes: u64 = applied.iter().flat_map(|applied| &applied.done).map(|_| 1).sum();
-        self.auth_revision = before.map(|(id, revision)| (id, revision + changes));
+        let change_count: u64 = applied.iter().flat_map(|applied| &applied.confirmed).map(|_| 1).sum();
+        self.auth_revision = before.map(|(id, revision)| (id, revision + change_count));
         let mut states = BTreeMap::new();
         self.credentials.clear();
         for (name, Applied { result, credential, .. }) in names.into_iter().zip(applied) {
@@ -189,28 +189,29 @@ async fn correct_fences(
 
 impl Session<'_> {
     async fn sync_user(&self, name: &str, wanted: Option<&Wanted>, known: Option<&Credential>) -> Applied {
-        let mut done = Vec::new();
+        let mut confirmed = Vec::new();
         let mut credential = None;
         let result = async {
             let Some(wanted) = wanted else {
-                return self.apply(changes_to_remove(&self.store, name), &mut done).await;
+                return self.apply(changes_to_remove(&self.store, name), &mut confirmed).await;
             };
             self.apply(
                 changes_to_update(&self.store, name, wanted, &self.fenced).map_err(|_| InEtcd::Taken)?,
-                &mut done,
+                &mut confirmed,
             )
             .await?;
             // Logins run one at a time, so they come after the permissions.
             let Some(wanted) = &wanted.credential else { return Ok(()) };
-            let is_right = self.has_credential(name, wanted, known).await.map_err(InEtcd::Failed)?;
-            if is_right == Some(false) {
-                self.apply(replacement(name, wanted.clone()), &mut done).await?;
+            let has_wanted_credential =
+                self.has_credential(name, wanted, known).await.map_err(InEtcd::Failed)?;
+            if has_wanted_credential == Some(false) {
+                self.apply(replacement(name, wanted.clone()), &mut confirmed).await?;
             }
-            credential = is_right.map(|_| wanted.clone());
+            credential = has_wanted_credential.map(|_| wanted.clone());
             Ok(())
         };
         let result = result.await;
-        Applied { done, result, credential }
+        Applied { confirmed, result, credential }
     }
 
     /// Whether the user has this credential in etcd; `None` if that cannot be found out, and does not matter.
@@ -231,12 +232,12 @@ impl Session<'_> {
     }
 
     /// Sends changes in order, until one fails.
-    async fn apply(&self, changes: Vec<AuthChange>, done: &mut Vec<AuthChange>) -> Result<(), InEtcd> {
+    async fn apply(&self, changes: Vec<AuthChange>, confirmed: &mut Vec<AuthChange>) -> Result<(), InEtcd> {
         for change in changes {
             self.context.may_write().map_err(|error| InEtcd::Failed(error.to_string()))?;
             self.admin.change(&change).await.map_err(InEtcd::Failed)?;
             tracing::debug!(?change, "changed in etcd");
-            done.push(change);
+            confirmed.push(change);
         }
         Ok(())
     }

@@ -104,8 +104,8 @@ impl Controller for Users {
 }
 
 impl State {
-    /// Whether nothing has changed that no watch reports: sizes, users and fences in etcd, the labels of namespaces, and the CAs that
-    /// applications must trust.
+    /// Checks what no watch reports, and returns whether all of it is unchanged: sizes, users and fences in etcd, the labels of namespaces,
+    /// and the CAs that applications must trust.
     async fn still_holds(&mut self, context: &Context) -> bool {
         if self.sizes.advance(self.known.members.as_ref()).await {
             return false;
@@ -141,11 +141,13 @@ impl Users {
                 return Ok(Action::Wait(DEBOUNCE));
             }
         }
-        let left = state.due.and_then(|due| due.checked_duration_since(Instant::now()));
-        if let Some(left) = left
+        let time_left = state.due.and_then(|due| due.checked_duration_since(Instant::now()));
+        if let Some(time_left) = time_left
             && state.still_holds(context).await
         {
-            return Ok(Action::Quiet(state.sizes.time_until_advance(left.clamp(DEBOUNCE, CHECK_INTERVAL))));
+            return Ok(Action::Quiet(
+                state.sizes.time_until_advance(time_left.clamp(DEBOUNCE, CHECK_INTERVAL)),
+            ));
         }
         state.collecting_since = None;
         state.due = None;

@@ -134,12 +134,12 @@ pub(super) async fn read_certificates(
     context: &Context,
     desired: &Desired,
 ) -> Result<(Option<ClientIdentity>, Option<Result<ClientCa, String>>), ObserveError> {
-    let named = async |name: &str| read_secret(context, &desired.namespace, name).await;
-    let Some(own) = desired.secrets() else {
+    let read_named = async |name: &str| read_secret(context, &desired.namespace, name).await;
+    let Some(supplied) = desired.secrets() else {
         let root = credentials::operator_identity(
-            named(&names::operator_certificate(&desired.name)).await?.as_ref(),
+            read_named(&names::operator_certificate(&desired.name)).await?.as_ref(),
         );
-        let ca = match credentials::authority(named(&names::authority(&desired.name)).await?.as_ref()) {
+        let ca = match credentials::authority(read_named(&names::authority(&desired.name)).await?.as_ref()) {
             SecretState::Usable(authority) => Ok(ClientCa::of(&authority)),
             SecretState::Missing | SecretState::Damaged(_) => {
                 Err("the cluster's CA is missing or damaged".to_owned())
@@ -148,18 +148,18 @@ pub(super) async fn read_certificates(
         return Ok((root, Some(ca)));
     };
     // EtcdUsers get the CAs of the operator's Secret. They must keep their present CAs while it has none, or the wrong ones.
-    let operator = named(&own.operator).await?;
-    let server = named(&own.server).await?;
+    let operator = read_named(&supplied.operator).await?;
+    let server = read_named(&supplied.server).await?;
     let server_peer_operator = [server.clone(), None, operator.clone()];
     let chains = read_chains(&user_certificates::required(desired, &[]), &server_peer_operator, None);
-    let is_wrong = rejects_server_certificate(&chains);
+    let has_wrong_cas = rejects_server_certificate(&chains);
     let root = credentials::operator_identity(operator.as_ref())
-        .filter(|root| !is_wrong && pem::is_loadable(&root.authority));
+        .filter(|root| !has_wrong_cas && pem::is_loadable(&root.authority));
     let Some((ca, identity)) = desired.spec.tls.ca_secret_ref.as_ref().zip(root.as_ref()) else {
         return Ok((root, None));
     };
     let trust = String::from_utf8_lossy(&identity.authority).into_owned();
-    let ca = ClientCa::own(named(&ca.name).await?.as_ref(), server.as_ref(), trust, context.now());
+    let ca = ClientCa::own(read_named(&ca.name).await?.as_ref(), server.as_ref(), trust, context.now());
     Ok((
         root,
         Some(

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::etcd::Members;
 
-/// How often a measurement is asked for its result.
+/// Interval at which a running measurement is polled for its result.
 const RESULT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the size of a database with budgets is read.
 const BUDGET_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -49,10 +49,10 @@ impl Sizes {
             Some(Ok(Ok(measured))) => {
                 let is_news = measured.usage.is_news(&self.usage);
                 // Other ranges have no figures yet, and a user that is reported over its budget waits for them.
-                let is_first = measured.usage.ranges != self.usage.ranges;
+                let has_new_ranges = measured.usage.ranges != self.usage.ranges;
                 let has_recovered = self.failure.take().is_some();
-                let must_sync = is_news || (is_first || has_recovered) && self.wanted.has_budget();
-                if is_news || is_first {
+                let must_sync = is_news || (has_new_ranges || has_recovered) && self.wanted.has_budget();
+                if is_news || has_new_ranges {
                     self.usage = measured.usage.clone();
                 }
                 self.last = Some(measured);
@@ -79,19 +79,19 @@ impl Sizes {
     }
 
     async fn start(&mut self, members: &Members) {
-        let has_ended = |pause| self.ended.is_none_or(|ended| ended.elapsed() >= pause);
+        let has_pause_passed = |pause| self.ended.is_none_or(|ended| ended.elapsed() >= pause);
         let usage = self.last.as_ref().map_or(&self.usage, |last| &last.usage);
         let is_outdated = usage.ranges != self.wanted;
-        let is_wanted = self.wanted.has_other_budgets(&usage.ranges) || self.cleans_up;
-        // No growth could make it due yet.
-        if !has_ended(usage.measurement_interval(u64::MAX, is_wanted)) {
+        let is_urgent = self.wanted.has_other_budgets(&usage.ranges) || self.cleans_up;
+        // etcd is not asked while even the largest growth of its database would not make a measurement due.
+        if !has_pause_passed(usage.measurement_interval(u64::MAX, is_urgent)) {
             return;
         }
         let Ok((admin, _)) = members.connect().await else { return };
         let Ok(position) = admin.position().await else { return };
         let before = self.last.as_ref().map(|last| last.position).unwrap_or_default();
         if (is_outdated || self.failure.is_some() || position.0 != before.0)
-            && has_ended(usage.measurement_interval(position.1.saturating_sub(before.1), is_wanted))
+            && has_pause_passed(usage.measurement_interval(position.1.saturating_sub(before.1), is_urgent))
         {
             let prefixes = self.wanted.prefixes();
             let mut meter = Meter::new(self.wanted.clone());

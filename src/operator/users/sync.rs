@@ -60,9 +60,9 @@ pub(super) struct State {
     /// With the user's own certificates: the Secret whose `ca.crt` the EtcdUsers get, and the CAs that it had at the last sync.
     pub(super) trust: Option<(Key, Vec<u8>)>,
     /// New passwords that etcd may have, and the Secret does not, by user.
-    unsaved: BTreeMap<String, String>,
+    unsaved_passwords: BTreeMap<String, String>,
     /// New certificates that the ledger may have, and the Secret does not, by user. They are used again, so that the ledger does not fill.
-    unwritten: BTreeMap<String, Fields>,
+    unwritten_certificates: BTreeMap<String, Fields>,
 }
 
 /// The outcome of a sync.
@@ -89,7 +89,7 @@ struct Cluster {
     /// Whether the members accept certificates of `ca`.
     answers: Summary,
     /// Why the operator may not list the namespaces for `spec.access.namespaceSelectors`.
-    unlisted: Option<String>,
+    namespace_list_error: Option<String>,
 }
 
 struct User {
@@ -169,7 +169,7 @@ pub(super) async fn sync_users(
     let mut users = run_concurrently(each.collect()).await;
     // Only the ledger shows whether a user's name is that of a revoked certificate (U-6). Without a credential no user is added.
     if ledger.is_ok() {
-        choose_credentials(&mut users, &mut state.unsaved);
+        choose_credentials(&mut users, &mut state.unsaved_passwords);
     }
 
     state.known.disconnect();
@@ -187,15 +187,15 @@ pub(super) async fn sync_users(
             .map(|states| states.get(&user.object.etcd_name()).cloned().unwrap_or(InEtcd::Absent));
         (user, found.unwrap_or_else(|obstacle| InEtcd::Unknown(obstacle.clone())))
     });
-    let usable = ledger.as_ref().ok().and_then(Option::as_ref);
+    let usable_ledger = ledger.as_ref().ok().and_then(Option::as_ref);
     let with_drafts = with_states.chain(undecided).map(|(user, found)| {
-        let unwritten = state.unwritten.remove(&user.object.etcd_name());
+        let unwritten = state.unwritten_certificates.remove(&user.object.etcd_name());
         let draft = draft_secret(
             cluster,
             &user,
             &found,
-            unwritten.filter(|fields| !has_revoked_certificate(usable, fields)),
-            usable.is_some(),
+            unwritten.filter(|fields| !has_revoked_certificate(usable_ledger, fields)),
+            usable_ledger.is_some(),
             context.now(),
         );
         (user, found, draft)
@@ -225,14 +225,14 @@ pub(super) async fn sync_users(
     has_failed |= finished
         .iter()
         .any(|one| one.has_failed || matches!(one.secret, InSecret::Taken | InSecret::Failed(_)));
-    state.unwritten = finished.into_iter().filter_map(|one| one.unwritten).collect();
+    state.unwritten_certificates = finished.into_iter().filter_map(|one| one.unwritten).collect();
     if let Err(error) = &recorded {
         tracing::warn!(cluster = %key, error, "the record of the users' certificates is not up to date; that is retried");
     }
     has_failed |= recorded != Ok(true)
         || has_users && cluster.is_some_and(|cluster| cluster.awaits_answers(in_etcd.is_ok()));
     if !has_failed && in_etcd.is_ok() {
-        state.unsaved.clear();
+        state.unsaved_passwords.clear();
     }
     Ok(match (has_failed, has_users) {
         (true, _) => Outcome::Failed(pause),
@@ -283,7 +283,7 @@ async fn read_cluster_details(
     state: &mut State,
 ) -> Result<Cluster, ReconcileError> {
     let access = desired.spec.access.clone().unwrap_or_default();
-    let (consents, unlisted) = match objects::read_consents(context, &access).await {
+    let (consents, namespace_list_error) = match objects::read_consents(context, &access).await {
         Ok(consents) => (consents, None),
         Err(error) if error.is_forbidden() => (access.namespaces.clone(), Some(chain(&error))),
         Err(error) => return Err(error.into()),
@@ -297,12 +297,12 @@ async fn read_cluster_details(
         Some(Ok(ca)) if desired.secrets().is_some() => users_ca::summarize_answers(context, &desired, ca),
         Some(_) | None => Summary::ACCEPTED,
     };
-    Ok(Cluster { object, desired, root, ca, answers, unlisted })
+    Ok(Cluster { object, desired, root, ca, answers, namespace_list_error })
 }
 
 /// Takes out the users that only a selector could allow, while namespaces cannot be listed. They stay as they are, and hold up no other.
 fn take_undecided_users(cluster: Option<&Cluster>, users: &mut Vec<EtcdUser>) -> Vec<(User, InEtcd)> {
-    let Some(Cluster { desired, unlisted: Some(why), .. }) = cluster else { return Vec::new() };
+    let Some(Cluster { desired, namespace_list_error: Some(why), .. }) = cluster else { return Vec::new() };
     let named = desired.spec.access.iter().flat_map(|access| &access.namespaces);
     let named: BTreeSet<String> = named.map(|consent| consent.name.clone()).collect();
     let waits = |user: &mut EtcdUser| {
@@ -337,7 +337,8 @@ impl Cluster {
         !self.answers.is_unanimous() || self.answers.worst == Acceptance::Unknown && serves
     }
 
-    /// Whether a sync must be repeated even without EtcdUsers. Otherwise the cluster's return wakes this controller.
+    /// Whether a sync that cannot reach etcd must be repeated even without EtcdUsers. If not, this controller is woken when the cluster
+    /// serves again.
     fn must_be_synced(&self) -> bool {
         self.object
             .status
@@ -346,7 +347,7 @@ impl Cluster {
     }
 }
 
-/// The verdicts within consents and budgets, and when a user must stop cleaning up.
+/// The verdicts within consents and budgets, and when the time for a user to delete keys ends.
 fn judge_users(
     cluster: &Cluster,
     users: &[EtcdUser],
@@ -532,19 +533,19 @@ async fn write_secret_and_status(
     } else {
         None
     };
-    let is_free = unrecorded.is_none()
+    let may_remove_finalizer = unrecorded.is_none()
         && match &in_etcd {
             InEtcd::Absent => user.verdict.grants.is_empty(),
             InEtcd::Unknown(obstacle) => is_deleted && obstacle.ends_access(),
             InEtcd::Present { .. } | InEtcd::Taken | InEtcd::Failed(_) => false,
         };
-    let written = async {
-        if !(is_free && is_deleted) {
+    let write_result = async {
+        if !(may_remove_finalizer && is_deleted) {
             let refusal = user.verdict.refusal.as_ref();
             let status = status(&user.object, refusal, &in_etcd, &secret, circumstances, context.now());
             objects::write_status(context, &mut user.object, status).await?;
         }
-        if is_free {
+        if may_remove_finalizer {
             set_finalizer(context, &mut user.object, names::USER, false).await?;
         }
         if let Ok(Some(found)) = &user.secret {
@@ -552,15 +553,15 @@ async fn write_secret_and_status(
         }
         update_inherited(context, &user.object).await
     };
-    let written = written.await;
-    if let Err(error) = &written {
+    let write_result = write_result.await;
+    if let Err(error) = &write_result {
         tracing::warn!(
             user = user.object.user_name(),
             error = apiserver_message(error),
             "an EtcdUser is not updated"
         );
     }
-    Finished { secret, unwritten, has_failed: written.is_err() }
+    Finished { secret, unwritten, has_failed: write_result.is_err() }
 }
 
 /// Whether a certificate may be issued (U-3). While etcd cannot be asked, certificates are still renewed, but nothing changes that
@@ -603,7 +604,7 @@ fn draft_secret(
         Some(Credential::Password(password)) => Some(password.as_str()),
         Some(Credential::Certificate) | None => None,
     };
-    let with = |certificate: Fields, issued, written| {
+    let draft_with = |certificate: Fields, issued, written| {
         let fields = secret::all_fields(object, desired, certificate.clone(), password);
         let manifest = secret::manifest(object, found, &fields, user.is_revoked);
         Ok(Draft { manifest, certificate, issued, written })
@@ -616,7 +617,7 @@ fn draft_secret(
         (Some(Err(why)), _) => return Err(InSecret::Failed(why.clone())),
         (None, Some(root)) => {
             let trust = [("ca.crt".to_owned(), String::from_utf8_lossy(&root.authority).into_owned())];
-            return with(trust.into(), Vec::new(), InSecret::Written(None));
+            return draft_with(trust.into(), Vec::new(), InSecret::Written(None));
         }
         (None, None) => {
             return Err(InSecret::Failed("the operator's certificate is missing or damaged".to_owned()));
@@ -627,25 +628,25 @@ fn draft_secret(
         && let Some(former) = found.and_then(|found| secret::of_former_ca(ca, object, found, now))
     {
         // This certificate is not recorded: the operator has not checked who signed it, and its serial number could be another user's.
-        return with(former, Vec::new(), InSecret::OfFormerCa);
+        return draft_with(former, Vec::new(), InSecret::OfFormerCa);
     }
 
     let is_current = |fields: &Fields| secret::is_current(object, fields, desired, ca, now);
-    let present = found.map(secret::certificate_fields).filter(is_current);
+    let current = found.map(secret::certificate_fields).filter(is_current);
     // A certificate that was issued before the ledger (format 3, release 0.2.0) may not be in it yet.
     let replaced = found
-        .filter(|found| present.is_some() && secret::is_asked_to_end(object, found))
+        .filter(|found| current.is_some() && secret::is_asked_to_end(object, found))
         .and_then(secret::stored_certificate);
     // The Secret's own certificate must not come back this way after a request to revoke it.
     let is_new =
         |fields: &Fields| fields.get("tls.crt").cloned() != found.and_then(secret::stored_certificate);
-    let kept = if present.is_some() && !user.is_revoked {
-        present
+    let reusable = if current.is_some() && !user.is_revoked {
+        current
     } else {
         unwritten.filter(|fields| has_ledger && is_new(fields) && is_current(fields))
     };
-    let certificate = match kept {
-        Some(kept) => kept,
+    let certificate = match reusable {
+        Some(reusable) => reusable,
         None if !has_ledger => return Err(InSecret::Failed(ledger::describe_missing_ledger(desired))),
         None => {
             let common_name = secret::common_name(object);
@@ -658,5 +659,5 @@ fn draft_secret(
     let holders = [Holder::user(object), Holder::user(object).before_request()];
     let issued =
         holders.into_iter().zip([new, replaced]).filter_map(|(holder, one)| Some((holder, one?))).collect();
-    with(certificate, issued, written)
+    draft_with(certificate, issued, written)
 }

@@ -15,7 +15,7 @@ use crate::change::{Change, Key, Watches};
 use crate::context::Context;
 use crate::lock::lock;
 use crate::scope::Scope;
-use crate::watch::Sight;
+use crate::watch::EventKind;
 
 /// A hash of what matters in each object, so that the operator's own statuses wake nothing.
 #[derive(Default)]
@@ -35,14 +35,14 @@ pub(super) fn watch_users(scopes: &[Scope], context: &Arc<Context>) -> Watches<E
         let users = scope.untyped(&context.client, &ApiResource::erase::<EtcdUser>(&()));
         let clusters = scope.untyped(&context.client, &ApiResource::erase::<EtcdCluster>(&()));
         watches
-            .and("EtcdUser", users, Config::default(), move |user, sight| {
-                if sight == Sight::Deleted {
+            .and("EtcdUser", users, Config::default(), move |user, event_kind| {
+                if event_kind == EventKind::Deleted {
                     metrics.forget("EtcdUser", &key_of(user).namespace, &user.name_any());
                 }
-                lock(&of_users).clusters_of_user(user, sight).into_iter().map(wake)
+                lock(&of_users).clusters_of_user(user, event_kind).into_iter().map(wake)
             })
-            .and("EtcdCluster", clusters, Config::default(), move |cluster, sight| {
-                lock(&of_clusters).cluster(cluster, sight).map(wake)
+            .and("EtcdCluster", clusters, Config::default(), move |cluster, event_kind| {
+                lock(&of_clusters).cluster(cluster, event_kind).map(wake)
             })
     })
 }
@@ -59,11 +59,14 @@ pub(super) fn cluster_of(user: &DynamicObject) -> Option<Key> {
 
 impl Index {
     /// The clusters to wake for a changed EtcdUser: the one that it named before, and the one that it names now.
-    fn clusters_of_user(&mut self, user: &DynamicObject, sight: Sight) -> Vec<Key> {
+    fn clusters_of_user(&mut self, user: &DynamicObject, event_kind: EventKind) -> Vec<Key> {
         let hash =
             fingerprint(&json!([user.uid(), user.metadata.generation, user.labels(), user.annotations()]));
-        let after =
-            if sight == Sight::Deleted { None } else { cluster_of(user).map(|cluster| (hash, cluster)) };
+        let after = if event_kind == EventKind::Deleted {
+            None
+        } else {
+            cluster_of(user).map(|cluster| (hash, cluster))
+        };
         let before = self.users.remove(&key_of(user));
         self.users.extend(after.clone().map(|after| (key_of(user), after)));
         if before == after {
@@ -72,7 +75,8 @@ impl Index {
         before.into_iter().chain(after).map(|(_, cluster)| cluster).collect()
     }
 
-    fn cluster(&mut self, cluster: &DynamicObject, sight: Sight) -> Option<Key> {
+    /// The cluster to wake for a changed EtcdCluster, if the change matters to its users.
+    fn cluster(&mut self, cluster: &DynamicObject, event_kind: EventKind) -> Option<Key> {
         let key = key_of(cluster);
         let field = |path: &str| cluster.data.pointer(path);
         let condition = |type_: &str, name: &str| {
@@ -89,7 +93,7 @@ impl Index {
             condition(READY, "status"),
             condition(CERTIFICATES_VALID, "reason")
         ]));
-        let has_changed = if sight == Sight::Deleted {
+        let has_changed = if event_kind == EventKind::Deleted {
             self.clusters.remove(&key);
             true
         } else {
@@ -116,14 +120,19 @@ mod tests {
     #[test]
     fn an_edit_wakes_the_former_cluster_too_and_a_status_wakes_none() {
         let mut index = Index::default();
-        let mut woken = |generation, cluster: &str, sight| {
+        let mut woken = |generation, cluster: &str, event_kind| {
             let user = object("shop", generation, &json!({"clusterRef": {"name": cluster}}), &json!({}));
-            index.clusters_of_user(&user, sight).iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+            index
+                .clusters_of_user(&user, event_kind)
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(" ")
         };
-        assert_eq!(woken(1, "a", Sight::Listed), "db/a");
-        assert_eq!(woken(1, "a", Sight::Changed), "");
-        assert_eq!(woken(2, "b", Sight::Changed), "db/a db/b");
-        assert_eq!(woken(2, "b", Sight::Deleted), "db/b");
+        assert_eq!(woken(1, "a", EventKind::Listed), "db/a");
+        assert_eq!(woken(1, "a", EventKind::Changed), "");
+        assert_eq!(woken(2, "b", EventKind::Changed), "db/a db/b");
+        assert_eq!(woken(2, "b", EventKind::Deleted), "db/b");
     }
 
     #[test]
@@ -136,7 +145,7 @@ mod tests {
                 &json!({"auth": {"enabled": auth}}),
                 &json!({"clusterID": id, "revision": revision}),
             );
-            index.cluster(&cluster, Sight::Changed).is_some()
+            index.cluster(&cluster, EventKind::Changed).is_some()
         };
         assert!(!wakes("open", false, "1", 1));
         assert!(wakes("main", true, "1", 1) && !wakes("main", true, "1", 2) && wakes("main", true, "2", 2));

@@ -27,7 +27,7 @@ use crate::failure::ReconcileError;
 use crate::reconcile::{Action, Kind, Outcome, write_status};
 use crate::scope::Scope;
 use crate::watch::{children, objects};
-use crate::write::{Notes, delete_canary_pod};
+use crate::write::{Notes, delete_pod_at_once};
 
 /// Time until the next observation of the cluster, which is not watched.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,7 +94,7 @@ async fn reconcile_once(
     }
     let observed = observe_restore(context, restore, &task, scope).await?;
     let now = context.now();
-    let done = match next(restore, &observed, &context.installation, now) {
+    let write_result = match next(restore, &observed, &context.installation, now) {
         Next::Rest => return Ok(Outcome::Done(Action::AwaitChange)),
         Next::Report(phase, message) => {
             write_status(context, restore, in_phase(restore, phase, &message, now)).await?;
@@ -115,14 +115,14 @@ async fn reconcile_once(
             write_status(context, restore, RestoreStatus { backup: Some(backup), ..after }).await?;
             Ok(())
         }
-        Next::Stall(reason, message) => Err(Refused::Reported((reason, message))),
+        Next::Stall(reason, message) => Err(Refused::NeedsUser((reason, message))),
         Next::Check(pods) => {
             begin_restore_test(context, &task, observed.check.as_ref(), pods).await.map(drop)
         }
         Next::EndCheck(uid) => {
-            match delete_canary_pod(context, &task.namespace, &pod_name(&task), &uid).await {
+            match delete_pod_at_once(context, &task.namespace, &pod_name(&task), &uid).await {
                 // The refusal is not written to the status, since a final status must stay.
-                Err(error) if !error.is_overtaken() => Err(Refused::Other(error)),
+                Err(error) if !error.is_conflict_or_gone() => Err(Refused::Other(error)),
                 Ok(()) | Err(_) => Ok(()),
             }
         }
@@ -131,11 +131,11 @@ async fn reconcile_once(
             None => Ok(()),
         },
     };
-    match done {
+    match write_result {
         Ok(()) => Ok(Outcome::Again),
-        Err(Refused::NamespaceEnds) => Ok(Outcome::Done(Action::AwaitChange)),
+        Err(Refused::NamespaceTerminating) => Ok(Outcome::Done(Action::AwaitChange)),
         Err(Refused::Other(error)) => Err(error.into()),
-        Err(Refused::Reported((reason, message))) => {
+        Err(Refused::NeedsUser((reason, message))) => {
             write_status(context, restore, with_condition(restore, STALLED, reason, &message, now)).await?;
             Ok(Outcome::Done(Action::Wait(STALLED_POLL_INTERVAL)))
         }

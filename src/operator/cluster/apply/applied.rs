@@ -9,7 +9,7 @@ use quorate_plan::actions::finding::Finding;
 use quorate_plan::desired::Desired;
 use quorate_plan::kind::ObjectKind;
 
-use super::objects::Done;
+use super::objects::WriteOutcome;
 use crate::context::Context;
 use crate::failure::{ApplyError, Verb};
 use crate::write::apiserver_message;
@@ -21,14 +21,14 @@ pub struct Applied {
     pub changed: bool,
     /// Events for users.
     pub notes: Vec<(Reason, String)>,
-    /// A change that etcd has refused, or for which no member could be asked.
+    /// Why the step or a change of auth was not done: etcd refused it, no member could be asked, or the last check cancelled it.
     pub refused: Option<Finding>,
     /// Writes that the apiserver refuses, with its messages.
     pub refusals: Vec<Finding>,
-    /// Whether another client has changed an object. Then the plan's step, which may delete something, is not done.
-    pub(super) overtaken: bool,
+    /// Whether another client has changed or deleted an object. Then the plan's step, which may delete something, is not done.
+    pub(super) has_conflict: bool,
     /// Objects that are missing or incomplete because a write was refused, by kind and name.
-    pub(super) lacking: BTreeSet<(ObjectKind, String)>,
+    pub(super) incomplete_objects: BTreeSet<(ObjectKind, String)>,
 }
 
 /// The object that a write changes.
@@ -51,13 +51,13 @@ impl Subject {
 
 impl Applied {
     pub(super) fn add(&mut self, other: Self) {
-        let Self { changed, notes, refused, refusals, overtaken, lacking } = other;
+        let Self { changed, notes, refused, refusals, has_conflict, incomplete_objects } = other;
         self.changed |= changed;
         self.notes.extend(notes);
         self.refused = self.refused.take().or(refused);
         self.refusals.extend(refusals);
-        self.overtaken |= overtaken;
-        self.lacking.extend(lacking);
+        self.has_conflict |= has_conflict;
+        self.incomplete_objects.extend(incomplete_objects);
     }
 
     /// Does one write. Returns whether it has succeeded and changed something. A refusal is reported, and the write is
@@ -67,7 +67,7 @@ impl Applied {
         context: &Context,
         desired: &Desired,
         subject: Subject,
-        work: impl Future<Output = Result<Done, ApplyError>>,
+        work: impl Future<Output = Result<WriteOutcome, ApplyError>>,
     ) -> Result<bool, ApplyError> {
         let Subject { kind, name, part } = subject;
         let what = format!("{kind} {name}{part}");
@@ -75,16 +75,16 @@ impl Applied {
             finding
         } else {
             let finding = match work.await {
-                Ok(done @ (Done::Changed | Done::Unchanged)) => {
+                Ok(outcome @ (WriteOutcome::Changed | WriteOutcome::Unchanged)) => {
                     context.memory.note_accepted(desired, &what);
-                    let changed = matches!(done, Done::Changed);
+                    let changed = matches!(outcome, WriteOutcome::Changed);
                     self.changed |= changed;
                     return Ok(changed);
                 }
-                Ok(Done::Taken(holder)) => Finding::taken(desired, kind, &name, &holder),
-                Err(error) if error.is_overtaken() => {
+                Ok(WriteOutcome::Taken(holder)) => Finding::taken(desired, kind, &name, &holder),
+                Err(error) if error.is_conflict_or_gone() => {
                     tracing::debug!(error = %chain(&error), "another client has changed an object, starting again");
-                    self.overtaken = true;
+                    self.has_conflict = true;
                     return Ok(false);
                 }
                 Err(error) if error.is_refusal() => {
@@ -102,7 +102,7 @@ impl Applied {
         // If only a part was refused, such as more space or an annotation, the object still has everything that a step
         // needs.
         if part.is_empty() {
-            self.lacking.insert((kind, name));
+            self.incomplete_objects.insert((kind, name));
         }
         Ok(false)
     }
@@ -119,7 +119,7 @@ impl Applied {
         let mut deleted = None;
         let work = async {
             deleted = Some(work.await?);
-            Ok(Done::Changed)
+            Ok(WriteOutcome::Changed)
         };
         self.attempt_write(context, desired, subject, work).await?;
         let reason = if kind == ObjectKind::Pod { Reason::PodDeleted } else { Reason::VolumeDeleted };

@@ -31,7 +31,7 @@ pub(super) async fn set_auth(
     };
     let user = names::client_certificate(&desired.name);
     let member = RootAccess { address, identity };
-    let (done, note) = if on {
+    let (result, note) = if on {
         let note = if observed.credentials.auth == Some(Auth::Unfinished) {
             format!(
                 "the user {user} was added, and may use every key; clients with signed tokens must log in again"
@@ -46,7 +46,7 @@ pub(super) async fn set_auth(
         let note = "auth is off: every client with a certificate may do everything".to_owned();
         (context.auth_store.disable_auth(member).await, (Reason::AuthDisabled, note))
     };
-    Ok(match done {
+    Ok(match result {
         Ok(()) => Ok(note),
         Err(error) => Err(pending(format!(
             "spec.auth.enabled is {on}, but etcd's auth could not be changed: {}. The operator retries.",

@@ -15,14 +15,14 @@ use super::applied::{Applied, Subject};
 use super::auth::set_auth;
 use super::issue::change_authority;
 use super::objects::{
-    Done, apply_object, create_object, create_pod, fields_patch, merge_patch, patch_object, put_leaf,
+    WriteOutcome, apply_object, create_object, create_pod, fields_patch, merge_patch, patch_object, put_leaf,
 };
 use super::pods::resize_pod;
 use super::recheck::all_commit;
 use super::revocations::put_revocation_list;
 use crate::context::Context;
 use crate::failure::{ApplyError, Verb};
-use crate::write::{delete_canary_pod, dynamic_api, write};
+use crate::write::{delete_pod_at_once, dynamic_api, write};
 
 /// Creates or changes one object, or a setting of etcd.
 pub(super) async fn apply_ensure(
@@ -40,8 +40,8 @@ pub(super) async fn apply_ensure(
             let SecretState::Usable(authority) = authority else { return Ok(applied) };
             let subject = Subject::of(ObjectKind::Secret, &leaf.secret);
             let work = put_leaf(context, inputs, leaf, authority);
-            let done = applied.attempt_write(context, desired, subject, work).await?;
-            if done && let Some(LeafState::Renew(why)) = observed.credentials.leafs.get(&leaf.secret) {
+            let is_written = applied.attempt_write(context, desired, subject, work).await?;
+            if is_written && let Some(LeafState::Renew(why)) = observed.credentials.leafs.get(&leaf.secret) {
                 applied.notes.push((
                     Reason::CertificateRenewed,
                     format!("the certificates in {} were renewed: {why}", leaf.secret),
@@ -84,7 +84,7 @@ pub(super) async fn apply_ensure(
                     Err(error) if error.is_refusal() => {
                         create_pod(context, desired, &with_resources_of_member(desired, manifest)).await
                     }
-                    done => done,
+                    result => result,
                 }
             };
             applied.attempt_write(context, desired, subject, work).await?;
@@ -93,8 +93,8 @@ pub(super) async fn apply_ensure(
             let name = names::canary_pod(&desired.name);
             let subject = Subject::of(ObjectKind::Pod, &name).part("/deletion");
             let work = async {
-                delete_canary_pod(context, &desired.namespace, &name, uid).await?;
-                Ok(Done::Changed)
+                delete_pod_at_once(context, &desired.namespace, &name, uid).await?;
+                Ok(WriteOutcome::Changed)
             };
             applied.attempt_write(context, desired, subject, work).await?;
         }
@@ -106,7 +106,7 @@ pub(super) async fn apply_ensure(
             let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
             let work = async {
                 write(context, Verb::Delete, format!("{kind} {name}"), api.delete(name, &parameters)).await?;
-                Ok(Done::Changed)
+                Ok(WriteOutcome::Changed)
             };
             applied.attempt_write(context, desired, Subject::of(kind, name).part("/deletion"), work).await?;
         }

@@ -99,8 +99,8 @@ fn new_ca(
     purpose: &str,
     now: Timestamp,
 ) -> Result<(CertificateParams, KeyPairPem), IssueError> {
-    let made = now.strftime("%Y-%m-%dT%H:%M:%SZ");
-    let name = format!("{}/{} {purpose} CA {made}", desired.namespace, desired.name);
+    let created_at = now.strftime("%Y-%m-%dT%H:%M:%SZ");
+    let name = format!("{}/{} {purpose} CA {created_at}", desired.namespace, desired.name);
     let mut parameters = certificate_parameters(&name, now, now + desired.lifetimes.authority);
     // A CA may sign one level of other CAs, because it signs its successor when it is replaced.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
@@ -157,7 +157,8 @@ pub fn issue_leaf(
     Ok(fields)
 }
 
-/// Creates the certificate of an EtcdUser or a mirror. Returns its fields in the Secret. `unit` names the holder, unless the common name does.
+/// Creates the certificate of an EtcdUser or a mirror. Returns its fields in the Secret. `unit` names the holder, and becomes the
+/// organizational unit unless it equals the common name.
 pub fn issue_client(
     ca: &ClientCa,
     common_name: Option<&str>,
@@ -267,8 +268,8 @@ fn common_name(desired: &Desired, kind: &LeafKind) -> String {
 /// A peer certificate only has the member's own name, because etcd looks up each name and compares the result with the
 /// address of the connecting peer. A server certificate has all names that clients can use.
 fn subject_names(desired: &Desired, member: &str, peer: bool) -> Result<Vec<SanType>, rcgen::Error> {
-    let own = desired.address(member);
-    let mut dns = vec![own.clone(), format!("{own}.cluster.local")];
+    let own_name = desired.address(member);
+    let mut dns = vec![own_name.clone(), format!("{own_name}.cluster.local")];
     let mut subjects = Vec::new();
     if !peer {
         let cluster = &desired.name;

@@ -38,15 +38,15 @@ pub(super) async fn send_membership_change(
         if !matches!(&refusal, Some(ChangeError::Wait(why)) if why.kind == Some(EtcdError::Unhealthy)) {
             break;
         }
-        // This check also fails if one of several learners was added.
+        // If the last attempt has added some of the learners, the member list has changed, and this check fails.
         let Ok(route) = checked_route(context, inputs, change, &via).await else { continue };
         refusal = call_each(context, route, change, applied).await?;
     }
     if let Some(error) = refusal {
         applied.refused = Some(refusal_finding(&error));
     }
-    let is_change = change.calls.iter().any(|call| !matches!(call, Call::Nudge(_)));
-    if applied.refused.is_none() && applied.changed && is_change {
+    let is_more_than_nudge = change.calls.iter().any(|call| !matches!(call, Call::Nudge(_)));
+    if applied.refused.is_none() && applied.changed && is_more_than_nudge {
         applied.notes.push((Reason::MembershipChanged, change.why.clone()));
     }
     Ok(())
@@ -151,10 +151,10 @@ async fn cut_off_learner<'a>(
 /// Whether the member list is still the observed one. Names are not compared, because a member publishes its own name
 /// when it starts.
 fn is_as_observed(change: &MemberChange, roll: &Roll) -> bool {
-    let rows = |members: &[ListedMember]| -> BTreeSet<(MemberId, bool, Vec<String>)> {
+    let without_names = |members: &[ListedMember]| -> BTreeSet<(MemberId, bool, Vec<String>)> {
         members.iter().map(|member| (member.id, member.learner, member.peer_urls.clone())).collect()
     };
     roll.cluster_id == change.cluster_id
         && roll.leader == change.leader
-        && rows(&roll.members) == rows(&change.members)
+        && without_names(&roll.members) == without_names(&change.members)
 }

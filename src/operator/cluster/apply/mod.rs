@@ -24,7 +24,7 @@ use quorate_plan::observed::{Inputs, Observed};
 pub use self::applied::Applied;
 use self::applied::Subject;
 use self::ensure::apply_ensure;
-use self::objects::{Done, create_authority, stored_authority, write_replacement_status};
+use self::objects::{WriteOutcome, create_authority, stored_authority, write_replacement_status};
 use self::step::{concerns_blocked_member, take_step};
 use crate::context::Context;
 use crate::failure::{ApplyError, Verb};
@@ -59,14 +59,14 @@ pub async fn apply(
         writes.push(apply_ensure(context, inputs, &authority, item).boxed());
     }
     let mut writes = stream::iter(writes).buffered(MAX_CONCURRENT_WRITES);
-    while let Some(done) = writes.try_next().await? {
-        applied.add(done);
+    while let Some(write_result) = writes.try_next().await? {
+        applied.add(write_result);
     }
     for update in &plan.replacements {
         let subject = Subject::of(ObjectKind::EtcdMemberReplacement, &update.name).part("/status");
         let work = async {
             write_replacement_status(context, &desired.namespace, update).await?;
-            Ok(Done::Changed)
+            Ok(WriteOutcome::Changed)
         };
         if applied.attempt_write(context, desired, subject, work).await? {
             applied.notes.extend(update.note.clone());
@@ -84,14 +84,16 @@ pub async fn apply(
                 api.delete(name, &parameters),
             )
             .await?;
-            Ok(Done::Unchanged)
+            Ok(WriteOutcome::Unchanged)
         };
         applied.attempt_write(context, desired, subject, work).await?;
     }
-    let ready = |step: &&Step| !applied.overtaken && !concerns_blocked_member(step, inputs, &applied.lacking);
-    if let Some(step) = plan.step.as_ref().filter(ready) {
+    let may_be_taken = |step: &&Step| {
+        !applied.has_conflict && !concerns_blocked_member(step, inputs, &applied.incomplete_objects)
+    };
+    if let Some(step) = plan.step.as_ref().filter(may_be_taken) {
         take_step(context, inputs, step, &mut applied).await?;
     }
-    applied.changed |= applied.overtaken;
+    applied.changed |= applied.has_conflict;
     Ok(applied)
 }

@@ -27,14 +27,17 @@ use crate::write;
 use crate::write::{dynamic_api, publish_events, put_status, write};
 
 /// Result of a write that was not refused.
-pub(crate) enum Done {
+pub(crate) enum WriteOutcome {
     Changed,
     Unchanged,
     /// The name belongs to an object of another owner.
     Taken(Holder),
 }
 
-pub(crate) async fn create_authority(context: &Context, inputs: Inputs<'_>) -> Result<Done, ApplyError> {
+pub(crate) async fn create_authority(
+    context: &Context,
+    inputs: Inputs<'_>,
+) -> Result<WriteOutcome, ApplyError> {
     let Inputs { desired, observed } = inputs;
     let mut data = issue_authority(desired, context.now())?;
     if let Some(SecretState::Usable(kept)) = &observed.credentials.kept_ca {
@@ -63,7 +66,7 @@ pub(crate) async fn put_leaf(
     inputs: Inputs<'_>,
     leaf: &Leaf,
     authority: &CertificateAuthority,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let Inputs { desired, observed } = inputs;
     let data = issue_leaf(desired, leaf, authority, context.now())?;
     let type_ = if data.contains_key("tls.crt") { "kubernetes.io/tls" } else { "Opaque" };
@@ -75,7 +78,7 @@ pub(crate) async fn put_leaf(
             let api = dynamic_api(context, &desired.namespace, ObjectKind::Secret);
             write::server_side_apply(context, &api, &desired.uid, ObjectKind::Secret, &manifest, None)
                 .await?;
-            Ok(Done::Changed)
+            Ok(WriteOutcome::Changed)
         }
     }
 }
@@ -111,12 +114,12 @@ pub(crate) async fn apply_object(
     inputs: Inputs<'_>,
     kind: ObjectKind,
     manifest: &Value,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let Inputs { desired, observed } = inputs;
     let before = observed.version_of(kind, &name_of(manifest));
     let api = dynamic_api(context, &desired.namespace, kind);
     let changed = write::server_side_apply(context, &api, &desired.uid, kind, manifest, before).await?;
-    Ok(if changed { Done::Changed } else { Done::Unchanged })
+    Ok(if changed { WriteOutcome::Changed } else { WriteOutcome::Unchanged })
 }
 
 /// A merge patch for an observed object. It is not repeated if an admission policy reverts it.
@@ -125,12 +128,12 @@ pub(crate) async fn patch_object(
     inputs: Inputs<'_>,
     kind: ObjectKind,
     patch: &Value,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let Inputs { desired, observed } = inputs;
     let before = observed.version_of(kind, &name_of(patch));
     let api = dynamic_api(context, &desired.namespace, kind);
     let changed = write::patch_unless_reverted(context, &api, &desired.uid, kind, patch, before).await?;
-    Ok(if changed { Done::Changed } else { Done::Unchanged })
+    Ok(if changed { WriteOutcome::Changed } else { WriteOutcome::Unchanged })
 }
 
 /// A patch for the fields of a Secret, if the Secret still has this version; `None` removes a field.
@@ -150,7 +153,7 @@ pub(crate) async fn merge_patch(
     kind: ObjectKind,
     name: &str,
     patch: &Value,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
     let api = dynamic_api(context, &desired.namespace, kind);
     write(
@@ -160,7 +163,7 @@ pub(crate) async fn merge_patch(
         api.patch(name, &parameters, &Patch::Merge(patch)),
     )
     .await?;
-    Ok(Done::Changed)
+    Ok(WriteOutcome::Changed)
 }
 
 /// Creates an object. An existing object of that name is not changed, except that missing labels are restored.
@@ -169,7 +172,7 @@ pub(crate) async fn create_object(
     desired: &Desired,
     kind: ObjectKind,
     manifest: &Value,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let name = name_of(manifest);
     match write::create_with_inherited(context, &desired.namespace, kind, manifest).await {
         Err(error) if error.is_conflict() && kind == ObjectKind::PersistentVolumeClaim => {
@@ -180,7 +183,7 @@ pub(crate) async fn create_object(
         Err(error) if error.is_conflict() => {
             handle_existing_object(context, desired, kind, manifest, error).await
         }
-        done => done.map(|()| Done::Changed),
+        result => result.map(|()| WriteOutcome::Changed),
     }
 }
 
@@ -190,19 +193,19 @@ pub(crate) async fn create_pod(
     context: &Context,
     desired: &Desired,
     manifest: &Value,
-) -> Result<Done, ApplyError> {
-    let mounts = context.memory.mounts_guard(&desired.namespace);
-    if mounts {
+) -> Result<WriteOutcome, ApplyError> {
+    let tries_mount = context.memory.mounts_guard(&desired.namespace);
+    if tries_mount {
         match create_object(context, desired, ObjectKind::Pod, &guard::mounted(manifest)).await {
             Err(error) if error.is_refusal() => {}
-            done => return done,
+            result => return result,
         }
     }
-    let done = create_object(context, desired, ObjectKind::Pod, manifest).await?;
-    if mounts {
-        context.memory.copy_guard(&desired.namespace);
+    let outcome = create_object(context, desired, ObjectKind::Pod, manifest).await?;
+    if tries_mount {
+        context.memory.note_guard_must_be_copied(&desired.namespace);
     }
-    Ok(done)
+    Ok(outcome)
 }
 
 /// Finds the owner of an existing object that was to be created. If it belongs to this cluster, but was not observed,
@@ -213,7 +216,7 @@ async fn handle_existing_object(
     kind: ObjectKind,
     manifest: &Value,
     conflict: ApplyError,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let name = name_of(manifest);
     let api = dynamic_api(context, &desired.namespace, kind);
     let found = match read(&format!("{kind} {name}"), api.get_metadata_opt(&name)).await {
@@ -231,14 +234,14 @@ async fn handle_existing_object(
         Holder::Cluster if is_of_earlier_cluster => Err(conflict),
         Holder::Cluster => {
             let labels = manifest.pointer("/metadata/labels").cloned().unwrap_or_default();
-            let has = json!(found.labels);
-            if contains_all_values(&labels, &has) {
-                return Ok(Done::Unchanged);
+            let actual_labels = json!(found.labels);
+            if contains_all_values(&labels, &actual_labels) {
+                return Ok(WriteOutcome::Unchanged);
             }
             let patch = json!({"metadata": {"uid": found.uid, "labels": labels}});
             merge_patch(context, desired, kind, &name, &patch).await
         }
-        other @ (Holder::Earlier | Holder::Other(_)) => Ok(Done::Taken(other)),
+        other @ (Holder::Earlier | Holder::Other(_)) => Ok(WriteOutcome::Taken(other)),
     }
 }
 

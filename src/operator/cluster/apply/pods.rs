@@ -18,13 +18,13 @@ use quorate_plan::observed::Inputs;
 use quorate_plan::observed::member_pod::MemberPod;
 use serde_json::{Value, json};
 
-use super::objects::{Done, delete_object, merge_patch};
+use super::objects::{WriteOutcome, delete_object, merge_patch};
 use crate::context::Context;
 use crate::failure::{ApplyError, Verb};
 use crate::read::read;
 use crate::write::{dynamic_api, write};
 
-/// How often, and after which pause, an eviction is attempted while the PodDisruptionBudget does not permit it.
+/// Number of attempts of an eviction while the PodDisruptionBudget does not permit it, and the pause between them.
 const MAX_EVICTION_ATTEMPTS: u32 = 10;
 const EVICTION_PAUSE: Duration = Duration::from_millis(200);
 
@@ -44,11 +44,13 @@ pub(super) async fn stop_healthy(
     pod: &Precondition,
     how: Stop,
 ) -> Result<Precondition, ApplyError> {
-    let is_final = |error: &ApplyError| error.is_refusal() && !error.is_too_early() && !error.is_overtaken();
+    let is_final = |error: &ApplyError| {
+        error.is_refusal() && !error.is_blocked_by_budget() && !error.is_conflict_or_gone()
+    };
     if how != Stop::Delete {
         match evict_pod(context, desired, pod).await {
             Err(error) if how == Stop::EvictOrDelete && is_final(&error) => {}
-            done => return done.map(|()| pod.clone()),
+            result => return result.map(|()| pod.clone()),
         }
     }
     delete_object(context, desired, ObjectKind::Pod, pod).await
@@ -64,7 +66,7 @@ pub(super) async fn delete_pod(
     let desired = inputs.desired;
     let conflict = match delete_object(context, desired, ObjectKind::Pod, precondition).await {
         Err(error) if error.is_conflict() => error,
-        done => return done,
+        result => return result,
     };
     let Some(precondition) = refreshed_precondition(context, inputs, precondition).await else {
         return Err(conflict);
@@ -99,10 +101,10 @@ async fn evict_pod(
             api.create_subresource::<_, Status>("eviction", &precondition.name, &parameters, &eviction);
         match write(context, Verb::Evict, format!("Pod {}", precondition.name), request).await {
             // The budget's status lags behind the Pods for a moment.
-            Err(error) if error.is_too_early() && tries < MAX_EVICTION_ATTEMPTS => {
+            Err(error) if error.is_blocked_by_budget() && tries < MAX_EVICTION_ATTEMPTS => {
                 tokio::time::sleep(EVICTION_PAUSE).await;
             }
-            done => return done.map(drop),
+            result => return result.map(drop),
         }
     }
 }
@@ -121,10 +123,10 @@ async fn refreshed_precondition(
     if pod.uid != precondition.uid || pod.ready {
         return None;
     }
-    let mut now = observed.clone();
-    now.pods.insert(precondition.name.clone(), pod);
-    match (context.planner)(desired, &now).step {
-        Some(Step::DeletePod(again)) if again.uid == precondition.uid => Some(again),
+    let mut refreshed = observed.clone();
+    refreshed.pods.insert(precondition.name.clone(), pod);
+    match (context.planner)(desired, &refreshed).step {
+        Some(Step::DeletePod(renewed)) if renewed.uid == precondition.uid => Some(renewed),
         Some(_) | None => None,
     }
 }
@@ -139,17 +141,18 @@ pub(super) async fn resize_pod(
     after: Option<i64>,
     resources: &Value,
     annotations: &Value,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let parameters = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
     let api = dynamic_api(context, &desired.namespace, ObjectKind::Pod);
     let what = format!("Pod {}", pod.name);
     let mut version = pod.resource_version.clone();
     if let Some(generation) = after {
-        let mark = json!({names::RESIZE_AFTER: generation.to_string()});
-        let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version, "annotations": mark}}));
-        let marked =
+        let annotation = json!({names::RESIZE_AFTER: generation.to_string()});
+        let patch =
+            Patch::Merge(json!({"metadata": {"resourceVersion": version, "annotations": annotation}}));
+        let annotated =
             write(context, Verb::Change, what.clone(), api.patch(&pod.name, &parameters, &patch)).await?;
-        version = marked.metadata.resource_version.unwrap_or(version);
+        version = annotated.metadata.resource_version.unwrap_or(version);
     }
     let patch = Patch::Strategic(json!({
         "metadata": {"resourceVersion": version},

@@ -35,8 +35,8 @@ pub(super) async fn check_still_expendable(
     }
     let Some(address) = observed.addresses.get(member) else { return Ok(()) };
     let members = BTreeMap::from([(member.to_owned(), address.clone())]);
-    let now = context.etcd.survey(members, observed.credentials.operator.clone()).await;
-    safety::silent(&now, member).map_err(cancellation_finding)?;
+    let answers = context.etcd.survey(members, observed.credentials.operator.clone()).await;
+    safety::silent(&answers, member).map_err(cancellation_finding)?;
     // The member may still vote: it also fails a read during an election, or if only the operator and its kubelet are cut off from it.
     let may_vote = observed.pods.get(member).is_some_and(|pod| pod.running);
     if may_vote { check_same_answers(context, inputs).await } else { Ok(()) }
@@ -47,8 +47,8 @@ pub(super) async fn check_still_expendable(
 pub(super) async fn check_same_record(context: &Context, inputs: Inputs<'_>) -> Result<(), Finding> {
     let Inputs { desired, observed } = inputs;
     let clusters = Api::<EtcdCluster>::namespaced(context.client.clone(), &desired.namespace);
-    let is_same = read("the EtcdCluster", clusters.get(&desired.name)).await.is_ok_and(|now| {
-        let Record { bootstrap, cluster_id, defragmentation, .. } = Record::of(now.status.as_ref());
+    let is_same = read("the EtcdCluster", clusters.get(&desired.name)).await.is_ok_and(|cluster| {
+        let Record { bootstrap, cluster_id, defragmentation, .. } = Record::of(cluster.status.as_ref());
         bootstrap == observed.record.bootstrap
             && cluster_id == observed.record.cluster_id
             && defragmentation == observed.record.defragmentation
@@ -67,12 +67,12 @@ pub(super) async fn check_still_unlisted(
     };
     let identity = observed.credentials.operator.clone();
     let roll = context.etcd.roll(address.clone(), identity).await.map_err(|error| refusal_finding(&error))?;
-    let listed = roll
+    let is_listed = roll
         .members
         .iter()
         .any(|member| Some(member.id) == evidence.id || member.peer_urls.contains(&evidence.peer_url));
-    let same = observed.record.cluster_id == Some(roll.cluster_id);
-    if same && !listed { Ok(()) } else { Err(changed_meanwhile()) }
+    let is_same_cluster = observed.record.cluster_id == Some(roll.cluster_id);
+    if is_same_cluster && !is_listed { Ok(()) } else { Err(changed_meanwhile()) }
 }
 
 /// Reads the Pods again, and asks all members that answered, because the other writes of this reconcile have taken time.
@@ -87,15 +87,15 @@ pub(super) async fn check_same_answers(context: &Context, inputs: Inputs<'_>) ->
     let guests = join_all(guests.map(async |(route, id)| {
         (id.to_string(), guests::ask_listed(context.etcd.as_ref(), route, id).await)
     }));
-    let (mut now, guests) =
+    let (mut answers, guests) =
         tokio::join!(context.etcd.survey(members, observed.credentials.operator.clone()), guests);
-    now.extend(guests);
-    safety::check_same_answers(observed, &now).map_err(cancellation_finding)
+    answers.extend(guests);
+    safety::check_same_answers(observed, &answers).map_err(cancellation_finding)
 }
 
 async fn check_same_pods(context: &Context, inputs: Inputs<'_>) -> Result<(), DisruptionBlocker> {
-    let now = read_pods(context, inputs.desired).await.map_err(|_| DisruptionBlocker::PodsUnknown)?;
-    safety::check_same_pods(inputs.observed, &now)
+    let pods = read_pods(context, inputs.desired).await.map_err(|_| DisruptionBlocker::PodsUnknown)?;
+    safety::check_same_pods(inputs.observed, &pods)
 }
 
 /// Whether each of these members commits an entry now, and no Pod was deleted since the observation. An etcd still commits for

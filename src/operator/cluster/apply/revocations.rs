@@ -11,7 +11,7 @@ use quorate_plan::tls::revocation::{CRL_FILE, ISSUED, Ledger};
 use serde_json::json;
 
 use super::issue::revocation_list;
-use super::objects::{Done, create_object, merge_patch};
+use super::objects::{WriteOutcome, create_object, merge_patch};
 use crate::context::Context;
 use crate::failure::ApplyError;
 
@@ -19,7 +19,7 @@ pub(super) async fn put_revocation_list(
     context: &Context,
     inputs: Inputs<'_>,
     ledger: &Ledger,
-) -> Result<Done, ApplyError> {
+) -> Result<WriteOutcome, ApplyError> {
     let Inputs { desired, observed } = inputs;
     let kind = ObjectKind::ConfigMap;
     let credentials = &observed.credentials;

@@ -22,27 +22,28 @@ use crate::failure::ApplyError;
 pub(super) fn concerns_blocked_member(
     step: &Step,
     inputs: Inputs,
-    lacking: &BTreeSet<(ObjectKind, String)>,
+    incomplete_objects: &BTreeSet<(ObjectKind, String)>,
 ) -> bool {
     let Inputs { desired, observed } = inputs;
-    let lacks = |name: &str| lacking.iter().any(|(_, lacking)| lacking == name);
-    let volume_lacks = |name: &str| lacking.contains(&(ObjectKind::PersistentVolumeClaim, name.to_owned()));
+    let is_incomplete = |name: &str| incomplete_objects.iter().any(|(_, object)| object == name);
+    let is_volume_incomplete =
+        |name: &str| incomplete_objects.contains(&(ObjectKind::PersistentVolumeClaim, name.to_owned()));
     let name_of = |id: &MemberId| {
         let known = observed.record.members.iter().find(|(_, member)| *member == id);
         known.map(|(name, _)| name.as_str()).unwrap_or_default()
     };
     match step {
         Step::DeletePod(precondition) | Step::Restart(precondition) | Step::DeleteVolume(precondition, _) => {
-            lacks(&precondition.name)
+            is_incomplete(&precondition.name)
         }
-        Step::Drain { pod: Precondition { name, .. }, .. } | Step::Defragment(name) => lacks(name),
+        Step::Drain { pod: Precondition { name, .. }, .. } | Step::Defragment(name) => is_incomplete(name),
         Step::Stop(_) | Step::Resign { .. } => false,
         Step::Change(change) => change.calls.iter().any(|call| match call {
             Call::AddLearner(url) => {
-                desired.member_of(std::slice::from_ref(url)).is_some_and(|name| lacks(&name))
+                desired.member_of(std::slice::from_ref(url)).is_some_and(|name| is_incomplete(&name))
             }
-            Call::Promote(id) => lacks(name_of(id)),
-            Call::Remove(id) => volume_lacks(name_of(id)),
+            Call::Promote(id) => is_incomplete(name_of(id)),
+            Call::Remove(id) => is_volume_incomplete(name_of(id)),
             Call::Update(..)
             | Call::MoveLeader(_)
             | Call::Disarm(..)
@@ -60,12 +61,12 @@ pub(super) async fn take_step(
     applied: &mut Applied,
 ) -> Result<(), ApplyError> {
     let Inputs { desired, observed } = inputs;
-    let mut checked = Ok(());
+    let mut check_result = Ok(());
     if observed.record.cluster_id.is_none() || matches!(step, Step::Stop(_) | Step::Defragment(_)) {
-        checked = check_same_record(context, inputs).await;
+        check_result = check_same_record(context, inputs).await;
     }
-    if checked.is_ok() {
-        checked = match step {
+    if check_result.is_ok() {
+        check_result = match step {
             Step::Restart(_) | Step::Drain { .. } | Step::Defragment(_) => {
                 check_same_answers(context, inputs).await
             }
@@ -75,7 +76,7 @@ pub(super) async fn take_step(
             Step::Stop(_) | Step::DeleteVolume(_, None) | Step::Resign { .. } | Step::Change(_) => Ok(()),
         };
     }
-    if let Err(finding) = checked {
+    if let Err(finding) = check_result {
         applied.refused = Some(finding);
         return Ok(());
     }
@@ -96,10 +97,10 @@ pub(super) async fn take_step(
         }
         Step::Restart(pod) => {
             // The PodDisruptionBudget already counts a Pod that is not ready as missing.
-            let is_counted =
+            let needs_eviction =
                 observed.pods.get(&pod.name).is_some_and(|pod| pod.ready) && !desired.forbids_evictions();
             let work =
-                stop_healthy(context, desired, pod, if is_counted { Stop::Evict } else { Stop::Delete });
+                stop_healthy(context, desired, pod, if needs_eviction { Stop::Evict } else { Stop::Delete });
             applied.delete(context, desired, of_pod(pod, "/restart"), work).await
         }
         Step::Drain { pod, permits_evictions } => {

@@ -51,17 +51,17 @@ pub(in crate::cluster) async fn admitted_memory_limit(
     limit
 }
 
-/// Checks that Kubernetes admits the Pod once the present one is gone. Returns it as it would be admitted.
+/// Checks that Kubernetes admits the Pod once the current one is gone. Returns it as it would be admitted.
 pub(super) async fn check_admission(
     context: &Context,
     inputs: Inputs<'_>,
     manifest: &Value,
-    present: &PodSpec,
+    current: &PodSpec,
     unreadable: &mut Unreadable,
 ) -> Result<PodSpec, Obstacle> {
     let mut admitted = Err(Obstacle::Unchecked("its manifest is invalid".to_owned()));
     for pod in list_variants(context, inputs.desired, manifest) {
-        admitted = admit_variant(context, inputs, pod, present, unreadable).await;
+        admitted = admit_variant(context, inputs, pod, current, unreadable).await;
         if admitted.is_ok() {
             break;
         }
@@ -73,7 +73,7 @@ async fn admit_variant(
     context: &Context,
     inputs: Inputs<'_>,
     pod: Pod,
-    present: &PodSpec,
+    current: &PodSpec,
     unreadable: &mut Unreadable,
 ) -> Result<PodSpec, Obstacle> {
     let desired = inputs.desired;
@@ -85,7 +85,7 @@ async fn admit_variant(
         tokio::join!(dry_run(context, desired, &pod), dry_run(context, desired, &renamed));
     let admitted = admitted.ok().and_then(|pod| pod.spec);
     let next = admitted
-        .unwrap_or_else(|| quota::with_defaults_of(present, pod.spec.unwrap_or_default(), is_same_spec));
+        .unwrap_or_else(|| quota::with_defaults_of(current, pod.spec.unwrap_or_default(), is_same_spec));
     let refusal = match verdict {
         Ok(_) => return Ok(next),
         Err(ObserveError::Read { source: kube::Error::Api(status), .. }) => status,
@@ -101,7 +101,7 @@ async fn admit_variant(
     let api: Api<ResourceQuota> = Api::namespaced(context.client.clone(), &desired.namespace);
     let quotas = list("ResourceQuotas", &api, &ListParams::default()).await;
     if let Some(quotas) = unless_forbidden(quotas, NeededKind::ResourceQuota, unreadable)? {
-        quota::check(&quotas, &exceeded, present, &next)?;
+        quota::check(&quotas, &exceeded, current, &next)?;
     }
     Ok(next)
 }

@@ -51,7 +51,7 @@ pub(super) async fn add_to_observation(context: &Context, desired: &Desired, obs
             // The plan asks again if it still wants to restart this member. The count of the refusals stays, so the pauses grow.
             (Some(_), None) => {}
             (None, _) => {
-                known.obstacles.accepted(&uid);
+                known.obstacles.note_accepted(&uid);
                 continue;
             }
         }
@@ -73,24 +73,24 @@ pub(super) async fn check_next_pod(
 ) -> Unreadable {
     let mut unreadable = Unreadable::new();
     let Some(uid) = observed.pods.get(member).map(|pod| pod.uid.clone()) else { return unreadable };
-    let checked =
-        Box::pin(find_obstacle(context, Inputs { desired, observed }, member, &mut unreadable)).await;
+    let check_result =
+        Box::pin(check_can_run(context, Inputs { desired, observed }, member, &mut unreadable)).await;
     let mut known = context.memory.take(&desired.uid, |state| &mut state.obstacles);
-    if let Err(obstacle) = checked {
-        if known.obstacles.refused(&uid, desired.generation, context.now(), obstacle.clone()) {
+    if let Err(obstacle) = check_result {
+        if known.obstacles.note_refusal(&uid, desired.generation, context.now(), obstacle.clone()) {
             tracing::info!(member, %obstacle, "the member is not restarted, because its next Pod would not run");
         }
         known.pods.insert(uid);
         observed.checks.next_pods.obstacles.insert(member.to_owned(), obstacle);
     } else {
-        known.obstacles.accepted(&uid);
+        known.obstacles.note_accepted(&uid);
         known.pods.remove(&uid);
     }
     context.memory.change(&desired.uid, |state| state.obstacles = known);
     unreadable
 }
 
-async fn find_obstacle(
+async fn check_can_run(
     context: &Context,
     inputs: Inputs<'_>,
     member: &str,
@@ -100,11 +100,11 @@ async fn find_obstacle(
     let manifest = next_pod(inputs, member)
         .ok_or_else(|| Obstacle::Unchecked("its volume or its certificates are not ready".to_owned()))?;
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
-    let present = read(&format!("Pod {member}"), pods.get(member)).await?;
-    let present = present.spec.unwrap_or_default();
-    let next = admission::check_admission(context, inputs, &manifest, &present, unreadable).await?;
-    let written = json::parse::<Pod>(&manifest).ok().and_then(|pod| pod.spec).unwrap_or_default();
-    let needed = Needs::of_next(&next, &written, &present);
+    let current = read(&format!("Pod {member}"), pods.get(member)).await?;
+    let current = current.spec.unwrap_or_default();
+    let next = admission::check_admission(context, inputs, &manifest, &current, unreadable).await?;
+    let in_manifest = json::parse::<Pod>(&manifest).ok().and_then(|pod| pod.spec).unwrap_or_default();
+    let needed = Needs::of_next(&next, &in_manifest, &current);
     let missing = needs::list_missing(context, desired, &needed, unreadable).await?;
     if let Some(missing) = missing.into_iter().next() {
         return Err(Obstacle::Missing(missing));
@@ -112,7 +112,7 @@ async fn find_obstacle(
     nodes::check_nodes(context, inputs, member, &next, unreadable).await
 }
 
-/// Reads the user's objects if the last result is too old. If the read fails, the last result still counts.
+/// Which of the user's objects are missing. They are read again if the last result is too old; if that fails, its missing objects are kept.
 async fn known_needs(context: &Context, desired: &Desired) -> Option<KnownNeeds> {
     let before = context
         .memory

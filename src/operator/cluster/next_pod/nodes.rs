@@ -12,10 +12,10 @@ use crate::context::Context;
 use crate::needs::read_object;
 use crate::read::{list, read};
 
-/// Maximum number of nodes that are read when the present one does not fit.
+/// Maximum number of nodes that are read when the Pod does not fit its current one.
 const MAX_NODES: u32 = 500;
 
-/// Checks that the present node fits the Pod, or else that another one does which can reach the volume.
+/// Checks that the Pod fits its current node, or else another node that can reach the volume.
 pub(super) async fn check_nodes(
     context: &Context,
     inputs: Inputs<'_>,
@@ -26,9 +26,9 @@ pub(super) async fn check_nodes(
     let Inputs { desired, observed } = inputs;
     let Some(name) = observed.pods.get(member).and_then(|pod| pod.node.clone()) else { return Ok(()) };
     let api: Api<Node> = Api::all(context.client.clone());
-    let present = read(&format!("Node {name}"), api.get_opt(&name)).await;
-    let Some(present) = unless_forbidden(present, NeededKind::Node, unreadable)? else { return Ok(()) };
-    let Err(why) = present.map_or(Err(Unfit::Gone), |node| nodes::check(&node, pod)) else { return Ok(()) };
+    let current = read(&format!("Node {name}"), api.get_opt(&name)).await;
+    let Some(current) = unless_forbidden(current, NeededKind::Node, unreadable)? else { return Ok(()) };
+    let Err(why) = current.map_or(Err(Unfit::Gone), |node| nodes::check(&node, pod)) else { return Ok(()) };
 
     let claim = read_object(context, &desired.namespace, NeededKind::PersistentVolumeClaim, member)
         .await?

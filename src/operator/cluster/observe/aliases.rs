@@ -64,8 +64,8 @@ async fn observe_alias(
         Some(_) | None => Vec::new(),
     };
 
-    let own = names::slice(&desired.name, name);
-    for slice in found_slices.extract_if(.., |slice| slice.name_any() == own) {
+    let own_slice = names::slice(&desired.name, name);
+    for slice in found_slices.extract_if(.., |slice| slice.name_any() == own_slice) {
         context.inheritance.check_inherited_metadata(ObjectKind::EndpointSlice.name(), &slice);
         add_child(desired, observed, ObjectKind::EndpointSlice, &slice);
     }

@@ -122,9 +122,9 @@ async fn own_certificates(
     for (leaf, secret) in wanted.iter().zip(secrets) {
         let Some(secret) = secret else { continue };
         let holder = holder_of(&secret);
-        let signed =
+        let is_signed_by_own_ca =
             matches!(&found.authority, SecretState::Usable(of) if credentials::is_of(leaf, &secret, of));
-        if holder != Holder::Cluster && !signed {
+        if holder != Holder::Cluster && !is_signed_by_own_ca {
             found.taken.insert(leaf.secret.clone(), holder);
             continue;
         }
@@ -169,6 +169,7 @@ async fn supplied_certificates(
     desired: &Desired,
     members: &[String],
 ) -> Result<(Credentials, ObservedFiles), ObserveError> {
+    // The first three are the server, peer and operator Secrets, in this order.
     let supplied = user_certificates::required(desired, members);
     let names: Vec<String> = supplied.iter().map(|supplied| supplied.secret.to_owned()).collect();
     let secrets = read_secrets(context, desired, &names).await?;
@@ -180,14 +181,14 @@ async fn supplied_certificates(
         file_warning: user_certificates::file_warning(&supplied, &secrets),
         ..Credentials::default()
     };
-    let mounted =
+    let can_be_mounted =
         secrets.iter().take(2).all(|secret| secret.as_ref().is_some_and(user_certificates::is_complete));
-    if mounted {
+    if can_be_mounted {
         let leafs = members.iter().map(|member| (names::member_certificate(member), LeafState::Unjudged));
         found.leafs.extend(leafs);
     }
     // If a Secret is damaged, the kubelets are not asked to update the mounted files at once.
-    if mounted && user_certificates::are_usable(desired, &found.problems, now) {
+    if can_be_mounted && user_certificates::are_usable(desired, &found.problems, now) {
         let stored = credentials::brought_version(secrets.iter().take(2).flatten(), found.looked_at);
         found.stored.extend(members.iter().map(|member| (member.clone(), stored.clone())));
     }
@@ -335,7 +336,8 @@ async fn ask_for_fences(
     tokio::time::timeout(FENCES_DEADLINE, asked).await.ok()?
 }
 
-/// Asks for the state of etcd's auth: always while it differs from the spec, later only every [`AUTH_CHECK_INTERVAL`].
+/// Asks for the state of etcd's auth: always while it differs from the spec, and every [`AUTH_CHECK_INTERVAL`] while it is on as
+/// wanted. Nothing is asked during a handover, or while auth is neither wanted nor known to be on.
 async fn ask_for_auth_state(
     context: &Context,
     desired: &Desired,
@@ -347,14 +349,15 @@ async fn ask_for_auth_state(
         return None;
     }
     let identity = credentials.operator.as_ref()?;
-    let seen = status.and_then(|status| status.auth.as_deref()).and_then(Auth::of);
+    let last_state = status.and_then(|status| status.auth.as_deref()).and_then(Auth::of);
     let wanted = desired.spec.auth.enabled;
-    let never_used = !wanted && seen.is_none_or(|seen| seen == Auth::Off);
+    let never_used = !wanted && last_state.is_none_or(|last_state| last_state == Auth::Off);
     // The client's user of an adopted cluster is created when spec.handover is removed.
-    let waits = seen == Some(Auth::Unfinished) && desired.spec.handover.is_some();
-    let is_closed = status.is_some_and(EtcdClusterStatus::awaits_auth);
-    let settled = wanted && !is_closed && (seen == Some(Auth::On) || waits);
-    if never_used || (settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_CHECK_INTERVAL)) {
+    let awaits_end_of_handover = last_state == Some(Auth::Unfinished) && desired.spec.handover.is_some();
+    let awaits_auth = status.is_some_and(EtcdClusterStatus::awaits_auth);
+    let is_settled = wanted && !awaits_auth && (last_state == Some(Auth::On) || awaits_end_of_handover);
+    if never_used || (is_settled && !context.memory.is_due(&desired.uid, Question::Auth, AUTH_CHECK_INTERVAL))
+    {
         return None;
     }
     let user = names::client_certificate(&desired.name);
@@ -364,7 +367,7 @@ async fn ask_for_auth_state(
             return Ok::<_, AuthError>(Auth::Off);
         }
         let is_finished =
-            !wanted || seen == Some(Auth::On) || context.auth_store.has_role(member, &user).await?;
+            !wanted || last_state == Some(Auth::On) || context.auth_store.has_role(member, &user).await?;
         Ok(if is_finished { Auth::On } else { Auth::Unfinished })
     };
     // An ill member must not delay the observation, which its clients wait for.

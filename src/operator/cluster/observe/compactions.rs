@@ -18,7 +18,7 @@ use quorate_etcd::survey::NoAnswer;
 use quorate_plan::observed::Observed;
 use tokio::task::JoinSet;
 
-use super::copies::Counters;
+use super::copies::SnapshotCounters;
 
 /// The longest pause between two checks for a new compaction.
 const MAX_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
@@ -31,15 +31,15 @@ const MAX_REVISION_SAMPLES: i32 = 50;
 #[derive(Debug, Default)]
 pub(super) struct Compactions {
     /// The revision of the last compaction that was seen.
-    seen: Option<i64>,
+    last_compaction: Option<i64>,
     /// The highest revision of the voters at several times, oldest first.
     revisions: VecDeque<(Timestamp, i64)>,
     /// When the last check began, and the raft index then. A compaction raises the index, so an idle cluster is not asked.
-    checked: Option<(Timestamp, u64)>,
+    last_check: Option<(Timestamp, u64)>,
     /// When leases, users and roles were last equal, and no member had copied the database.
     lists_equal_at: Option<Timestamp>,
     /// Compactions with different hashes since the last one with equal hashes.
-    differences: u32,
+    differences_in_a_row: u32,
     check: JoinSet<Result<Option<Checked>, NoAnswer>>,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Compactions {
 struct Checked {
     found: CompactionHashes,
     /// If the hashes are equal: they cover what was written before this time.
-    covered: Option<Timestamp>,
+    covered_until: Option<Timestamp>,
     lists_equal_at: Option<Timestamp>,
 }
 
@@ -61,23 +61,23 @@ pub(super) enum Evidence {
 
 impl Compactions {
     /// Continues the checks. Call this only while all voters serve, and their last full comparison has found them equal. `verified`
-    /// has the counters from the beginning of that comparison.
+    /// has the snapshot counters from the beginning of that comparison.
     pub(super) async fn advance(
         &mut self,
         etcd: &Arc<dyn Members>,
         observed: &Observed,
         interval: SignedDuration,
-        verified: &Counters,
+        verified: &SnapshotCounters,
     ) -> Option<Evidence> {
         let now = observed.now;
         self.note_revision(now, observed.serving().map(|answer| answer.revision).max()?, interval);
         let index = observed.serving().map(|answer| answer.applied_index).max()?;
-        let is_due = self.checked.is_none_or(|(at, before)| {
+        let is_due = self.last_check.is_none_or(|(at, before)| {
             before != index
                 && now.duration_since(at).abs() >= MAX_CHECK_INTERVAL.min(interval / MAX_REVISION_SAMPLES)
         });
         let answer = if is_due && self.check.is_empty() {
-            self.checked = Some((now, index));
+            self.last_check = Some((now, index));
             self.start_check(etcd, observed, interval, verified.clone());
             tokio::time::timeout(OBSERVATION_WAIT, self.check.join_next()).await.ok()?
         } else {
@@ -108,53 +108,58 @@ impl Compactions {
         etcd: &Arc<dyn Members>,
         observed: &Observed,
         interval: SignedDuration,
-        verified: Counters,
+        verified: SnapshotCounters,
     ) {
         let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
         let voters = observed.participants(|answer| !answer.learner);
-        let counters = Counters::read(&etcd, observed);
+        let counters = SnapshotCounters::read(&etcd, observed);
         let now = observed.now;
-        let seen = self.seen;
+        let last_compaction = self.last_compaction;
         let revisions = self.revisions.clone();
         let mut lists_equal_at =
             self.lists_equal_at.filter(|at| now.duration_since(*at).abs() < interval / 2);
         self.check.spawn(async move {
-            let Some(found) = etcd.compaction_hashes(voters.clone(), identity.clone(), seen).await? else {
+            let Some(found) =
+                etcd.compaction_hashes(voters.clone(), identity.clone(), last_compaction).await?
+            else {
                 return Ok(None);
             };
             let are_equal = found.hashes.len() == voters.len() && compare(&found.hashes) == Comparison::Equal;
             // The last sample from before the hashed revision was written. The hash covers everything up to its time.
             let before = revisions.iter().rfind(|(_, revision)| *revision < found.revision);
-            let covered = if are_equal { before.map(|(at, _)| *at) } else { None };
-            if covered.is_some()
+            let covered_until = if are_equal { before.map(|(at, _)| *at) } else { None };
+            if covered_until.is_some()
                 && lists_equal_at.is_none()
                 && counters.await.copied_since(&verified).is_empty()
             {
                 let lists = etcd.compare(voters, identity, Depth::Lists, Progress::default()).await;
                 lists_equal_at = lists.is_ok_and(|lists| !lists.differs()).then_some(now);
             }
-            Ok(Some(Checked { found, covered, lists_equal_at }))
+            Ok(Some(Checked { found, covered_until, lists_equal_at }))
         });
     }
 
-    fn evaluate(&mut self, Checked { found, covered, lists_equal_at }: &Checked) -> Option<Evidence> {
-        self.seen = Some(found.last);
+    fn evaluate(&mut self, Checked { found, covered_until, lists_equal_at }: &Checked) -> Option<Evidence> {
+        self.last_compaction = Some(found.last);
         self.lists_equal_at = *lists_equal_at;
         if found.differ() {
-            self.differences = self.differences.saturating_add(1);
+            self.differences_in_a_row = self.differences_in_a_row.saturating_add(1);
             tracing::warn!(
                 revision = found.revision,
-                in_a_row = self.differences,
+                in_a_row = self.differences_in_a_row,
                 "the members' hashes of a compaction differ"
             );
             // The full comparison after each earlier difference has found nothing, so the next ones get rarer.
-            return self.differences.is_power_of_two().then_some(Evidence::Suspicion(found.revision));
+            return self
+                .differences_in_a_row
+                .is_power_of_two()
+                .then_some(Evidence::Suspicion(found.revision));
         }
         if found.hashes.len() > 1 && compare(&found.hashes) == Comparison::Equal {
-            self.differences = 0;
+            self.differences_in_a_row = 0;
         }
-        Some(Evidence::EqualAt((*covered)?.min((*lists_equal_at)?)))
+        Some(Evidence::EqualAt((*covered_until)?.min((*lists_equal_at)?)))
     }
 }
 
@@ -173,7 +178,7 @@ mod tests {
                 [(1, KeyHash { hash: 7, compact_revision: 1 }), (2, KeyHash { hash, compact_revision })];
             let hashes = hashes.map(|(id, hash)| (MemberId(id), hash)).into();
             let found = CompactionHashes { last: 9, revision: 5, hashes };
-            compactions.evaluate(&Checked { found, covered: None, lists_equal_at: None }).is_some()
+            compactions.evaluate(&Checked { found, covered_until: None, lists_equal_at: None }).is_some()
         };
         assert!(!is_suspected(8, 2), "the hashes cover different histories");
         assert_eq!((1..=20).filter(|_| is_suspected(8, 1)).collect::<Vec<_>>(), [1, 2, 4, 8, 16]);

@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 const OBSERVATION_WAIT: Duration = Duration::from_millis(200);
 /// A member that has applied the log, and lacks the revision after this time, has skipped a write.
 const REVISION_CATCH_UP_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
-/// How long the result counts that all keys are equal.
+/// Pause before keys that were all equal are compared again.
 const EQUAL_RESULT_LIFETIME: SignedDuration = SignedDuration::from_hours(1);
 /// Pause before keys that differ are compared again.
 const DIFFERENT_RESULT_LIFETIME: SignedDuration = SignedDuration::from_mins(1);
@@ -36,13 +36,20 @@ const FAILURES_BEFORE_REPORT: u32 = 3;
 #[derive(Debug, Default)]
 pub(crate) struct GuestKeys {
     members: Vec<MemberId>,
-    /// The revision and the raft index that all must reach, and since when.
-    target: Option<(i64, u64, Timestamp)>,
+    target: Option<Target>,
     reading: JoinSet<Result<KeyHashes, NoAnswer>>,
     /// The last result, and when the comparison is repeated.
     result: Option<(KeyHashes, Timestamp)>,
     progress: Progress,
     failures: Option<Failures>,
+}
+
+/// The revision and the raft index that all members must reach before their keys are read, and since when that is awaited.
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    revision: i64,
+    index: u64,
+    since: Timestamp,
 }
 
 /// The failures since the last result, with the cause and the time of the latest.
@@ -112,11 +119,12 @@ pub(super) async fn compare_guest_keys(
             }
         }
     }
-    let lasting = state.failures.as_ref().filter(|failures| failures.count >= FAILURES_BEFORE_REPORT);
-    observed.guests.keys_error = lasting.map(|failures| failures.why.clone());
+    let lasting_failures =
+        state.failures.as_ref().filter(|failures| failures.count >= FAILURES_BEFORE_REPORT);
+    observed.guests.keys_error = lasting_failures.map(|failures| failures.why.clone());
     // An earlier result does not count while the comparison keeps failing (W-5).
     observed.guests.keys =
-        if lasting.is_none() { state.result.as_ref().map(|(keys, _)| keys.clone()) } else { None };
+        if lasting_failures.is_none() { state.result.as_ref().map(|(keys, _)| keys.clone()) } else { None };
     state
 }
 
@@ -128,9 +136,10 @@ impl GuestKeys {
         now: Timestamp,
     ) {
         let answers = || members.values().map(|(_, answer)| *answer);
-        let (revision, index, since) = *self.target.get_or_insert_with(|| {
+        let Target { revision, index, since } = *self.target.get_or_insert_with(|| {
             let revision = answers().map(|answer| answer.revision).max().unwrap_or_default();
-            (revision, answers().map(|answer| answer.applied_index).max().unwrap_or_default(), now)
+            let index = answers().map(|answer| answer.applied_index).max().unwrap_or_default();
+            Target { revision, index, since: now }
         });
         let has_skipped =
             |answer: &Answer| answer.applied_index >= index && since + REVISION_CATCH_UP_TIMEOUT <= now;
@@ -139,11 +148,11 @@ impl GuestKeys {
         }
         self.target = None;
         let mut keys: KeyHashes = members.keys().map(|id| (*id, None)).collect();
-        let complete = members.into_iter().filter(|(_, (_, answer))| answer.revision >= revision);
-        let complete: BTreeMap<_, _> = complete.map(|(id, (member, _))| (id, member)).collect();
+        let at_revision = members.into_iter().filter(|(_, (_, answer))| answer.revision >= revision);
+        let at_revision: BTreeMap<_, _> = at_revision.map(|(id, (member, _))| (id, member)).collect();
         // Without a voter there is nothing to read: only a learner has the revision.
-        if complete.values().all(|member| member.participant.learner) {
-            keys.extend(complete.keys().map(|id| (*id, Some(0))));
+        if at_revision.values().all(|member| member.participant.learner) {
+            keys.extend(at_revision.keys().map(|id| (*id, Some(0))));
             self.result = Some((keys, now + DIFFERENT_RESULT_LIFETIME));
             self.failures = None;
             return;
@@ -151,7 +160,7 @@ impl GuestKeys {
         let etcd = Arc::clone(etcd);
         let progress = self.progress.clone();
         self.reading.spawn(async move {
-            let hashes = etcd.compare_keys(complete, revision, progress).await?;
+            let hashes = etcd.compare_keys(at_revision, revision, progress).await?;
             keys.extend(hashes.into_iter().map(|(id, hash)| (id, Some(hash.hash))));
             Ok(keys)
         });

@@ -85,8 +85,8 @@ pub(super) async fn observe_guests(
     Ok(())
 }
 
-/// The member list of a single member that does not read with quorum. Only in a cluster of one does etcd allow adding a voter
-/// that ends quorum.
+/// The local member list of a cluster's only member, if that does not read with quorum; otherwise empty. Only in a cluster of one does
+/// etcd allow adding a voter that ends quorum.
 pub(super) async fn without_quorum(context: &Context, observed: &Observed) -> Vec<ListedMember> {
     let members: Vec<_> = observed.record.members.iter().collect();
     let ([(name, id)], None) = (members.as_slice(), observed.listed()) else { return Vec::new() };
@@ -259,7 +259,7 @@ async fn ask_all(
         .await;
     let access = &*access;
     let reachable = urls.into_iter().filter_map(|(id, url)| Some((id, access.route(url.as_ref()?)?, url?)));
-    let one = async |(id, route, url): (MemberId, Route, String)| {
+    let ask_one = async |(id, route, url): (MemberId, Route, String)| {
         let metrics = context.etcd.guest_metrics(route.address.clone(), route.identity.clone());
         let (answer, metrics) = tokio::join!(ask_listed(context.etcd.as_ref(), route, id), metrics);
         // Only its Pod shows that a short name is a Pod's.
@@ -275,7 +275,7 @@ async fn ask_all(
         };
         Ok((id, AskedGuest { url, answer, metrics, pod }))
     };
-    join_all(reachable.map(one)).await.into_iter().collect()
+    join_all(reachable.map(ask_one)).await.into_iter().collect()
 }
 
 /// The Pod of a guest. One in a namespace that the operator may not read counts as none.

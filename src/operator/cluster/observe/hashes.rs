@@ -31,7 +31,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::compactions::{Compactions, Evidence};
-use super::copies::Counters;
+use super::copies::SnapshotCounters;
 use super::revisions::Revisions;
 use crate::clock::Clock;
 
@@ -41,7 +41,7 @@ const OBSERVATION_WAIT: Duration = Duration::from_secs(1);
 /// Time that an observation waits while keys are read. Reading takes seconds or minutes, and every step of a repair would otherwise
 /// take a second longer.
 const OBSERVATION_WAIT_FOR_KEYS: Duration = Duration::from_millis(1);
-/// A member that fails within this time has refused its hash, and is not computing it.
+/// A request for a hash that fails within this time was refused, so the member is not still computing it.
 const MAX_TIME_OF_REFUSAL: Duration = Duration::from_secs(30);
 /// Pause before the round that confirms different hashes. It is short, so that the same observation can have the result.
 const PAUSE_BEFORE_CONFIRMATION: Duration = Duration::from_millis(500);
@@ -59,11 +59,11 @@ pub(crate) struct HashRounds {
     comparisons: Comparisons,
     /// At most one running request. It returns the reply, when the reply came, and the counters from before the request. The time
     /// is needed because the next observation may be minutes later.
-    running_request: JoinSet<(Reply, Instant, Option<Counters>)>,
+    running_request: JoinSet<(Reply, Instant, Option<SnapshotCounters>)>,
     /// Whether the request compares all members together, so that none stops serving for it.
-    reads_keys: bool,
+    compares_together: bool,
     /// When the first comparison by this operator is due, while the cluster is healthy and these processes run.
-    first: Option<(Timestamp, Starts)>,
+    first_comparison: Option<(Timestamp, Starts)>,
     occasions: BTreeSet<Occasion>,
     /// The result of the last round that has ended.
     result: Option<Compared>,
@@ -71,8 +71,8 @@ pub(crate) struct HashRounds {
     error: Option<NoAnswer>,
     revisions: Revisions,
     /// The counters of copies at the beginning of the running round, and of the last round that found the data equal.
-    counters_at_start: Counters,
-    verified_counters: Counters,
+    counters_at_start: SnapshotCounters,
+    verified_counters: SnapshotCounters,
     /// The processes that the next three fields are about, and whether their minor version is to change.
     processes: (Starts, bool),
     progress: Progress,
@@ -85,7 +85,7 @@ pub(crate) struct HashRounds {
     early: Option<EarlyComparison>,
 }
 
-/// A situation that needs a comparison of its own: one that began earlier does not count.
+/// A situation that needs a comparison of its own. The result of a comparison that began before the situation is not used for it.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Occasion {
     /// A removal has waited since this time.
@@ -132,8 +132,9 @@ impl HashRounds {
         self.note_request(observed);
         self.check_compactions(etcd, observed, &voters).await;
         let is_healthy = status.is_some_and(|status| status.reason == Some(Reason::Healthy.to_string()));
-        let (at, starts) =
-            self.first.get_or_insert_with(|| (clock() + initial_delay(clusters), voters.starts.clone()));
+        let (at, starts) = self
+            .first_comparison
+            .get_or_insert_with(|| (clock() + initial_delay(clusters), voters.starts.clone()));
         if !is_healthy
             || !self.occasions.is_empty()
             || self.early.is_some()
@@ -153,25 +154,26 @@ impl HashRounds {
         self.report(observed, &voters);
         if observed.data_differ() {
             observed.comparison.copied =
-                Counters::read(etcd, observed).await.copied_since(&self.verified_counters);
+                SnapshotCounters::read(etcd, observed).await.copied_since(&self.verified_counters);
         }
     }
 
     fn note_occasions(&mut self, occasions: BTreeSet<Occasion>) {
         let differs = self.result.as_ref().is_some_and(Compared::differs);
-        let is_settled =
+        let has_dispute_ended =
             self.occasions.contains(&Occasion::Dispute) && !occasions.contains(&Occasion::Dispute);
         // The comparison that has led to a dispute is new enough for it.
-        let is_new = occasions.difference(&self.occasions).any(|new| !differs || *new != Occasion::Dispute);
+        let has_new_occasion =
+            occasions.difference(&self.occasions).any(|new| !differs || *new != Occasion::Dispute);
         // One earlier failure must not end the wait of a removal whose own comparison is merely long.
         if !self.comparisons.keeps_failing()
             && occasions.difference(&self.occasions).any(|new| matches!(new, Occasion::Removal(_)))
         {
             self.error = None;
         }
-        if is_new || differs && is_settled {
+        if has_new_occasion || differs && has_dispute_ended {
             self.begin_again();
-            if !differs || is_settled {
+            if !differs || has_dispute_ended {
                 self.result = None;
             }
         }
@@ -193,7 +195,7 @@ impl HashRounds {
         let is_new = request.is_some() && self.request != *request;
         // The annotation stays on the object. An operator that has just started compares soon in any case.
         let time = request.as_ref().and_then(|value| value.trim().parse().ok());
-        let is_old = self.first.is_none()
+        let is_old = self.first_comparison.is_none()
             && time.is_some_and(|time| observed.now.duration_since(time) > MAX_REQUEST_AGE);
         if is_new && !is_old {
             self.compare_early(EarlyComparison::Requested);
@@ -209,8 +211,8 @@ impl HashRounds {
     async fn check_compactions(&mut self, etcd: &Arc<dyn Members>, observed: &Observed, voters: &Voters) {
         let were_equal =
             self.comparisons.known(voters).is_some_and(|hashes| compare(&hashes) == Comparison::Equal);
-        let is_at_rest = self.comparisons.so_far().is_none() && self.early.is_none() && self.error.is_none();
-        if !were_equal || !is_at_rest || voters.at.is_none() || !self.occasions.is_empty() {
+        let is_idle = self.comparisons.so_far().is_none() && self.early.is_none() && self.error.is_none();
+        if !were_equal || !is_idle || voters.at.is_none() || !self.occasions.is_empty() {
             return;
         }
         let interval = self.comparisons.interval(voters);
@@ -224,8 +226,8 @@ impl HashRounds {
     fn begin_again(&mut self) {
         self.progress = Progress::default();
         self.unconfirmed = None;
-        self.comparisons.begin_again(self.reads_keys);
-        if self.reads_keys {
+        self.comparisons.begin_again(self.compares_together);
+        if self.compares_together {
             self.running_request = JoinSet::new();
         }
     }
@@ -238,10 +240,10 @@ impl HashRounds {
         observed: &Observed,
         voters: &Voters,
     ) {
-        if self.comparisons.drop_obsolete_request(voters, self.reads_keys) {
+        if self.comparisons.drop_obsolete_request(voters, self.compares_together) {
             self.running_request = JoinSet::new();
         }
-        let is_slow = is_large(observed) && !has_corrupt_alarm(observed) || voters.at.is_none();
+        let takes_long = is_large(observed) && !has_corrupt_alarm(observed) || voters.at.is_none();
         let end = Instant::now() + OBSERVATION_WAIT;
         loop {
             // A requested round also reads the keys that a failed one has read before the request.
@@ -257,7 +259,7 @@ impl HashRounds {
                 Some((first, _)) => self.start_round(etcd, observed, voters, first),
                 None => {}
             }
-            let end = if self.reads_keys && is_slow {
+            let end = if self.compares_together && takes_long {
                 end.min(Instant::now() + OBSERVATION_WAIT_FOR_KEYS)
             } else {
                 end
@@ -270,9 +272,9 @@ impl HashRounds {
             let ended = clock() - at.elapsed();
             if let Err(error) = self.handle_reply(etcd, observed, voters, reply, ended) {
                 tracing::info!(cluster = desired.name, "the members' data were not compared: {error}");
-                if self.reads_keys && observed.has_lost_a_pod() {
+                if self.compares_together && observed.has_lost_a_pod() {
                     self.comparisons.interrupted(voters, ended);
-                } else if self.reads_keys {
+                } else if self.compares_together {
                     self.comparisons.failed_together(voters, ended);
                 } else {
                     self.comparisons.answered(voters, None, ended);
@@ -289,8 +291,8 @@ impl HashRounds {
         voters: &Voters,
         first: MemberId,
     ) {
-        let is_harmless = has_corrupt_alarm(observed) || !is_large(observed) && !self.comparisons.is_late();
-        let asks_for_hashes = is_harmless && voters.starts.len() > 1 && has_one_minor(observed);
+        let may_hash = has_corrupt_alarm(observed) || !is_large(observed) && !self.comparisons.is_late();
+        let asks_for_hashes = may_hash && voters.starts.len() > 1 && has_one_minor(observed);
         let depth = if asks_for_hashes && participating_learners(observed).is_empty() {
             Depth::Lists
         } else {
@@ -308,7 +310,8 @@ impl HashRounds {
         reply: Reply,
         ended: Timestamp,
     ) -> Result<(), NoAnswer> {
-        let (Some(found), Some(asked)) = (self.comparisons.so_far(), self.comparisons.reader()) else {
+        let (Some(hashes_so_far), Some(asked)) = (self.comparisons.so_far(), self.comparisons.reader())
+        else {
             // The reply's round was cancelled.
             self.comparisons.answered(voters, None, ended);
             return Ok(());
@@ -341,9 +344,9 @@ impl HashRounds {
                 self.finish_round(compared);
             }
             Reply::Hash(Ok(hash), _)
-                if found.values().all(|other| other.compact_revision == hash.compact_revision) =>
+                if hashes_so_far.values().all(|other| other.compact_revision == hash.compact_revision) =>
             {
-                let mut hashes = found.clone();
+                let mut hashes = hashes_so_far.clone();
                 hashes.insert(asked, hash);
                 if hashes.len() == voters.starts.len() && !self.confirm_groups(&group_by_hash(&hashes))? {
                     self.comparisons.begin_again(true);
@@ -413,8 +416,8 @@ impl HashRounds {
         let members = observed.participants(|answer| !answer.learner || learners.contains(&answer.member_id));
         let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
-        self.reads_keys = true;
-        let counters = Counters::read(&etcd, observed);
+        self.compares_together = true;
+        let counters = SnapshotCounters::read(&etcd, observed);
         let progress = self.progress.clone();
         let earlier = self.counters_at_start.clone();
         let confirms = self.unconfirmed.is_some() && next.is_some();
@@ -438,7 +441,7 @@ impl HashRounds {
         let member = observed.participants(|answer| answer.member_id == id).remove(&id);
         let etcd = Arc::clone(etcd);
         let identity = observed.credentials.operator.clone();
-        self.reads_keys = false;
+        self.compares_together = false;
         self.running_request.spawn(async move {
             let begun = Instant::now();
             let hash = async {
@@ -465,8 +468,8 @@ impl HashRounds {
             self.comparisons.keeps_failing() && observed.record.members.len() > 1;
         observed.comparison.early = self.early;
         observed.comparison.error.clone_from(&self.error);
-        observed.comparison.reads_keys = self.reads_keys && self.comparisons.reader().is_some();
-        let reader = if self.reads_keys { None } else { self.comparisons.reader() };
+        observed.comparison.reads_keys = self.compares_together && self.comparisons.reader().is_some();
+        let reader = if self.compares_together { None } else { self.comparisons.reader() };
         if let Some((name, _)) = observed.record.members.iter().find(|(_, id)| Some(**id) == reader) {
             mark_ready_but_not_serving(
                 observed,
@@ -502,8 +505,12 @@ fn participating_learners(observed: &Observed) -> BTreeSet<MemberId> {
     let is_disputed = |id: &MemberId| {
         record.dispute.as_ref().and_then(|dispute| dispute.member(&id.to_string())?.group).is_some()
     };
-    let waits = record.removal_state() == Some(RemovalCheckState::Waiting);
-    observed.participants(|answer| answer.learner).into_keys().filter(|id| waits || is_disputed(id)).collect()
+    let removal_waits = record.removal_state() == Some(RemovalCheckState::Waiting);
+    observed
+        .participants(|answer| answer.learner)
+        .into_keys()
+        .filter(|id| removal_waits || is_disputed(id))
+        .collect()
 }
 
 fn is_large(observed: &Observed) -> bool {
@@ -557,7 +564,7 @@ fn recorded_voters(desired: &Desired, observed: &Observed) -> Voters {
     let revision = if can_be_asked { serving.iter().map(|answer| answer.revision).min() } else { None };
     let leader = serving.iter().find_map(|answer| answer.leader);
     // A user may end a tie by writing the keys again.
-    let waits = complaining_members(observed).next().is_some() || record.is_tie();
+    let is_result_awaited = complaining_members(observed).next().is_some() || record.is_tie();
     let bytes = serving
         .iter()
         .filter_map(|answer| u64::try_from(answer.db_used_bytes).ok())
@@ -569,7 +576,7 @@ fn recorded_voters(desired: &Desired, observed: &Observed) -> Voters {
     Voters {
         starts,
         at: revision.map(|revision| HashParameters { revision, leader }),
-        urgent: waits || has_corrupt_alarm(observed),
+        urgent: is_result_awaited || has_corrupt_alarm(observed),
         bytes,
         changes_minor,
     }

@@ -43,9 +43,9 @@ pub(super) async fn observe(
     status: Option<&EtcdClusterStatus>,
     comparison_request: Option<String>,
 ) -> Result<Observed, ObserveError> {
-    let mut found = Box::pin(read_objects(context, desired, status)).await?;
-    let (survey, members) = Box::pin(ask_members(context, desired, status, &mut found)).await;
-    let InKubernetes { record, pods, addresses, volumes, credentials, objects } = found;
+    let mut in_kubernetes = Box::pin(read_objects(context, desired, status)).await?;
+    let (survey, members) = Box::pin(ask_members(context, desired, status, &mut in_kubernetes)).await;
+    let InKubernetes { record, pods, addresses, volumes, credentials, objects } = in_kubernetes;
 
     let awaits_backup = awaits_backup(context, desired, &pods).await?;
     let schedules = if upgrade_backup::is_pending(desired, &record) {
@@ -81,9 +81,9 @@ async fn ask_members(
     context: &Context,
     desired: &Desired,
     status: Option<&EtcdClusterStatus>,
-    found: &mut InKubernetes,
+    in_kubernetes: &mut InKubernetes,
 ) -> (Survey, MemberStates) {
-    let InKubernetes { record, pods, addresses, credentials, .. } = found;
+    let InKubernetes { record, pods, addresses, credentials, .. } = in_kubernetes;
     // This comes before the survey, so that the survey sees the size after a defragmentation.
     let defragmentation =
         defragmentation::request_state(context, desired, record.defragmentation.as_ref()).await;

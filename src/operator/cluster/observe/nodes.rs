@@ -75,7 +75,7 @@ async fn read_node(context: &Context, api: &Api<Node>, name: &str) -> Result<Opt
     read_or_use_cache(context, "Node", name, request).await
 }
 
-/// Finds members that would be replaced, but whose kubelet does not report any more.
+/// Finds members that would be replaced, but whose kubelet does not report any more. `None` if no member would be replaced.
 pub(super) async fn find_members_on_silent_nodes(
     context: &Context,
     inputs: Inputs<'_>,
@@ -125,8 +125,8 @@ pub(super) async fn replacements_without_node(
     Ok(found)
 }
 
-/// Whether a member would be replaced because it finds no node, although the new member would not find one either: no
-/// node has the labels of `spec.placement`.
+/// Whether no node has the labels of `spec.placement`, so that a new member would be unschedulable, too. `None` unless a member would be
+/// replaced for being unschedulable.
 pub(super) async fn matches_no_node(
     context: &Context,
     inputs: Inputs<'_>,
@@ -136,12 +136,13 @@ pub(super) async fn matches_no_node(
         pod.unschedulable.is_some() && has_been_down_too_long(inputs, name)
     };
     let placement = &desired.spec.placement;
-    let chooses = !placement.node_selector.is_empty() || affinity::chooses_nodes(placement.affinity.as_ref());
+    let restricts_nodes =
+        !placement.node_selector.is_empty() || affinity::chooses_nodes(placement.affinity.as_ref());
     if !observed.pods.iter().any(would_be_replaced) {
         return Ok(None);
     }
     Ok(Some(
-        chooses
+        restricts_nodes
             && !has_matching_node(context, &Api::all(context.client.clone()), desired, &BTreeMap::new())
                 .await?,
     ))
@@ -155,14 +156,15 @@ async fn has_matching_node(
     desired: &Desired,
     labels: &BTreeMap<String, String>,
 ) -> Result<bool, ObserveError> {
-    let PlacementSpec { node_selector, affinity: own, .. } = &desired.spec.placement;
+    let PlacementSpec { node_selector, affinity: own_affinity, .. } = &desired.spec.placement;
     let mut wanted = node_selector.clone();
     wanted.extend(labels.clone());
-    let limit = if affinity::chooses_nodes(own.as_ref()) { MAX_CANDIDATE_NODES } else { 1 };
+    let limit = if affinity::chooses_nodes(own_affinity.as_ref()) { MAX_CANDIDATE_NODES } else { 1 };
     let parameters = with_labels(&wanted).limit(limit);
     let request = async {
         let mut nodes = list("Nodes", api, &parameters).await?.into_iter();
-        let found = nodes.find(|node| affinity::admits(own.as_ref(), &node.name_any(), node.labels()));
+        let found =
+            nodes.find(|node| affinity::admits(own_affinity.as_ref(), &node.name_any(), node.labels()));
         Ok::<_, ObserveError>(found.map(|_| Node::default()))
     };
     match read_or_use_cache(
@@ -212,8 +214,8 @@ pub(super) async fn read_fleet(context: &Context) -> Fleet {
         return known;
     }
     match list_all_nodes(context).await {
-        Ok(fleet) => context.memory.keep_fleet(fleet),
-        Err(error) if error.is_forbidden() => context.memory.keep_fleet(Fleet::default()),
+        Ok(fleet) => context.memory.store_fleet(fleet),
+        Err(error) if error.is_forbidden() => context.memory.store_fleet(Fleet::default()),
         // If reading fails, the previous result still counts.
         Err(_) => context.memory.cached_fleet(jiff::SignedDuration::MAX).unwrap_or_default(),
     }

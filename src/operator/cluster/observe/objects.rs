@@ -73,7 +73,7 @@ pub(super) async fn read_objects(
         credentials.operator = None;
     }
     if pods.values().chain(&canary_pod).any(|pod| pod.lacks_guard) {
-        context.memory.copy_guard(&desired.namespace);
+        context.memory.note_guard_must_be_copied(&desired.namespace);
     }
     for (name, holder) in std::mem::take(&mut credentials.taken) {
         taken.insert((ObjectKind::Secret, name), holder);

@@ -12,8 +12,8 @@ use quorate_plan::observed::nat::{Translated, translated};
 use super::silence;
 use crate::context::Context;
 
-/// After this time without quorum, the log of a running member is read.
-const MIN_TIME_WITHOUT_QUORUM: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
+/// The log of a member that does not serve is read once its etcd has run for this time, and only this much of it.
+const MIN_RUNNING_TIME: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
 /// Interval at which that member's log is read again.
 const LOG_READ_INTERVAL: jiff::SignedDuration = jiff::SignedDuration::from_secs(30);
 /// Deadline for a log. It comes from the kubelet, which may not answer.
@@ -52,7 +52,7 @@ pub(super) async fn ask_for_peers(context: &Context, Inputs { desired, observed 
 }
 
 /// Reads the log of a member that runs and does not serve, to find out whether it refuses its peers because of their
-/// addresses. Nothing depends on that but a message, so a log that cannot be read says nothing.
+/// addresses. Only a message depends on that, so a log that cannot be read is no error.
 pub(super) async fn find_translated_peer(context: &Context, inputs: Inputs<'_>) -> Option<Translated> {
     let Inputs { desired, observed } = inputs;
     if observed.pods.len() < 2 || !desired.tls() {
@@ -61,9 +61,8 @@ pub(super) async fn find_translated_peer(context: &Context, inputs: Inputs<'_>) 
     let may_be_refused = |(name, pod): &(&String, &MemberPod)| {
         // A refused member is not ready. One on a node that has just died is, and its log would only time out.
         let is_unready = pod.running && !pod.ready && !pod.has_fallen_silent();
-        let has_run_long = pod
-            .running_since
-            .is_some_and(|since| observed.now.duration_since(since) >= MIN_TIME_WITHOUT_QUORUM);
+        let has_run_long =
+            pod.running_since.is_some_and(|since| observed.now.duration_since(since) >= MIN_RUNNING_TIME);
         is_unready && has_run_long && !observed.serves(name)
     };
     let (name, _) = observed.pods.iter().find(may_be_refused)?;
@@ -73,12 +72,12 @@ pub(super) async fn find_translated_peer(context: &Context, inputs: Inputs<'_>) 
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &desired.namespace);
     let parameters = LogParams {
         container: Some("etcd".to_owned()),
-        since_seconds: Some(MIN_TIME_WITHOUT_QUORUM.as_secs()),
+        since_seconds: Some(MIN_RUNNING_TIME.as_secs()),
         limit_bytes: Some(MAX_LOG_BYTES),
         ..LogParams::default()
     };
     let log = tokio::time::timeout(LOG_DEADLINE, api.logs(name, &parameters)).await;
     let found = log.ok()?.ok().and_then(|log| translated(name, &log, &observed.pods));
-    context.memory.keep_translated(&desired.uid, found.clone());
+    context.memory.store_translated_peer(&desired.uid, found.clone());
     found
 }

@@ -15,7 +15,7 @@ use crate::context::Context;
 
 /// How long a member may take for two pages of metrics. Clients wait meanwhile.
 const METRICS_DEADLINE: Duration = Duration::from_millis(500);
-/// A member that has answered none of so many heartbeats counts as dead for the Service.
+/// A member that has answered none of this many raft heartbeats is taken out of the Service.
 const MAX_MISSED_HEARTBEATS: u32 = 5;
 
 /// How long the operator watches for messages from a member before it counts as not heard.
@@ -31,15 +31,16 @@ pub(super) async fn find_unheard_members(context: &Context, inputs: Inputs<'_>) 
     let is_in_service = |name: &String| {
         observed.pods.get(name).is_some_and(|pod| pod.voter_label && pod.ready && !pod.deleting)
     };
-    // Kubernetes takes a member for ready up to a minute after its node has died.
-    let is_dead =
+    // Kubernetes shows a Pod as ready for up to a minute after its node has died.
+    let is_silent_in_service =
         |name: &String| is_in_service(name) && observed.survey.get(name).is_some_and(Result::is_err);
     let members = observed.record.members.iter();
-    let silent: Vec<_> = members.filter(|(name, _)| is_dead(name) || is_examined(observed, name)).collect();
+    let suspects: Vec<_> =
+        members.filter(|(name, _)| is_silent_in_service(name) || is_examined(observed, name)).collect();
     let leads = |(name, answer): &(&String, &Answer)| {
         answer.quorum.is_some() && answer.leader == Some(answer.member_id) && is_in_service(name)
     };
-    if silent.is_empty() {
+    if suspects.is_empty() {
         return None;
     }
     let leader = observed.known_answers().find(leads);
@@ -63,14 +64,14 @@ pub(super) async fn find_unheard_members(context: &Context, inputs: Inputs<'_>) 
             Err(_) => Some(Illness::Unresponsive),
         }
     };
-    let causes = join_all(silent.iter().map(|(name, _)| cause(name)));
+    let causes = join_all(suspects.iter().map(|(name, _)| cause(name)));
     let (Ok(heard), causes) = tokio::join!(context.etcd.heard(address.clone(), within), causes) else {
         return None;
     };
-    let unheard = || silent.iter().zip(&causes).filter(|((_, id), _)| !heard.contains(id));
+    let unheard = || suspects.iter().zip(&causes).filter(|((_, id), _)| !heard.contains(id));
     Some(Unheard {
         members: unheard()
-            .filter(|((name, _), cause)| is_dead(name) || cause.is_some())
+            .filter(|((name, _), cause)| is_silent_in_service(name) || cause.is_some())
             .map(|((name, _), _)| (*name).clone())
             .collect(),
         causes: unheard().filter_map(|((name, _), cause)| Some(((*name).clone(), (*cause)?))).collect(),

@@ -21,8 +21,8 @@ pub(super) struct VolumeClasses {
     pub(super) expandable: BTreeSet<String>,
 }
 
-/// Finds a storage class that does not exist, and the classes that allow expansion. They are read only while a volume
-/// is unbound or should grow, so that a healthy cluster does not need the permission to read them.
+/// Finds a storage class that does not exist, and the classes that allow expansion. They are read only while a volume is unbound
+/// or too small, or the quota may grow, so that other clusters do not need the permission to read them.
 pub(super) async fn read_classes_of_volumes(
     context: &Context,
     desired: &Desired,
@@ -32,9 +32,9 @@ pub(super) async fn read_classes_of_volumes(
     let mut expandable = BTreeSet::new();
     let storage = &desired.spec.storage;
     let maintenance = &desired.spec.maintenance;
-    let grows = maintenance.grow_quota_to.is_some() || desired.grown_quota().is_some();
-    let of_interest = |volume: &&Volume| !volume.bound || volume.is_smaller_than(&storage.size) || grows;
-    let names = volumes.values().filter(of_interest).filter_map(|volume| volume.storage_class.clone());
+    let may_grow = maintenance.grow_quota_to.is_some() || desired.grown_quota().is_some();
+    let needs_class = |volume: &&Volume| !volume.bound || volume.is_smaller_than(&storage.size) || may_grow;
+    let names = volumes.values().filter(needs_class).filter_map(|volume| volume.storage_class.clone());
     let names: BTreeSet<String> = names.filter(|class| !class.is_empty()).collect();
     let api: Api<StorageClass> = Api::all(context.client.clone());
     for name in names {
@@ -63,9 +63,10 @@ pub(super) async fn find_missing_classes(
     let waiting = replacements.iter().filter(|replacement| replacement.phase() == Phase::Pending);
     let names =
         waiting.filter_map(|replacement| replacement.spec.storage.as_ref()?.storage_class_name.clone());
-    let moves = volumes.values().any(|volume| volume.is_outdated(desired));
-    let own = desired.spec.storage.storage_class_name.clone().filter(|class| moves && !class.is_empty());
-    let names: BTreeSet<String> = names.chain(own).collect();
+    let is_any_outdated = volumes.values().any(|volume| volume.is_outdated(desired));
+    let class_of_spec =
+        desired.spec.storage.storage_class_name.clone().filter(|class| is_any_outdated && !class.is_empty());
+    let names: BTreeSet<String> = names.chain(class_of_spec).collect();
     let api: Api<StorageClass> = Api::all(context.client.clone());
     let mut missing = BTreeSet::new();
     for name in names {
