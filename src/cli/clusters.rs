@@ -15,7 +15,7 @@ use crate::problem::Problem;
 /// Plural name and group, in the terms of RBAC.
 pub(crate) const RESOURCE: &str = "etcdclusters.quorate.dev";
 
-/// Objects per request: enough for a single request in nearly every Kubernetes cluster.
+/// Objects per page. The EtcdClusters of nearly every Kubernetes cluster fit into one.
 const OBJECTS_PER_PAGE: u32 = 500;
 /// Maximum number of requests, so that a server with an endless list cannot block the command.
 const MAX_PAGES: usize = 200;
@@ -88,16 +88,16 @@ pub(crate) fn parse_cluster(object: &DynamicObject) -> anyhow::Result<EtcdCluste
 pub(crate) async fn missing_cluster_problem(host: &Host, name: &str) -> Problem {
     // A user who may not list all namespaces gets the clusters of the chosen one. If Quorate is not installed, that is
     // the better error.
-    let elsewhere = match list_clusters(host, None).await {
+    let existing = match list_clusters(host, None).await {
         Ok(objects) => objects,
         Err(problem @ Problem::NotInstalled) => return problem,
         Err(_) => list_clusters(host, Some(&host.namespace)).await.unwrap_or_default(),
     };
-    let here = elsewhere.iter().filter(|object| object.namespace().as_ref() == Some(&host.namespace));
+    let here = existing.iter().filter(|object| object.namespace().as_ref() == Some(&host.namespace));
     let similar =
         here.map(DynamicObject::name_any).find(|other| strsim::damerau_levenshtein(other, name) <= 2);
     let hint =
-        similar.map_or_else(|| suggest_clusters(&elsewhere), |other| format!("; did you mean {other}?"));
+        similar.map_or_else(|| suggest_clusters(&existing), |other| format!("; did you mean {other}?"));
     Problem::Other(format!("there is no EtcdCluster {name} in namespace {}{hint}", host.namespace))
 }
 

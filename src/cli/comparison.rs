@@ -53,22 +53,23 @@ pub(crate) async fn compare_voters(members: &Members, survey: &Survey, depth: De
     }
 }
 
-/// The hashes that the voters have stored of a compaction. `seen` is the revision of a compaction, which need not be the last.
+/// The hashes that the voters have stored at a compaction. `known_compaction` is the revision of a compaction, which need
+/// not be the last.
 pub(crate) async fn stored_hashes(
     members: &Members,
     survey: &Survey,
-    seen: Option<i64>,
+    known_compaction: Option<i64>,
 ) -> Option<CompactionHashes> {
     let mut voters = participants(members, survey);
     voters.retain(|_, member| !member.learner);
-    if let Some(found) = compaction_hashes(&voters, &members.dialer, seen).await.ok()? {
+    if let Some(found) = compaction_hashes(&voters, &members.dialer, known_compaction).await.ok()? {
         return Some(found);
     }
-    // A kube-apiserver records the compaction before the last one.
+    // `known_compaction` is the last one, but the hashes are those of an earlier one. A kube-apiserver records its revision.
     compaction_hashes(&voters, &members.dialer, None).await.ok()?
 }
 
-/// Compares old values, too, which only etcd's own hash covers. `None` for large databases, whose clients that hash keeps waiting,
+/// Compares old values, too, which only etcd's own hash covers. `None` for large databases, where that hash blocks clients,
 /// and for mixed minor versions, whose hashes may differ.
 async fn compare_history(members: &Members, survey: &Survey, voters: &Participants) -> Option<Compared> {
     let answers = || survey.values().flatten().filter(|answer| voters.contains_key(&answer.member_id));

@@ -37,9 +37,9 @@ pub(crate) async fn answer_kubectl(root: Command, words: &[String]) -> anyhow::R
         Candidates::Words(words) => words,
         Candidates::Clusters => list_cluster_names(before).await.unwrap_or_default(),
     };
-    let fitting: Vec<String> = all.into_iter().filter(|word| word.starts_with(last)).collect();
+    let matching: Vec<String> = all.into_iter().filter(|word| word.starts_with(last)).collect();
     // Cobra's directive 4 turns off the completion of file names.
-    terminal::print(&if fitting.is_empty() { ":0\n".to_owned() } else { fitting.join("\n") + "\n:4\n" })?;
+    terminal::print(&if matching.is_empty() { ":0\n".to_owned() } else { matching.join("\n") + "\n:4\n" })?;
     Ok(Exit::Done)
 }
 
@@ -65,7 +65,7 @@ fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Ca
         }
     }
     let positional = command.get_positionals().nth(positionals);
-    let is_named = |name: &str| {
+    let next_positional_is = |name: &str| {
         positional
             .and_then(clap::Arg::get_value_names)
             .is_some_and(|names| names.first().is_some_and(|first| first == name))
@@ -79,7 +79,9 @@ fn completion_candidates(mut root: Command, before: &[String], last: &str) -> Ca
         Candidates::Words(visible.map(Command::get_name).map(str::to_owned).collect())
     } else if command.get_name() == "explain" {
         Candidates::Words(explain::known_words())
-    } else if (is_named("NAME") || is_named("CLUSTER")) && !before.iter().any(|word| word == "mirror") {
+    } else if (next_positional_is("NAME") || next_positional_is("CLUSTER"))
+        && !before.iter().any(|word| word == "mirror")
+    {
         Candidates::Clusters
     } else {
         Candidates::Words(positional.map(possible_values).unwrap_or_default())

@@ -27,7 +27,7 @@ pub(crate) async fn execute(Arguments { sides, between, output }: Arguments) -> 
     if between.members {
         return between.execute(&sides, output).await;
     }
-    let Some(from) = &sides.from else { return sides.in_a_pod("diff", output.arguments()).await };
+    let Some(from) = &sides.from else { return sides.run_in_pod("diff", output.arguments()).await };
     let mut keys = sides.compare(from, output).await?;
     let revision = keys.snapshot.contents.revision;
     let mut separator = "";

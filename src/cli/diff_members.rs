@@ -87,7 +87,7 @@ impl BetweenMembers {
     pub(crate) async fn execute(&self, sides: &Sides, output: Output) -> anyhow::Result<Exit> {
         let snapshot = match &sides.from {
             Some(from) => Some(sides.snapshot(from, output).await?),
-            None if sides.chooses_a_backup() => return self.in_a_pod(sides, output).await,
+            None if sides.chooses_a_backup() => return self.run_in_pod(sides, output).await,
             None => None,
         };
         let members = sides.members().await?;
@@ -116,7 +116,7 @@ impl BetweenMembers {
                 |error| Problem::Other(format!("the members cannot be compared: {}", cause(&error))),
             )?;
 
-        let mut not_compared = left_out(survey, |id| compared.contains_key(&id));
+        let mut not_compared = describe_uncompared(survey, |id| compared.contains_key(&id));
         not_compared.extend(leases.as_ref().err().map(|error| format!("leases, because {}", cause(error))));
         not_compared.extend(
             accounts.as_ref().err().map(|error| format!("users and roles, because {}", cause(error))),
@@ -145,8 +145,12 @@ impl BetweenMembers {
         let mut backed_up = BTreeMap::new();
         if let Some(snapshot) = &snapshot {
             revisions.insert(BACKUP.to_owned(), snapshot.contents.revision);
-            let note = |key, record| backed_up.extend(keys.contains_key(&key).then(|| (key, copy(record))));
-            snapshot.contents.for_each_key(&snapshot.database, note).context("could not read the backup")?;
+            let keep_if_differing =
+                |key, record| backed_up.extend(keys.contains_key(&key).then(|| (key, copy(record))));
+            snapshot
+                .contents
+                .for_each_key(&snapshot.database, keep_if_differing)
+                .context("could not read the backup")?;
         }
         let keys = keys.into_iter().map(|(key, mut records)| {
             let backup = snapshot.as_ref().map(|_| (BACKUP.to_owned(), backed_up.remove(&key)));
@@ -170,13 +174,13 @@ impl BetweenMembers {
             if report.exit() == Exit::Degraded
                 && let Some(name) = &sides.name
             {
-                terminal::print(&next_step(name, &sides.target.connection).await?)?;
+                terminal::print(&describe_next_step(name, &sides.target.connection).await?)?;
             }
         }
         Ok(report.exit())
     }
 
-    async fn in_a_pod(&self, sides: &Sides, output: Output) -> anyhow::Result<Exit> {
+    async fn run_in_pod(&self, sides: &Sides, output: Output) -> anyhow::Result<Exit> {
         if self.values {
             let what = "the schedule's backups are read in a Pod, whose log would have the values. Leave out --values, or give the backup with --from";
             return Err(Problem::Usage(what.to_owned()).into());
@@ -187,11 +191,11 @@ impl BetweenMembers {
     }
 }
 
-async fn next_step(name: &str, connection: &connect::Options) -> anyhow::Result<String> {
+async fn describe_next_step(name: &str, connection: &connect::Options) -> anyhow::Result<String> {
     let host = connection.open().await?;
     let cluster = clusters::read_cluster(&host, name).await?;
-    // A paused cluster gets no record of a dispute, but the condition. One with an invalid spec keeps the record,
-    // and loses the condition.
+    // Both are checked: a paused cluster gets the condition but no `status.dispute`, and one with an invalid spec keeps
+    // `status.dispute` but loses the condition.
     let reports_it = |condition: &Condition| {
         condition.type_ == DATA_CONSISTENT && condition.reason == Reason::DataDiffer.to_string()
     };
@@ -210,7 +214,7 @@ async fn next_step(name: &str, connection: &connect::Options) -> anyhow::Result<
 }
 
 /// A phrase for each member of the member list that is not compared.
-fn left_out(survey: &Survey, is_compared: impl Fn(MemberId) -> bool) -> Vec<String> {
+fn describe_uncompared(survey: &Survey, is_compared: impl Fn(MemberId) -> bool) -> Vec<String> {
     let listed = survey.values().flatten().find_map(|answer| answer.quorum.as_ref());
     let others = listed.iter().flat_map(|quorum| &quorum.members).filter(|member| !is_compared(member.id));
     let names =

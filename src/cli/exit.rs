@@ -16,11 +16,11 @@ pub(crate) enum Exit {
     Unavailable,
     /// The command line or the input is invalid.
     Usage,
-    /// Kubernetes has refused the request.
+    /// Kubernetes or etcd has refused the request or the credentials.
     Forbidden,
-    /// There was no answer in time.
+    /// A request or a wait has timed out.
     Timeout,
-    /// Exit code of the program that the command has run.
+    /// Any other code: that of a program which the command has run, or one of a mirror's own.
     Program(u8),
 }
 

@@ -74,9 +74,9 @@ fn runbook_entries(runbook: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// All entries of a word as plain text. A word may have several, such as the state STALLED and the condition Stalled.
 fn explain_word(runbook: &str, word: &str) -> Option<String> {
-    let other = SYNONYMS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
-    // Another name never hides a reason of the same name.
-    let words = std::iter::once(word).chain(other.map(|(_, known)| *known));
+    let synonym = SYNONYMS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
+    // A word that has a synonym is also looked up itself, because a reason may have the same name.
+    let words = std::iter::once(word).chain(synonym.map(|(_, known)| *known));
     let found = words
         .flat_map(|word| runbook_entries(runbook).filter(move |(known, _)| known.eq_ignore_ascii_case(word)));
     let texts: Vec<String> =

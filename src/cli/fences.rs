@@ -22,7 +22,7 @@ pub(crate) async fn list_mirrors_with_id(host: &Host, cluster: &str, id: &str) -
 }
 
 /// Reads the fences from a member, and returns the IDs of those for which no EtcdMirror is found.
-pub(crate) async fn read_orphans(
+pub(crate) async fn read_orphaned_fences(
     host: &Host,
     cluster: &str,
     members: &Reached,
@@ -32,7 +32,7 @@ pub(crate) async fn read_orphans(
     Ok(find_orphaned_fences(host, cluster, &fenced_by(&client).await?).await?)
 }
 
-/// The copies of leased keys whose mirror has no running agent, and in an EtcdCluster no EtcdMirror either.
+/// The copies of leased keys whose mirror has no running agent. For an EtcdCluster, only those that also have no EtcdMirror.
 pub(crate) async fn read_abandoned_copies(
     cluster: Option<(&Host, &str)>,
     members: &Reached,

@@ -49,7 +49,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let scope = (!arguments.all_namespaces).then_some(host.namespace.as_str());
     let (_, clusters) =
         status::freshness::read_with_freshness(&host, scope, arguments.name.as_deref()).await?;
-    let Fleet { listed, count } =
+    let Fleet { listed, count_line } =
         Fleet::of(&clusters, terminal::is_terminal() && !arguments.output.is_json());
     let mut items = Vec::new();
     for cluster in listed {
@@ -64,7 +64,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         }
     }
     arguments.output.json(&json!({"clusters": items}))?;
-    count.inspect(|count| terminal::print_error(count));
+    count_line.inspect(|line| terminal::print_error(line));
     Ok(status::worst_exit_code(&clusters))
 }
 
@@ -130,7 +130,7 @@ fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
     if let Some(split) = describe_split(survey) {
         return ("UNAVAILABLE", split, Exit::Unavailable);
     }
-    let Some(known) = answers().find_map(|answer| answer.quorum.as_ref()) else {
+    let Some(quorum_read) = answers().find_map(|answer| answer.quorum.as_ref()) else {
         return ("UNAVAILABLE", "no member can read with quorum".to_owned(), Exit::Unavailable);
     };
     let voters = voters(survey);
@@ -138,7 +138,7 @@ fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
     let serving: BTreeSet<_> =
         answers().filter(|answer| answer.quorum.is_some()).map(|answer| answer.member_id).collect();
     let healthy = serving.intersection(&voters).count();
-    let alarms = known.alarms.iter().map(|(id, alarm)| format!("{id} has raised the alarm {alarm:?}"));
+    let alarms = quorum_read.alarms.iter().map(|(id, alarm)| format!("{id} has raised the alarm {alarm:?}"));
     let mut problems: Vec<String> =
         alarms.chain(data.problem(survey, None).map(|(_, problem)| problem)).collect();
     if healthy < voters.len() {
@@ -152,11 +152,11 @@ fn summarize(survey: &Survey, data: &Data) -> (&'static str, String, Exit) {
         || format!("too few answer, quorum is {}", quorum(voters.len())),
         |more| format!("can lose {more}"),
     );
-    let sum = format!("{healthy} of {} voters healthy, {tolerance}", voters.len());
+    let summary = format!("{healthy} of {} voters healthy, {tolerance}", voters.len());
     if problems.is_empty() {
-        ("HEALTHY", sum, Exit::Done)
+        ("HEALTHY", summary, Exit::Done)
     } else {
-        ("DEGRADED", format!("{sum}; {}", problems.join("; ")), Exit::Degraded)
+        ("DEGRADED", format!("{summary}; {}", problems.join("; ")), Exit::Degraded)
     }
 }
 

@@ -147,7 +147,7 @@ enum Command {
 
 /// Runs the program with the arguments of this process; the first one is the program's name.
 pub fn main(arguments: Vec<OsString>) -> ExitCode {
-    let result = if is_called(&arguments, completion::FOR_KUBECTL) {
+    let result = if is_invoked_as(&arguments, completion::FOR_KUBECTL) {
         let words: Vec<String> =
             arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
         block_on(completion::answer_kubectl(build_command(), &words))
@@ -179,9 +179,9 @@ const NESTED_COMMANDS: [&str; 2] = ["mirror", "backup"];
 
 /// Moves the [`KUBE_SCOPE_FLAGS`] that stand before the subcommand behind it.
 fn move_subcommand_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    let mut verb = 1;
-    while let Some(flag) = arguments.get(verb).and_then(|argument| argument.to_str()) {
-        verb += match flag.split_once('=') {
+    let mut verb_index = 1;
+    while let Some(flag) = arguments.get(verb_index).and_then(|argument| argument.to_str()) {
+        verb_index += match flag.split_once('=') {
             Some((name, _)) if KUBE_SCOPE_FLAGS.contains(&name) => 1,
             None if KUBE_SCOPE_FLAGS.contains(&flag) => 2,
             _ => break,
@@ -189,18 +189,18 @@ fn move_subcommand_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
     }
     let is_verb = |argument: &OsString| !argument.to_string_lossy().starts_with('-');
     let is_nested = |argument: &OsString| NESTED_COMMANDS.iter().any(|family| argument == family);
-    let verbs = if arguments.get(verb).is_some_and(is_nested) {
-        1 + usize::from(arguments.get(verb + 1).is_some_and(is_verb))
+    let verb_count = if arguments.get(verb_index).is_some_and(is_nested) {
+        1 + usize::from(arguments.get(verb_index + 1).is_some_and(is_verb))
     } else {
         1
     };
-    if let Some(moved) = arguments.get_mut(1..verb + verbs) {
-        moved.rotate_right(verbs);
+    if let Some(moved) = arguments.get_mut(1..verb_index + verb_count) {
+        moved.rotate_right(verb_count);
     }
     arguments
 }
 
-fn is_called(arguments: &[OsString], name: &str) -> bool {
+fn is_invoked_as(arguments: &[OsString], name: &str) -> bool {
     arguments.first().and_then(|program| Path::new(program).file_name()).is_some_and(|called| called == name)
 }
 
@@ -234,12 +234,12 @@ fn group_subcommands(command: clap::Command) -> clap::Command {
 }
 
 fn parse(arguments: Vec<OsString>) -> Result<Arguments, clap::Error> {
-    let shown = if is_called(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
+    let program = if is_invoked_as(&arguments, "kubectl-quorate") { "kubectl quorate" } else { "quorate" };
     let arguments = move_subcommand_first(arguments);
-    let matches = examples::add_examples(group_subcommands(build_command()), shown, "")
-        .bin_name(shown)
+    let matches = examples::add_examples(group_subcommands(build_command()), program, "")
+        .bin_name(program)
         .try_get_matches_from(&arguments)
-        .map_err(|error| near_miss::with_tip(error, &arguments, shown))?;
+        .map_err(|error| near_miss::with_tip(error, &arguments, program))?;
     Arguments::from_arg_matches(&matches)
 }
 

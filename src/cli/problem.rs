@@ -11,25 +11,25 @@ pub(crate) enum Problem {
     /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
-    /// Something does not exist, or a program has failed.
+    /// Any other failure, such as an object that does not exist, or an etcd that does not answer.
     #[error("{0}")]
     Other(String),
     /// A failure whose message ends with a command to copy, so that no full stop may follow.
     #[error("{0}")]
     WithCommand(String),
-    /// Kubernetes has refused the request.
+    /// Kubernetes or etcd has refused the request or the credentials.
     #[error("{0}")]
     Forbidden(String),
     /// The login to Kubernetes has failed. kube's own message is left out, because it may quote a plugin's arguments and output.
     #[error("the kubeconfig's user has no usable credentials; `kubectl version` shows why")]
     NoCredentials,
-    /// There was no answer within the deadline.
+    /// The Kubernetes API has not answered within the deadline of a request.
     #[error(
         "the Kubernetes API at {address} did not answer within {seconds} s; check that it is the right one \
              (kubectl config current-context), or set a longer --timeout"
     )]
     Timeout { address: String, seconds: f64 },
-    /// A member of etcd has not answered in time.
+    /// Any other wait has timed out, such as for a Pod, a login or a restore.
     #[error("{0}")]
     Late(String),
     /// There is no connection.
@@ -57,7 +57,7 @@ pub(crate) enum Problem {
 /// A request to the Kubernetes API, in the terms of RBAC.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
-    /// `get`, `list`, `watch` or `create`.
+    /// Such as `get`, `list` or `patch`.
     pub(crate) verb: &'a str,
     /// Plural name and group of the resource.
     pub(crate) resource: &'a str,
@@ -166,17 +166,17 @@ pub(crate) fn exit_code(error: &anyhow::Error) -> Exit {
 /// One sentence for each error in the chain. An error whose text is already part of the previous one is left out.
 pub(crate) fn to_sentences(error: &anyhow::Error) -> String {
     let mut lines: Vec<String> = Vec::new();
-    let mut above = String::new();
+    let mut previous_text = String::new();
     for cause in error.chain() {
         let text = cause.to_string();
-        if !lines.is_empty() && above.contains(&text) {
+        if !lines.is_empty() && previous_text.contains(&text) {
             continue;
         }
         let lead = if lines.is_empty() { "Error" } else { "  because" };
         let ends_with_command = matches!(cause.downcast_ref(), Some(Problem::WithCommand(_)));
         let stop = if text.ends_with(['.', '!', '?']) || ends_with_command { "" } else { "." };
         lines.push(format!("{lead}: {text}{stop}"));
-        above = text;
+        previous_text = text;
     }
     lines.join("\n")
 }

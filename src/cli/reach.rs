@@ -32,7 +32,7 @@ use crate::connect::{self, Host};
 use crate::ctl::{Forward, client_secret_name, identity_of};
 use crate::problem::Problem;
 
-/// Longer credentials are a mistake.
+/// Size limit of a file with credentials. A longer one is taken for a wrong file.
 const MAX_CREDENTIAL_BYTES: u64 = 1 << 20;
 
 /// Members of any etcd.
@@ -98,7 +98,7 @@ impl MetricsUrls {
         };
         let host = target.connection.open().await?;
         let mut members = forward_to_members(&host, name).await?;
-        // A member's client port may have only gRPC.
+        // The metrics port is forwarded, too, because a member's client port may serve only gRPC.
         for member in members.reached.addresses.keys() {
             // The member's Pod may have gone meanwhile.
             let Ok(forward) = Forward::to_port(&host, member, METRICS_PORT).await else { continue };
@@ -155,25 +155,25 @@ pub(crate) async fn forward_to_members(host: &Host, name: &str) -> anyhow::Resul
     let namespace = cluster.namespace().unwrap_or_default();
     let mut addresses = BTreeMap::new();
     let mut forwards = Vec::new();
-    let mut refused = None;
+    let mut last_error = None;
     for member in cluster.status.iter().flat_map(|status| &status.members) {
         match Forward::open(host, &member.name).await {
             Ok(forward) => {
                 let dial = format!("127.0.0.1:{}", forward.port);
-                let own = names::address(&namespace, name, &member.name);
-                addresses.insert(member.name.clone(), Address { dial, name: own });
+                let dns_name = names::address(&namespace, name, &member.name);
+                addresses.insert(member.name.clone(), Address { dial, name: dns_name });
                 forwards.push(forward);
             }
-            Err(error) => refused = Some(error),
+            Err(error) => last_error = Some(error),
         }
     }
     let pods = host.objects::<Pod>();
-    let own = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
+    let selector = format!("{}={},{}", names::CLUSTER_UID, cluster.uid().unwrap_or_default(), names::MEMBER);
     // Without the permission to list Pods the limits stay unknown.
-    let pods = pods.send("list", None, pods.api.list(&ListParams::default().labels(&own))).await;
+    let pods = pods.send("list", None, pods.api.list(&ListParams::default().labels(&selector))).await;
     let read_limits = pods.map(|pods| read_limits(&pods)).unwrap_or_default();
     let dispute = cluster.status.as_ref().and_then(|status| status.dispute.as_ref());
-    match refused {
+    match last_error {
         Some(_) if addresses.is_empty() && cluster.spec.state == ClusterState::Hibernated => {
             Err(hibernated_problem(name).into())
         }

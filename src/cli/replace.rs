@@ -95,9 +95,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     clusters::read_inherited(&host, &cluster).await.add_untracked_metadata(&mut object.metadata);
     let status = cluster.status.unwrap_or_default();
     if !status.members.is_empty() {
-        // The operator also takes the name of a member that still joins.
-        let counts = |member: &&MemberStatus| !member.joining || arguments.member.is_some();
-        let members: Vec<&MemberStatus> = status.members.iter().filter(counts).collect();
+        // The operator also accepts the name of a member that is still joining.
+        let is_candidate = |member: &&MemberStatus| !member.joining || arguments.member.is_some();
+        let members: Vec<&MemberStatus> = status.members.iter().filter(is_candidate).collect();
         arguments.find_member(&members).map_err(Problem::Other)?;
     }
     arguments.warn_of_empty_zone(&host).await;
@@ -115,8 +115,8 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     }
     terminal::print(&format!("etcdmemberreplacement.quorate.dev/{name} created\n"))?;
     let watch = format!("kubectl get emr {name} {} --watch", arguments.connection.for_kubectl(&host));
-    if let Some(longest) = arguments.wait {
-        return follow_replacement(&host, replacements.api, &name, longest, &watch).await;
+    if let Some(timeout) = arguments.wait {
+        return follow_replacement(&host, replacements.api, &name, timeout, &watch).await;
     }
     if let Some(rejected) =
         first_status(&replacements, &name).await.filter(|status| status.phase == Some(Phase::Rejected))
@@ -160,8 +160,8 @@ impl Arguments {
             Some(name) => member.name == *name,
             None => member.node == self.on_node,
         };
-        let meant: Vec<&MemberStatus> = members.iter().copied().filter(is_meant).collect();
-        let what = match meant.as_slice() {
+        let matching: Vec<&MemberStatus> = members.iter().copied().filter(is_meant).collect();
+        let what = match matching.as_slice() {
             [member] => return Ok(member),
             [] => "is not a member of this cluster, nor a node that runs one",
             _ => "runs more than one member",
@@ -270,7 +270,7 @@ async fn follow_replacement(
     host: &Host,
     api: Api<EtcdMemberReplacement>,
     name: &str,
-    longest: Duration,
+    timeout: Duration,
     watch: &str,
 ) -> anyhow::Result<Exit> {
     let mut last = String::new();
@@ -290,9 +290,9 @@ async fn follow_replacement(
         }
         anyhow::Ok(None)
     };
-    match tokio::time::timeout(longest, watched).await {
+    match tokio::time::timeout(timeout, watched).await {
         Err(_) => {
-            let more = format!("not done in {} s; it continues: {watch}", longest.as_secs_f64());
+            let more = format!("not done in {} s; it continues: {watch}", timeout.as_secs_f64());
             terminal::print_error(&more);
             Ok(Exit::Timeout)
         }

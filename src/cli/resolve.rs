@@ -66,9 +66,9 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     match wait {
         _ if *dry_run => terminal::print("Nothing was changed yet.\n")?,
         None => terminal::print(&format!("Watch its progress with: {watch}\n"))?,
-        Some(longest) if follow_resolution(&host, name, *longest).await? => {}
-        Some(longest) => {
-            terminal::print_error(&format!("not done in {} s; it continues: {watch}", longest.as_secs_f64()));
+        Some(timeout) if follow_resolution(&host, name, *timeout).await? => {}
+        Some(timeout) => {
+            terminal::print_error(&format!("not done in {} s; it continues: {watch}", timeout.as_secs_f64()));
             return Ok(Exit::Timeout);
         }
     }
@@ -105,48 +105,52 @@ fn choose_data(status: &EtcdClusterStatus, keep: &str) -> Result<Choice, String>
         other.name == keep || group(member).is_some() && group(other) == group(member)
     };
     let (kept, rebuilt): (Vec<_>, Vec<_>) = all.iter().copied().partition(stays);
-    let voters = |members: &[&MemberStatus]| members.iter().filter(|member| !member.joining).count();
+    let count_voters = |members: &[&MemberStatus]| members.iter().filter(|member| !member.joining).count();
     let mut consequences = format!("Kept: the data of {}.\n", names(&kept));
     if !rebuilt.is_empty() {
         consequences.push_str(&format!(
             "Rebuilt: {}. The old data are put aside for spec.repair.keepOldData.\n\
              All leave before any joins, so the cluster has {} of its {} voters for a while.\n",
             names(&rebuilt),
-            voters(&kept),
-            voters(&all),
+            count_voters(&kept),
+            count_voters(&all),
         ));
     }
-    let side = |one: &&MemberStatus| {
+    let rebuilt_group = |one: &&MemberStatus| {
         rebuilt
             .iter()
             .copied()
             .filter(|other| group(other).is_some() && group(other) == group(one))
             .collect::<Vec<_>>()
     };
-    let witnesses = |members: &[&MemberStatus]| {
+    let count_witnesses = |members: &[&MemberStatus]| {
         members.iter().filter(|member| !member.joining && !member.unverified).count()
     };
-    if let Some(majority) = rebuilt.iter().map(side).find(|side| witnesses(side) > witnesses(&kept).max(1)) {
+    if let Some(majority) = rebuilt
+        .iter()
+        .map(rebuilt_group)
+        .find(|members| count_witnesses(members) > count_witnesses(&kept).max(1))
+    {
         consequences.push_str(&format!(
             "Warning: this overrules a majority with equal data: {}.\n",
             names(&majority)
         ));
     }
-    let copies: Vec<_> = all.iter().copied().filter(|member| member.unverified).collect();
-    if !copies.is_empty() {
+    let unverified_copies: Vec<_> = all.iter().copied().filter(|member| member.unverified).collect();
+    if !unverified_copies.is_empty() {
         consequences.push_str(&format!(
             "No evidence for any side, because they may be copies: the data of {}.\n",
-            names(&copies)
+            names(&unverified_copies)
         ));
     }
     Ok(Choice { annotation: dispute.choice_of(id), consequences })
 }
 
-/// Prints every change of the cluster's state. Returns whether all members were back in time.
-async fn follow_resolution(host: &Host, name: &str, longest: Duration) -> anyhow::Result<bool> {
+/// Prints every change of the cluster's state. Returns whether the dispute was over, and all members healthy, in time.
+async fn follow_resolution(host: &Host, name: &str, timeout: Duration) -> anyhow::Result<bool> {
     let begun = Instant::now();
     let mut last = String::new();
-    while begun.elapsed() < longest {
+    while begun.elapsed() < timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
         let cluster = clusters::read_cluster(host, name).await?;
         let (word, phrase) = status::state_and_phrase(&cluster);

@@ -53,19 +53,19 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return Err(Problem::Other(what).into());
     }
     let is_meant = |name: &String| arguments.members.is_empty() || arguments.members.contains(name);
-    let meant: BTreeMap<String, String> = running.into_iter().filter(|(name, _)| is_meant(name)).collect();
+    let selected: BTreeMap<String, String> = running.into_iter().filter(|(name, _)| is_meant(name)).collect();
     let objects = host.objects::<Pod>();
-    // Each annotation names all Pods, so that the operator knows from the first one that the leader is not the only one.
-    let all = meant.values().map(String::as_str).collect::<Vec<_>>().join(" ");
-    for (name, uid) in &meant {
-        let patch = json!({"metadata": {"uid": uid, "annotations": {names::RESTART: all}}});
+    // Each annotation names all selected Pods, so that the operator knows from the first annotation that not only the leader restarts.
+    let selected_uids = selected.values().map(String::as_str).collect::<Vec<_>>().join(" ");
+    for (name, uid) in &selected {
+        let patch = json!({"metadata": {"uid": uid, "annotations": {names::RESTART: selected_uids}}});
         let parameters = PatchParams::default();
         let patch = Patch::Merge(patch);
         let mark = async {
             match objects.api.patch(name, &parameters, &patch).await {
                 // The operator has restarted this Pod already, because the annotation of another Pod names it.
                 Err(kube::Error::Api(status))
-                    if meant.keys().next() != Some(name) && matches!(status.code, 404 | 409 | 422) =>
+                    if selected.keys().next() != Some(name) && matches!(status.code, 404 | 409 | 422) =>
                 {
                     Ok(())
                 }
@@ -74,7 +74,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         };
         objects.send("patch", Some(name), mark).await?;
     }
-    let names: Vec<&str> = meant.keys().map(String::as_str).collect();
+    let names: Vec<&str> = selected.keys().map(String::as_str).collect();
     let how = match names.len() {
         1 => "restarts as soon as",
         _ => "restart one at a time, the leader last, while",
@@ -83,16 +83,16 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     if cluster.spec.disruption.surge && cluster.spec.repair.mode == RepairMode::Auto {
         terminal::print("A member that must leave its node, as after a cordon, is replaced instead.\n")?;
     }
-    let named = format!("{} {}", arguments.cluster, arguments.connection.arguments(&host));
-    let Some(longest) = arguments.wait else {
-        terminal::print(&format!("Watch it with: kubectl get ec {named} --watch\n"))?;
+    let cluster_arguments = format!("{} {}", arguments.cluster, arguments.connection.arguments(&host));
+    let Some(timeout) = arguments.wait else {
+        terminal::print(&format!("Watch it with: kubectl get ec {cluster_arguments} --watch\n"))?;
         return Ok(Exit::Done);
     };
-    let exit = follow_restarts(&host, &arguments.cluster, meant, longest).await?;
+    let exit = follow_restarts(&host, &arguments.cluster, selected, timeout).await?;
     if matches!(exit, Exit::Timeout) {
-        let seconds = longest.as_secs_f64();
+        let seconds = timeout.as_secs_f64();
         terminal::print_error(&format!(
-            "not done in {seconds} s; it continues: kubectl quorate status {named}"
+            "not done in {seconds} s; it continues: kubectl quorate status {cluster_arguments}"
         ));
     }
     Ok(exit)
@@ -110,16 +110,17 @@ async fn follow_restarts(
     host: &Host,
     cluster: &str,
     mut waiting: BTreeMap<String, String>,
-    longest: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<Exit> {
     let begun = Instant::now();
     let mut reported = None;
     let mut wait = ReconcilingMessage::default();
-    while begun.elapsed() < longest {
+    while begun.elapsed() < timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let now = read_pod_uids(host, cluster).await?;
-        let done = |name: &String, uid: &mut String| now.get(name).is_some_and(|now| now != uid);
-        let restarted: Vec<String> = waiting.extract_if(.., done).map(|(name, _)| name).collect();
+        let current_uids = read_pod_uids(host, cluster).await?;
+        let has_new_pod =
+            |name: &String, uid: &mut String| current_uids.get(name).is_some_and(|current| current != uid);
+        let restarted: Vec<String> = waiting.extract_if(.., has_new_pod).map(|(name, _)| name).collect();
         for name in restarted {
             terminal::print(&format!("{name} has a new Pod\n"))?;
         }

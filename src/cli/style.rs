@@ -166,7 +166,7 @@ pub(crate) fn format_table(rows: &[Vec<Cell>], style: &Style) -> String {
     drawn
 }
 
-/// Removes control characters, so that text from outside cannot control the terminal.
+/// Trims the text and replaces control characters with spaces, so that text from outside cannot control the terminal.
 pub(crate) fn strip_control_characters(text: &str) -> String {
     let one_line = |character: char| if character.is_control() { ' ' } else { character };
     text.trim().chars().map(one_line).collect()

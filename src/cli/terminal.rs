@@ -90,8 +90,8 @@ pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
-/// Gives a command in a Pod the columns of the terminal that shows its output. Unlike a flag, the image of an earlier release
-/// ignores it.
+/// Gives a command in a Pod the columns of the terminal that shows its output. It is a variable, because the image of an earlier
+/// release ignores an unknown variable, but refuses an unknown flag.
 pub(crate) const COLUMNS_VARIABLE: &str = "QUORATE_COLUMNS";
 
 /// Columns of the terminal. `None` if there is no terminal: lines are not wrapped then.
@@ -154,10 +154,10 @@ pub(crate) fn shell_quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Shows how far long work is, in one line of standard error, if that is a terminal.
+/// Shows the progress of a long task in one line of standard error, if that is a terminal.
 pub(crate) struct Progress {
     what: &'static str,
-    shown: Cell<Option<Instant>>,
+    last_drawn: Cell<Option<Instant>>,
 }
 
 /// Time between two changes of the line.
@@ -166,16 +166,16 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 impl Progress {
     /// `what` follows the percentage.
     pub(crate) fn new(what: &'static str) -> Self {
-        Self { what, shown: Cell::new(None) }
+        Self { what, last_drawn: Cell::new(None) }
     }
 
     /// Shows that `done` of `all` is done.
     pub(crate) fn report(&self, done: u64, all: u64) {
-        let is_new = self.shown.get().is_none_or(|at| at.elapsed() >= REDRAW_INTERVAL);
-        if io::stderr().is_terminal() && is_new {
+        let is_redraw_due = self.last_drawn.get().is_none_or(|at| at.elapsed() >= REDRAW_INTERVAL);
+        if io::stderr().is_terminal() && is_redraw_due {
             let percent = done.saturating_mul(100).checked_div(all).unwrap_or(100);
             update_line(&format!("\r{percent:3} % {}", self.what));
-            self.shown.set(Some(Instant::now()));
+            self.last_drawn.set(Some(Instant::now()));
         }
     }
 }
@@ -194,7 +194,7 @@ fn update_line(line: &str) {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.shown.get().is_some() {
+        if self.last_drawn.get().is_some() {
             // Erases the line.
             update_line(&format!("\r{}\r", " ".repeat(self.what.len() + 8)));
         }

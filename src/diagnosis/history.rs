@@ -13,6 +13,7 @@ pub struct Change {
     pub revision: i64,
     /// 1 for the put that has created the key; 0 for a deletion.
     pub version: i64,
+    /// Length of the value, also if the value itself is not kept.
     pub bytes: usize,
     pub lease: i64,
     /// Empty unless values were asked for.
@@ -67,12 +68,12 @@ impl History {
         self.changes.len() > self.limit
     }
 
-    /// Whether no change up to this revision would be shown: later changes fill the limit, or include the key's creation. With `all`,
-    /// changes before a creation are shown, too.
+    /// Whether no change up to this revision would be shown, because later changes fill the limit or include the key's creation.
+    /// With `all`, changes before a creation are shown, too, so only the limit matters.
     pub fn ends_after(&self, revision: i64, all: bool) -> bool {
         let mut later = self.changes().take_while(|change| change.revision > revision);
-        let is_created = !all && later.any(|change| change.version == 1);
-        is_created || self.is_full() && self.changes.keys().all(|kept| *kept > revision)
+        let includes_creation = !all && later.any(|change| change.version == 1);
+        includes_creation || self.is_full() && self.changes.keys().all(|kept| *kept > revision)
     }
 
     fn add(&mut self, record: &Record, seen: Option<Seen>) {

@@ -62,7 +62,7 @@ struct Window {
     start: u64,
     bytes: Vec<u8>,
     /// Offset of the last read outside of the window.
-    missed: u64,
+    last_miss: u64,
 }
 
 impl Window {
@@ -76,7 +76,7 @@ impl Pages for Backwards {
         let window = &mut *self.window.borrow_mut();
         if window.get(offset, length).is_none() {
             let precedes = |place: u64| (offset + 1..=offset + MAX_STEP_BYTES).contains(&place);
-            if precedes(window.start) || precedes(std::mem::replace(&mut window.missed, offset)) {
+            if precedes(window.start) || precedes(std::mem::replace(&mut window.last_miss, offset)) {
                 let end = offset + length as u64;
                 window.start = end.saturating_sub(WINDOW_BYTES);
                 window.bytes.resize(usize::try_from(end - window.start).unwrap_or_default(), 0);
@@ -130,11 +130,11 @@ impl DatabaseFile {
 
     /// Calls `each` for every record, the newest first. Returns the bytes of all pages that hold records, leases, users and the like.
     pub(crate) fn read(&self, mut each: impl FnMut(Record)) -> Result<u64, Damage> {
-        let mut used = 0;
+        let mut used_bytes = 0;
         for name in self.database.buckets()? {
             let Some(bucket) = self.database.bucket(&name)? else { continue };
             let has_keys = name == KEYS;
-            used += bucket.for_each_reversed(&mut |name, value| {
+            used_bytes += bucket.for_each_reversed(&mut |name, value| {
                 if has_keys {
                     let ((at, _), deleted) = revision(name).ok_or(Damage::Record)?;
                     let record = Record::parse(at, value).ok_or(Damage::Record)?;
@@ -146,6 +146,6 @@ impl DatabaseFile {
                 Ok(())
             })?;
         }
-        Ok(used)
+        Ok(used_bytes)
     }
 }

@@ -20,7 +20,8 @@ const LOG_TEXTS: [&str; 12] = [
     "to",
 ];
 
-/// Removes the values of environment variables, the commands of sidecars, and the annotations of other tools, at any depth.
+/// Removes the values of environment variables, the commands of sidecars, the annotations of other tools, termination messages,
+/// volume options and `managedFields`, at any depth.
 pub fn object(object: &mut Value) {
     match object {
         Value::Array(items) => items.iter_mut().for_each(self::object),
@@ -50,7 +51,7 @@ pub fn object(object: &mut Value) {
                 }
             }
         }
-        // Such as status.provenSettings, which has the Pod template.
+        // A string may contain JSON, such as status.provenSettings, which has the Pod template.
         Value::String(text) => {
             if let Ok(mut inner @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(text) {
                 self::object(&mut inner);
@@ -75,7 +76,7 @@ fn remove_unless(fields: &mut Map<String, Value>, stays: impl Fn(&str) -> bool) 
     }
 }
 
-/// A line of a member's log.
+/// Redacts a line of a member's log. A line that is not JSON is kept only if it belongs to a crash report of Go.
 pub fn log_line(line: &str) -> String {
     let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(line) else {
         let is_of_a_crash = ["panic: runtime error", "fatal error: ", "goroutine ", "go.etcd.io/"]

@@ -10,7 +10,7 @@ use foldhash::fast::RandomState;
 /// With the longest names, so many prefixes take 25 MiB.
 const MAX_PREFIXES: usize = 50_000;
 /// Limit of the bytes in one level of a prefix. A longer part of a key does not count as a prefix.
-pub(crate) const MAX_PART: usize = 256;
+pub(crate) const MAX_PART_BYTES: usize = 256;
 /// Where kube-apiserver has its keys by default.
 const REGISTRY: &[u8] = b"/registry/";
 
@@ -40,14 +40,14 @@ impl Grouping {
         let mut rest = key.strip_prefix(self.prefix.as_slice())?;
         let separator = self.separator;
         let end = move |text: &[u8], from: usize| {
-            let text = text.get(from..text.len().min(MAX_PART))?;
+            let text = text.get(from..text.len().min(MAX_PART_BYTES))?;
             Some(from + 1 + text.iter().position(|byte| *byte == separator)?)
         };
         let parts = std::iter::from_fn(move || {
             // A separator at the beginning belongs to the first part.
             let mut length = end(rest, 1)?;
             let first = rest.get(..length)?;
-            // The resource follows its API group, and Services are in `services/specs`.
+            // Below kube-apiserver's prefix, an API group and its resource make one part, and so does `services/specs`.
             let is_group = || first.contains(&b'.') || first == b"services/";
             if key.len() - rest.len() == REGISTRY.len() && key.starts_with(REGISTRY) && is_group() {
                 length = end(rest, length).unwrap_or(length);
@@ -63,7 +63,7 @@ impl Grouping {
 #[derive(Default)]
 pub struct Tree<T> {
     root: Node<T>,
-    prefixes: usize,
+    prefix_count: usize,
     /// Whether any prefix was folded.
     pub is_folded: bool,
 }
@@ -84,7 +84,7 @@ pub struct Row<T> {
     /// The whole prefix.
     pub prefix: Vec<u8>,
     /// The length of the part of `prefix` that the parent's row shows already.
-    pub inherited: usize,
+    pub parent_prefix_length: usize,
     pub sum: T,
     pub kind: RowKind,
 }
@@ -102,19 +102,19 @@ pub enum RowKind {
 pub struct Selection<T> {
     pub rank: fn(T) -> u64,
     /// The lowest rank that gets a row.
-    pub least: u64,
+    pub min_rank: u64,
     /// Limit of the rows directly below a prefix.
-    pub most: usize,
+    pub max_rows: usize,
 }
 
 impl<T: Amount> Tree<T> {
     pub(crate) fn add<'a>(&mut self, mut parts: impl Iterator<Item = &'a [u8]>, amount: T) {
-        self.prefixes += self.root.add(&mut parts, amount);
-        if self.prefixes > MAX_PREFIXES {
-            let mut weights = Vec::with_capacity(self.prefixes);
+        self.prefix_count += self.root.add(&mut parts, amount);
+        if self.prefix_count > MAX_PREFIXES {
+            let mut weights = Vec::with_capacity(self.prefix_count);
             self.root.weights(&mut weights);
             let middle = weights.len() / 2;
-            self.prefixes = self.root.fold(*weights.select_nth_unstable(middle).1);
+            self.prefix_count = self.root.fold(*weights.select_nth_unstable(middle).1);
             self.is_folded = true;
         }
     }
@@ -131,8 +131,8 @@ impl<T: Amount> Tree<T> {
     }
 
     /// The heaviest entries of a tree with one level, such as one of whole keys.
-    pub fn heaviest(&self, most: usize) -> Vec<Row<T>> {
-        let mut rows = self.rows(&[], Selection { rank: T::weight, least: 1, most });
+    pub fn heaviest(&self, max_rows: usize) -> Vec<Row<T>> {
+        let mut rows = self.rows(&[], Selection { rank: T::weight, min_rank: 1, max_rows });
         rows.retain(|row| row.kind != RowKind::Rest);
         rows
     }
@@ -173,12 +173,13 @@ impl<T: Amount> Node<T> {
     }
 
     fn rows(&self, prefix: &[u8], level: usize, selection: Selection<T>, rows: &mut Vec<Row<T>>) {
-        let Selection { rank, least, most } = selection;
-        let mut shown: Vec<_> = self.children.iter().filter(|(_, child)| rank(child.sum) >= least).collect();
+        let Selection { rank, min_rank, max_rows } = selection;
+        let mut shown: Vec<_> =
+            self.children.iter().filter(|(_, child)| rank(child.sum) >= min_rank).collect();
         shown.sort_by_key(|(part, child)| (std::cmp::Reverse(rank(child.sum)), *part));
-        shown.truncate(most);
+        shown.truncate(max_rows);
         let mut rest = self.sum;
-        let inherited = if level == 0 { 0 } else { prefix.len() };
+        let parent_prefix_length = if level == 0 { 0 } else { prefix.len() };
         for (part, child) in &shown {
             let mut prefix = [prefix, part].concat();
             let mut child = *child;
@@ -187,12 +188,18 @@ impl<T: Amount> Node<T> {
                 child = only;
             }
             let kind = if child.is_lower_bound { RowKind::LowerBound } else { RowKind::Exact };
-            rows.push(Row { level, prefix: prefix.clone(), inherited, sum: child.sum, kind });
+            rows.push(Row { level, prefix: prefix.clone(), parent_prefix_length, sum: child.sum, kind });
             child.rows(&prefix, level + 1, selection, rows);
             rest = rest.minus(child.sum);
         }
         if rest.weight() > 0 && (level == 0 || !shown.is_empty()) {
-            rows.push(Row { level, prefix: prefix.to_vec(), inherited, sum: rest, kind: RowKind::Rest });
+            rows.push(Row {
+                level,
+                prefix: prefix.to_vec(),
+                parent_prefix_length,
+                sum: rest,
+                kind: RowKind::Rest,
+            });
         }
     }
 }
@@ -212,9 +219,9 @@ impl Amount for u64 {
     }
 }
 
-/// A whole key as the only part, for a tree of keys. Keys above [`MAX_PART`] count together if they begin alike.
+/// A whole key as the only part, for a tree of keys. Keys above [`MAX_PART_BYTES`] count together if they begin alike.
 pub(crate) fn key_as_single_part(key: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::once(key.get(..MAX_PART).unwrap_or(key))
+    std::iter::once(key.get(..MAX_PART_BYTES).unwrap_or(key))
 }
 
 #[cfg(test)]
@@ -243,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_key_may_have_no_parts() {
-        for key in ["plain", "/", "/a", &format!("{}/a", "x".repeat(MAX_PART))] {
+        for key in ["plain", "/", "/a", &format!("{}/a", "x".repeat(MAX_PART_BYTES))] {
             assert_eq!(parts("", key), "", "{key}");
         }
         assert!(grouping("/a/").parts(b"/b/c").is_none());
@@ -255,7 +262,7 @@ mod tests {
         let grouping = grouping("");
         let mut add = |key: &str, amount| {
             tree.add(grouping.parts(key.as_bytes()).unwrap(), amount);
-            assert!(tree.prefixes <= MAX_PREFIXES);
+            assert!(tree.prefix_count <= MAX_PREFIXES);
         };
         for number in 0..1_000_000 {
             add(&format!("/small/{number}/k"), 1);
@@ -264,7 +271,7 @@ mod tests {
             }
         }
         add("/small/0/k", 50_000);
-        let rows = tree.rows(b"", Selection { rank: |sum| sum, least: 1000, most: 5 });
+        let rows = tree.rows(b"", Selection { rank: |sum| sum, min_rank: 1000, max_rows: 5 });
         let rows: Vec<_> =
             rows.iter().map(|row| (str::from_utf8(&row.prefix).unwrap(), row.sum, row.kind)).collect();
         let expected = [

@@ -86,11 +86,15 @@ impl Usage {
         Self::with_key_limit(file, grouping, MAX_REMEMBERED_KEYS)
     }
 
-    fn with_key_limit(file: &DatabaseFile, grouping: &Grouping, remembered: usize) -> Result<Self, Damage> {
+    fn with_key_limit(
+        file: &DatabaseFile,
+        grouping: &Grouping,
+        max_remembered: usize,
+    ) -> Result<Self, Damage> {
         // Each key is in one shard, so the loop ends at the latest with as many shards as keys.
         let mut shards = 1;
         loop {
-            if let Some(usage) = Self::scan_in_shards(file, grouping, remembered, shards)? {
+            if let Some(usage) = Self::scan_in_shards(file, grouping, max_remembered, shards)? {
                 let (leases, lease_bytes) = file.leases()?;
                 return Ok(Self { leases, lease_bytes, ..usage });
             }
@@ -102,21 +106,20 @@ impl Usage {
     fn scan_in_shards(
         file: &DatabaseFile,
         grouping: &Grouping,
-        remembered: usize,
+        max_remembered: usize,
         shards: u64,
     ) -> Result<Option<Self>, Damage> {
         let mut usage = Self { bytes: file.size(), revision: file.least_revision, ..Self::default() };
         let hasher = RandomState::default();
         for shard in 0..shards {
-            let mut superseded = HashSet::<u64, RandomState>::default();
+            let mut seen_keys = HashSet::<u64, RandomState>::default();
             let mut is_full = false;
             let used = file.read(|record| {
                 let hash = hasher.hash_one(record.key);
-                is_full |= superseded.len() >= remembered;
+                is_full |= seen_keys.len() >= max_remembered;
                 if !is_full && hash % shards == shard {
                     let is_oldest = record.version == 1 || record.revision < file.compacted;
-                    let is_newest =
-                        if is_oldest { !superseded.remove(&hash) } else { superseded.insert(hash) };
+                    let is_newest = if is_oldest { !seen_keys.remove(&hash) } else { seen_keys.insert(hash) };
                     usage.add(&record, is_newest && record.version > 0, grouping);
                 }
             })?;

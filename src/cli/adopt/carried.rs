@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::settings::{Flags, etcd_container};
 use super::source::{Report, Source, Verdict};
 
-/// Flags that mean the same for any member, also with the prefix `experimental-`.
+/// Flags that are copied to `spec.extraArgs`, because they mean the same for any member. They may have the prefix `experimental-`.
 const COPIED_FLAGS: &str = "auth-token-ttl backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bcrypt-cost cipher-suites \
     compaction-batch-limit compaction-sleep-interval cors election-timeout enable-grpc-gateway grpc-keepalive-interval grpc-keepalive-min-time \
     grpc-keepalive-timeout heartbeat-interval host-whitelist initial-election-tick-advance max-concurrent-streams max-request-bytes max-snapshots \
@@ -61,13 +61,13 @@ pub(super) fn carried_over_settings(source: &Source, quota: u64, report: &mut Re
     }
     let size =
         source.claim.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage"));
-    let old = size.and_then(|size| parse_bytes(&size.0).ok()).unwrap_or_default();
-    let needed = volume_for(quota);
-    if old > 0 && needed > old {
+    let old_bytes = size.and_then(|size| parse_bytes(&size.0).ok()).unwrap_or_default();
+    let needed_bytes = volume_for(quota);
+    if old_bytes > 0 && needed_bytes > old_bytes {
         warn(format!(
             "The new volumes have {}, not {}: the quota of {} needs room for the database, its copy during a defragmentation, a snapshot from the leader, and the log.",
-            mebibytes(needed),
-            format_bytes(old),
+            mebibytes(needed_bytes),
+            format_bytes(old_bytes),
             format_bytes(quota)
         ));
     }
@@ -79,7 +79,7 @@ pub(super) fn carried_over_settings(source: &Source, quota: u64, report: &mut Re
         (
             "storage",
             present_fields([
-                ("size", json!(mebibytes(old.max(needed)))),
+                ("size", json!(mebibytes(old_bytes.max(needed_bytes)))),
                 ("storageClassName", json!(source.claim.storage_class_name)),
             ])
             .into(),
@@ -127,7 +127,7 @@ fn lost_pod_settings(pod: &PodSpec) -> Vec<String> {
         .as_ref()
         .and_then(|all| all.pod_affinity.as_ref())
         .is_some_and(|rules| json!(rules) != json!({}));
-    let found = [
+    let lost_fields = [
         (has_pod_affinity, "podAffinity"),
         (anti_affinity_keys(pod).any(|key| ![NODE, ZONE].contains(&key)), "podAntiAffinity"),
         (
@@ -138,14 +138,14 @@ fn lost_pod_settings(pod: &PodSpec) -> Vec<String> {
         (pod.runtime_class_name.is_some(), "runtimeClassName"),
         (pod.host_network == Some(true), "hostNetwork"),
     ];
-    let own = etcd_container(pod).map(|container| &container.name);
-    let others = pod
+    let etcd_name = etcd_container(pod).map(|container| &container.name);
+    let other_containers = pod
         .containers
         .iter()
         .chain(pod.init_containers.iter().flatten())
-        .filter(|container| Some(&container.name) != own);
-    let found = found.into_iter().filter(|(is, _)| *is).map(|(_, name)| name.to_owned());
-    found.chain(others.map(|container| format!("the container {}", container.name))).collect()
+        .filter(|container| Some(&container.name) != etcd_name);
+    let lost_fields = lost_fields.into_iter().filter(|(is, _)| *is).map(|(_, name)| name.to_owned());
+    lost_fields.chain(other_containers.map(|container| format!("the container {}", container.name))).collect()
 }
 
 /// The value of `spec.compaction`. etcd compacts nothing by default, and reads a retention without a unit as hours.

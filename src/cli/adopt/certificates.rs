@@ -7,13 +7,13 @@ use super::settings::Key;
 use super::source::Source;
 use crate::terminal::shell_quote;
 
-pub(super) struct Secrets<'a> {
+pub(super) struct SecretCommands<'a> {
     /// The command `kubectl`, with the flags that select the cluster and the namespace.
     pub(super) kubectl: &'a str,
     pub(super) cluster: &'a str,
 }
 
-impl Secrets<'_> {
+impl SecretCommands<'_> {
     /// The command that prints the value of a Secret's key.
     pub(super) fn read(&self, Key { secret, key }: &Key) -> String {
         let template = format!("{{{{index .data \"{key}\" | base64decode}}}}");
@@ -52,7 +52,7 @@ impl Secrets<'_> {
             .map(|name| name.domain);
         let domain =
             domain.filter(|domain| domain.contains('.')).unwrap_or_else(|| "svc.cluster.local".to_owned());
-        let forms = |name: String| {
+        let dns_names = |name: String| {
             [
                 format!("{name}.{namespace}"),
                 format!("{name}.{namespace}.svc"),
@@ -60,13 +60,13 @@ impl Secrets<'_> {
                 name,
             ]
         };
-        let peers = forms(format!("*.{}", names::peers(self.cluster)));
-        let old = source.services.iter().flat_map(|(service, pods)| {
+        let peers = dns_names(format!("*.{}", names::peers(self.cluster)));
+        let old_names = source.services.iter().flat_map(|(service, pods)| {
             pods.iter().map(move |pod| format!("{pod}.{service}")).chain([service.clone()])
         });
-        let server = old
+        let server = old_names
             .chain([self.cluster.to_owned()])
-            .flat_map(forms)
+            .flat_map(dns_names)
             .chain(peers.clone())
             .chain(["localhost".to_owned()]);
         let issue_one = |(suffix, subject, names): (&str, &str, Vec<String>)| {

@@ -48,13 +48,17 @@ pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyho
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         };
-        let old = old_sets(host, &cluster).await?;
+        let old_stateful_sets = old_sets(host, &cluster).await?;
         claims.extend(
-            old.iter().flat_map(claim_prefixes).filter(|prefix| !claims.contains(prefix)).collect::<Vec<_>>(),
+            old_stateful_sets
+                .iter()
+                .flat_map(claim_prefixes)
+                .filter(|prefix| !claims.contains(prefix))
+                .collect::<Vec<_>>(),
         );
-        let steps = next_steps(host, &cluster, status, &old, &arguments.connection).await?;
+        let steps = next_steps(host, &cluster, status, &old_stateful_sets, &arguments.connection).await?;
         let heading = if steps.is_empty() {
-            describe_progress(host, &cluster, status, &old, &kubectl)
+            describe_progress(host, &cluster, status, &old_stateful_sets, &kubectl)
         } else {
             steps_heading(&steps)
         };
@@ -70,16 +74,17 @@ pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyho
             shown_heading = heading;
             shown_steps.clone_from(&steps);
         }
-        let is_given = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Give)
-            && has_stage(status, Reason::HandedOver);
-        if is_given
+        let is_given_back =
+            cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Give)
+                && has_stage(status, Reason::HandedOver);
+        if is_given_back
             || cluster.spec.handover.is_none()
                 && steps.is_empty()
                 && status.reason == Some(Reason::Healthy.to_string())
         {
             terminal::print("The handover has ended.\n")?;
-            if is_given {
-                terminal::print(&advice_after_give(&kubectl, &arguments.name, &old))?;
+            if is_given_back {
+                terminal::print(&advice_after_give(&kubectl, &arguments.name, &old_stateful_sets))?;
             } else {
                 report_leftovers(host, &kubectl, &claims).await?;
             }
@@ -112,8 +117,8 @@ pub(super) async fn follow_handover(host: &Host, arguments: &Arguments) -> anyho
     .into())
 }
 
-/// Describes what the operator is doing. Its status asks for a guest's stop until it has observed the stop; once the
-/// StatefulSet is scaled down, that request is replaced by a sentence that says so.
+/// Describes what the operator is doing. Its status asks for a guest's stop until it has observed the stop. So once the
+/// StatefulSet is scaled down, this reports that the guest stops instead.
 fn describe_progress(
     host: &Host,
     cluster: &EtcdCluster,
@@ -125,8 +130,8 @@ fn describe_progress(
         old.iter().any(|set| guest_ordinal(host, guest, set) == Some(replica_count(set)))
     };
     let guests = status.handover.iter().flat_map(|handover| &handover.guests);
-    let is_taken = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Take);
-    let is_taking_normally = is_taken
+    let is_goal_take = cluster.spec.handover.as_ref().is_some_and(|handover| handover.goal == Goal::Take);
+    let is_taking_normally = is_goal_take
         && [Reason::HandingOver, Reason::WaitingForGuest]
             .iter()
             .any(|reason| status.reason == Some(reason.to_string()));
@@ -223,11 +228,11 @@ async fn next_steps(
         }
         (Some(Goal::Give), Some(handover)) => {
             let voters = cluster.spec.handover.as_ref().map_or(0, |handover| i32::from(handover.voters));
-            let is_short = |set: &&StatefulSet| {
+            let lacks_next_guest = |set: &&StatefulSet| {
                 replica_count(set) < voters
                     && usize::try_from(replica_count(set)) == Ok(handover.guests.len())
             };
-            if let Some(set) = old.iter().find(is_short)
+            if let Some(set) = old.iter().find(lacks_next_guest)
                 && handover.guests.iter().all(|guest| guest.healthy)
             {
                 steps_to_return_guest(set, &format!("kubectl {}", options.for_kubectl(host)))
@@ -249,16 +254,17 @@ async fn next_steps(
 fn steps_to_stop_guest(host: &Host, handover: &HandoverStatus, set: &StatefulSet) -> Option<Vec<Step>> {
     let numbered =
         handover.guests.iter().filter_map(|guest| Some((guest_ordinal(host, guest, set)?, &guest.member_id)));
-    let (last, id) = numbered.max()?;
-    if handover.stop.as_ref() != Some(id) || last >= replica_count(set) {
+    let (last_ordinal, id) = numbered.max()?;
+    if handover.stop.as_ref() != Some(id) || last_ordinal >= replica_count(set) {
         return None;
     }
     let has_update = set.status.as_ref().is_some_and(|status| {
         status.current_revision != status.update_revision
             || status.observed_generation != set.metadata.generation
     });
-    let hold = (has_update && last > 0 && !has_updates_held(set)).then(|| Step::HoldUpdates(set.name_any()));
-    Some(hold.into_iter().chain([Step::Scale { set: set.name_any(), replicas: last }]).collect())
+    let hold =
+        (has_update && last_ordinal > 0 && !has_updates_held(set)).then(|| Step::HoldUpdates(set.name_any()));
+    Some(hold.into_iter().chain([Step::Scale { set: set.name_any(), replicas: last_ordinal }]).collect())
 }
 
 fn has_updates_held(set: &StatefulSet) -> bool {
@@ -309,7 +315,7 @@ fn advice_after_give(kubectl: &str, cluster: &str, old: &[StatefulSet]) -> Strin
     [volumes].into_iter().chain(held).collect()
 }
 
-/// The names of a StatefulSet's claims, without the ordinal.
+/// The prefixes of the names of a StatefulSet's claims: all but the ordinal.
 fn claim_prefixes(set: &StatefulSet) -> Vec<String> {
     let templates = set.spec.iter().flat_map(|spec| spec.volume_claim_templates.iter().flatten());
     templates.map(|claim| format!("{}-{}-", claim.name_any(), set.name_any())).collect()

@@ -9,7 +9,7 @@ use quorate_plan::observed::guests::{Guests, client_url};
 use serde_json::{Value, json};
 
 use super::carried::{carried_over_settings, present_fields};
-use super::certificates::Secrets;
+use super::certificates::SecretCommands;
 use super::source::{Arguments, Report, Source, Verdict};
 use crate::connect::Host;
 use crate::problem::Problem;
@@ -17,6 +17,7 @@ use crate::terminal::shell_quote;
 
 pub(super) struct Proposal {
     pub(super) manifest: Value,
+    /// What the user does next, in this order: shell commands, and a last instruction.
     pub(super) next: Vec<String>,
 }
 
@@ -55,7 +56,7 @@ pub(super) fn propose_manifest(
         ));
     }
     let mut next = Vec::new();
-    let secrets = Secrets { kubectl: &kubectl, cluster: name };
+    let secrets = SecretCommands { kubectl: &kubectl, cluster: name };
 
     let peers: BTreeSet<String> = quorum
         .members

@@ -150,18 +150,18 @@ async fn inspect_guests(
     for pod in &source.pods {
         forwards.insert(pod.clone(), Forward::to_port(host, pod, port).await?);
     }
-    let through = |access: &Access, url: &str, forward: Option<&Forward>| {
+    let route_through = |access: &Access, url: &str, forward: Option<&Forward>| {
         let route = access.route(url)?;
         let dial =
             forward.map_or(route.address.dial.clone(), |forward| format!("127.0.0.1:{}", forward.port));
         Some(Route { address: Address { dial, ..route.address }, ..route })
     };
-    let first = source
+    let entry_route = source
         .advertised
         .as_ref()
         .or(source.endpoints.first())
-        .and_then(|url| through(&access, url, forwards.values().next()));
-    let mut first = first.ok_or_else(|| {
+        .and_then(|url| route_through(&access, url, forwards.values().next()));
+    let mut entry_route = entry_route.ok_or_else(|| {
         Problem::Other(
             if source.advertised.as_ref().is_some_and(|url| url.starts_with("https://")) {
                 "the etcd's clients use TLS; name the Secret with root's certificate with --tls-secret"
@@ -171,12 +171,12 @@ async fn inspect_guests(
             .to_owned(),
         )
     })?;
-    let mut entry = ask(&etcd, first.clone()).await;
+    let mut entry = ask(&etcd, entry_route.clone()).await;
     // A chart may have root's password although auth is off.
     if entry.as_ref().is_err_and(|why| why.kind == Some(EtcdError::AuthNotEnabled)) {
         access.login = None;
-        first.login = None;
-        entry = ask(&etcd, first.clone()).await;
+        entry_route.login = None;
+        entry = ask(&etcd, entry_route.clone()).await;
     }
     let entry = entry.map_err(|why| {
         Problem::Other(if why.kind == Some(EtcdError::InvalidLogin) {
@@ -186,16 +186,19 @@ async fn inspect_guests(
         })
     })?;
 
-    if let Some(words) = command_line(&first.address, first.identity.as_ref()).await {
+    if let Some(words) = command_line(&entry_route.address, entry_route.identity.as_ref()).await {
         source.settings.ran_with(&words);
     }
     // The UID shows whether this etcd stores the Kubernetes cluster itself. If it cannot be read here, the operator still checks that.
     let uid = host.global::<Namespace>().get("kube-system").await.ok().and_then(|namespace| namespace.uid());
-    let object = uid.map_or_else(
+    let key_and_uid = uid.map_or_else(
         || ("\0".to_owned(), "\0".to_owned()),
         |uid| ("/registry/namespaces/kube-system".to_owned(), uid),
     );
-    let inspection = etcd.logged_in(first.login).inspect(first.address, first.identity, object).await;
+    let inspection = etcd
+        .logged_in(entry_route.login)
+        .inspect(entry_route.address, entry_route.identity, key_and_uid)
+        .await;
 
     let mut asked = BTreeMap::new();
     let mut routes = BTreeMap::new();
@@ -204,7 +207,7 @@ async fn inspect_guests(
         let forward = PodName::of_url(&url, &host.namespace)
             .and_then(|name| forwards.get(&name.pod))
             .or(forwards.get(&member.name));
-        let Some(route) = through(&access, &url, forward) else { continue };
+        let Some(route) = route_through(&access, &url, forward) else { continue };
         let metrics = etcd.guest_metrics(route.address.clone(), route.identity.clone()).await;
         asked.insert(
             member.id,

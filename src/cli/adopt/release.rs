@@ -95,24 +95,26 @@ impl Release {
         })
     }
 
-    fn of(name: &str, record: &Value, set: &str) -> Option<Self> {
+    /// Parses one revision's record. `None` if it is invalid, or does not contain the StatefulSet.
+    fn of(name: &str, record: &Value, set_name: &str) -> Option<Self> {
         let chart = Chart::deserialize(record.pointer("/chart/metadata")?).ok()?;
         // Helm writes the path of its template above each object.
-        let mut all = Vec::new();
+        let mut rendered_objects = Vec::new();
         for text in record.get("manifest")?.as_str()?.split("---\n# Source: ").skip(1) {
             let (path, text) = text.split_once('\n')?;
-            let as_helm =
+            let parse_like_helm =
                 serde_saphyr::options! { duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins };
-            let object: Value = serde_saphyr::from_str_with_options(text, as_helm).ok()?;
+            let object: Value = serde_saphyr::from_str_with_options(text, parse_like_helm).ok()?;
             let field = |path: &str| Some(object.pointer(path)?.as_str()?.to_owned());
             let directory = path.split_once("/templates/")?.0.to_owned();
-            all.extend(
+            rendered_objects.extend(
                 field("/kind").zip(field("/metadata/name")).map(|(kind, name)| (directory, kind, name)),
             );
         }
-        let (directory, ..) = all.iter().find(|(_, kind, name)| kind == "StatefulSet" && name == set)?;
+        let (directory, ..) =
+            rendered_objects.iter().find(|(_, kind, name)| kind == "StatefulSet" && name == set_name)?;
         let subchart = directory.split_once("/charts/").map(|(_, subchart)| subchart);
-        let workloads = all
+        let workloads = rendered_objects
             .iter()
             .filter(|(_, kind, _)| ["StatefulSet", "Deployment", "DaemonSet"].contains(&kind.as_str()));
         let dependency = chart
@@ -130,7 +132,7 @@ impl Release {
             name: name.to_owned(),
             application: (subchart.is_some() || workloads.count() > 1 || !chart.name.contains("etcd"))
                 .then_some(Application { condition }),
-            objects: all
+            objects: rendered_objects
                 .iter()
                 .filter(|(of, ..)| of == directory)
                 .map(|(_, kind, name)| (kind.clone(), name.clone()))

@@ -18,7 +18,7 @@ pub(super) struct Key {
     pub(super) key: String,
 }
 
-/// Flags by their names without dashes.
+/// Flags by their names, without the leading dashes.
 pub(super) type Flags = BTreeMap<String, String>;
 
 #[derive(Default)]
@@ -26,8 +26,9 @@ pub(super) struct Settings {
     variables: BTreeMap<String, String>,
     /// Variables whose values are in Secrets, and stay there.
     secret_variables: BTreeMap<String, Key>,
-    /// The keys of mounted Secrets, and the content of mounted ConfigMaps, by path.
+    /// The keys of mounted Secrets, by path.
     secret_files: BTreeMap<String, Key>,
+    /// The content of mounted ConfigMaps, by path.
     files: BTreeMap<String, String>,
     arguments: Flags,
     /// Whether the container's command is a script, whose arguments for etcd are not known.
@@ -36,6 +37,7 @@ pub(super) struct Settings {
     unread: Vec<String>,
 }
 
+/// The first container with `etcd` in its name.
 pub(super) fn named_etcd(pod: &PodSpec) -> Option<&Container> {
     pod.containers.iter().find(|container| container.name.contains("etcd"))
 }
@@ -53,18 +55,18 @@ impl Settings {
         for from in container.env_from.iter().flatten() {
             let name = |key: &str| format!("{}{key}", from.prefix.as_deref().unwrap_or_default());
             if let Some(map) = &from.config_map_ref {
-                let data = settings.config_map(host, &map.name).await;
+                let data = settings.read_config_map(host, &map.name).await;
                 settings.variables.extend(data.into_iter().map(|(key, value)| (name(&key), value)));
             }
             if let Some(secret) = &from.secret_ref {
-                let keys = settings.secret(host, &secret.name).await;
+                let keys = settings.read_secret_keys(host, &secret.name).await;
                 settings.secret_variables.extend(keys.into_iter().map(|key| (name(&key.key), key)));
             }
         }
         for variable in container.env.iter().flatten() {
-            settings.define(host, pod, variable).await;
+            settings.read_variable(host, pod, variable).await;
         }
-        settings.mount(host, &spec, container).await;
+        settings.read_mounts(host, &spec, container).await;
         let words = container.command.iter().chain(&container.args).flatten();
         let words: Vec<String> = words.map(|word| settings.expand(word)).collect();
         settings.is_script = words.iter().any(|word| word.contains(char::is_whitespace));
@@ -77,26 +79,26 @@ impl Settings {
         settings
     }
 
-    async fn config_map(&mut self, host: &Host, name: &str) -> BTreeMap<String, String> {
+    async fn read_config_map(&mut self, host: &Host, name: &str) -> BTreeMap<String, String> {
         let found = host.objects::<ConfigMap>().find(name).await;
         self.unread.extend(found.is_err().then(|| format!("the ConfigMap {name}")));
         found.ok().flatten().and_then(|map| map.data).unwrap_or_default()
     }
 
-    async fn secret(&mut self, host: &Host, name: &str) -> Vec<Key> {
+    async fn read_secret_keys(&mut self, host: &Host, name: &str) -> Vec<Key> {
         let found = host.objects::<Secret>().find(name).await;
         self.unread.extend(found.is_err().then(|| format!("the Secret {name}")));
         let data = found.ok().flatten().and_then(|secret| secret.data).unwrap_or_default();
         data.into_keys().map(|key| Key { secret: name.to_owned(), key }).collect()
     }
 
-    async fn define(&mut self, host: &Host, pod: &Pod, EnvVar { name, value, value_from }: &EnvVar) {
+    async fn read_variable(&mut self, host: &Host, pod: &Pod, EnvVar { name, value, value_from }: &EnvVar) {
         let from = value_from.clone().unwrap_or_default();
         let value = if let Some(from) = from.secret_key_ref {
             self.secret_variables.insert(name.clone(), Key { secret: from.name, key: from.key });
             None
         } else if let Some(from) = from.config_map_key_ref {
-            self.config_map(host, &from.name).await.remove(&from.key)
+            self.read_config_map(host, &from.name).await.remove(&from.key)
         } else if let Some(from) = from.field_ref {
             match from.field_path.as_str() {
                 "metadata.name" => Some(pod.name_any()),
@@ -111,7 +113,7 @@ impl Settings {
         self.variables.extend(value.map(|value| (name.clone(), value)));
     }
 
-    async fn mount(&mut self, host: &Host, pod: &PodSpec, container: &Container) {
+    async fn read_mounts(&mut self, host: &Host, pod: &PodSpec, container: &Container) {
         for mount in container.volume_mounts.iter().flatten() {
             let Some(volume) = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name) else {
                 continue;
@@ -133,7 +135,7 @@ impl Settings {
                 .chain(projected().flat_map(|one| &one.secret).map(|one| (&one.name, &one.items)))
                 .collect();
             for (name, items) in secrets {
-                let keys = self.secret(host, name).await;
+                let keys = self.read_secret_keys(host, name).await;
                 self.secret_files
                     .extend(keys.into_iter().filter_map(|key| Some((path(&key.key, items)?, key))));
             }
@@ -142,7 +144,7 @@ impl Settings {
                 .chain(projected().flat_map(|one| &one.config_map).map(|one| (&one.name, &one.items)))
                 .collect();
             for (name, items) in maps {
-                let data = self.config_map(host, name).await;
+                let data = self.read_config_map(host, name).await;
                 self.files
                     .extend(data.into_iter().filter_map(|(key, text)| Some((path(&key, items)?, text))));
             }
@@ -153,10 +155,10 @@ impl Settings {
     fn expand(&self, text: &str) -> String {
         let mut parts = text.split("$(");
         let first = parts.next().unwrap_or_default().to_owned();
-        parts.fold(first, |done, part| {
+        parts.fold(first, |expanded, part| {
             match part.split_once(')').and_then(|(name, rest)| Some((self.variables.get(name)?, rest))) {
-                Some((value, rest)) => format!("{done}{value}{rest}"),
-                None => format!("{done}$({part}"),
+                Some((value, rest)) => format!("{expanded}{value}{rest}"),
+                None => format!("{expanded}$({part}"),
             }
         })
     }
@@ -167,16 +169,16 @@ impl Settings {
         self.is_script = false;
     }
 
-    fn prefixed(&self, prefix: &str) -> Flags {
+    fn flags_from_variables(&self, prefix: &str) -> Flags {
         let set = self.variables.iter().filter(|(_, value)| !value.is_empty());
         set.filter_map(|(name, value)| Some((flag_for_variable(name.strip_prefix(prefix)?), value.clone())))
             .collect()
     }
 
     /// The path of the configuration file, and its flags if it can be read.
-    fn file(&self) -> Option<(&str, Option<Flags>)> {
+    fn config_file(&self) -> Option<(&str, Option<Flags>)> {
         let named = self.arguments.get("config-file").or(self.variables.get("ETCD_CONFIG_FILE"));
-        let added = self.prefixed("ETCD_CFG_");
+        let added = self.flags_from_variables("ETCD_CFG_");
         let by_bitnami = (self.files.contains_key(BITNAMI_FILE) || !added.is_empty()).then_some(BITNAMI_FILE);
         let path = named.map(String::as_str).or(by_bitnami)?;
         let flags = match self.files.get(path) {
@@ -188,16 +190,18 @@ impl Settings {
 
     /// The flags that etcd runs with, as far as they can be read. With a configuration file, etcd ignores arguments and variables.
     pub(super) fn flags(&self) -> Flags {
-        match self.file() {
+        match self.config_file() {
             Some((_, flags)) => flags.unwrap_or_default(),
-            None => self.prefixed("ETCD_").into_iter().chain(self.arguments.clone()).collect(),
+            None => self.flags_from_variables("ETCD_").into_iter().chain(self.arguments.clone()).collect(),
         }
     }
 
     /// The sources of settings that could not be read, as phrases for a message.
     pub(super) fn unread(&self) -> Vec<String> {
-        let file =
-            self.file().filter(|(_, flags)| flags.is_none()).map(|(path, _)| format!("the file {path}"));
+        let file = self
+            .config_file()
+            .filter(|(_, flags)| flags.is_none())
+            .map(|(path, _)| format!("the file {path}"));
         let secret = self
             .secret_variables
             .keys()
@@ -231,8 +235,8 @@ fn flag_for_variable(variable: &str) -> String {
     variable.to_lowercase().replace('_', "-")
 }
 
-/// Go takes one dash or two, and a value after `=` or in the next word. etcd has no other arguments, so a flag without a value
-/// is true.
+/// Parses a command line as Go does: one dash or two, and a value after `=` or in the next word. etcd has no positional
+/// arguments, so a flag without a value is true.
 fn parse_arguments(words: &[String]) -> Flags {
     let is_flag =
         |word: &str| word.starts_with('-') && word.trim_start_matches('-').starts_with(char::is_alphabetic);

@@ -19,12 +19,12 @@ use super::steps::{Step, removal_steps};
 use crate::connect::{Host, Options};
 use crate::problem::Problem;
 
-async fn resolve_value(host: &Host, Key { secret, key }: &Key) -> Result<Option<Vec<u8>>, Problem> {
+async fn read_secret_value(host: &Host, Key { secret, key }: &Key) -> Result<Option<Vec<u8>>, Problem> {
     Ok(host.objects::<Secret>().get(secret).await?.data.unwrap_or_default().remove(key).map(|value| value.0))
 }
 
 pub(super) async fn read_password(host: &Host, key: &Key) -> Result<String, Problem> {
-    resolve_value(host, key).await?.and_then(|value| password(&value).ok()).ok_or_else(|| {
+    read_secret_value(host, key).await?.and_then(|value| password(&value).ok()).ok_or_else(|| {
         Problem::Other(format!(
             "the Secret {} has no text under {}; give --password-file",
             key.secret, key.key
@@ -39,10 +39,10 @@ pub(super) async fn read_identity(
 ) -> Result<ClientIdentity, Problem> {
     let field = async |key: &str, otherwise: Option<Key>| {
         let found = match (
-            resolve_value(host, &Key { secret: secret.to_owned(), key: key.to_owned() }).await?,
+            read_secret_value(host, &Key { secret: secret.to_owned(), key: key.to_owned() }).await?,
             otherwise,
         ) {
-            (None, Some(other)) => resolve_value(host, &other).await?,
+            (None, Some(other)) => read_secret_value(host, &other).await?,
             (found, _) => found,
         };
         found.ok_or_else(|| {
@@ -100,15 +100,15 @@ pub(super) async fn read_source(
     let spec = set.spec.clone().unwrap_or_default();
     let pods: Vec<String> =
         (0..spec.replicas.unwrap_or(1).min(9)).map(|ordinal| format!("{name}-{ordinal}")).collect();
-    let first = host.objects::<Pod>().find(&format!("{name}-0")).await?;
-    let first =
-        first.filter(|pod| pod.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Pending"));
-    let first = first.ok_or_else(|| {
+    let first_pod = host.objects::<Pod>().find(&format!("{name}-0")).await?;
+    let first_pod = first_pod
+        .filter(|pod| pod.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Pending"));
+    let first_pod = first_pod.ok_or_else(|| {
         Problem::Other(format!("the Pod {name}-0 does not run; wait until the etcd serves"))
     })?;
     // Settings come from the Pod, which may be older than the template and has the values of its variables.
     // Placement and resources come from the template, which lacks what admission has added.
-    let settings = Settings::read(host, &first).await;
+    let settings = Settings::read(host, &first_pod).await;
     let template = spec.volume_claim_templates.iter().flatten().next();
     let claim = match template {
         Some(template) => host
@@ -136,11 +136,12 @@ pub(super) async fn read_source(
     for service in host.objects::<Service>().labelled("").await? {
         let state = AliasState::of(Some(&service), &[]);
         if selects_stateful_set(&service, &set) && state.ports.is_some_and(|ports| !ports.is_empty()) {
-            let has_names = service.metadata.name == spec.service_name;
-            if has_names && !state.is_headless {
+            let is_governing_service = service.metadata.name == spec.service_name;
+            if is_governing_service && !state.is_headless {
                 report.push((Verdict::Warn, format!("The Service {} is not headless, so its Pods' names cannot lead to the members. Give the clients the Service's name first.", service.name_any())));
             }
-            let hostnames = if has_names && state.is_headless { source.pods.clone() } else { Vec::new() };
+            let hostnames =
+                if is_governing_service && state.is_headless { source.pods.clone() } else { Vec::new() };
             source.services.push((service.name_any(), hostnames));
         }
     }
@@ -193,8 +194,8 @@ async fn report_hazards(host: &Host, set: &StatefulSet, source: &Source, report:
     if [retention.when_deleted, retention.when_scaled].iter().flatten().any(|what| what == "Delete") {
         add(Verdict::Warn, "The StatefulSet's persistentVolumeClaimRetentionPolicy deletes the old volumes when you stop the guests, or delete it.".to_owned());
     }
-    let is_synced = |key: &String| key.contains("argoproj.io/") || key.contains("fluxcd.io/");
-    if set.labels().keys().chain(set.annotations().keys()).any(is_synced) {
+    let is_gitops_key = |key: &String| key.contains("argoproj.io/") || key.contains("fluxcd.io/");
+    if set.labels().keys().chain(set.annotations().keys()).any(is_gitops_key) {
         add(Verdict::Warn, "GitOps manages the StatefulSet, and would start stopped Pods again. Suspend it. When you remove the etcd from Git, keep its Services and Secrets there.".to_owned());
     }
     let policies = host.objects::<NetworkPolicy>().labelled("").await.unwrap_or_default();
@@ -220,7 +221,7 @@ async fn report_hazards(host: &Host, set: &StatefulSet, source: &Source, report:
             ),
         );
     }
-    // Few users may read that namespace. The operator tests DNS itself before a guest stops.
+    // Few users may read kube-system, so a failure is ignored. The operator tests DNS itself before a guest stops.
     let dns = host.objects_in::<Deployment>(Some("kube-system")).find("kube-dns").await.ok().flatten();
     let containers = dns.and_then(|dns| dns.spec?.template.spec).unwrap_or_default().containers;
     if containers.iter().any(|container| container.name == "kubedns") {

@@ -19,6 +19,7 @@ const KEEP_ANNOTATION: (&str, &str) = ("helm.sh/resource-policy", "keep");
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
+    /// Sets the handover's goal to Take.
     Take,
     Scale {
         set: String,
@@ -32,6 +33,7 @@ pub(super) enum Step {
     /// Deletes Helm's records of a release. The release can then not be upgraded or rolled back, and its objects stay.
     ForgetRelease(String),
     DeleteStatefulSet(String),
+    /// Removes `spec.handover`.
     Finish,
     /// A command that only the user can run.
     Manual(String),
@@ -57,7 +59,7 @@ pub(super) async fn removal_steps(
     let pod = Pod { spec: set.spec.as_ref().and_then(|spec| spec.template.spec.clone()), ..Pod::default() };
     let settings = Settings::read(host, &pod).await;
     let address = client_address(host, set).await?;
-    let external = match release.chart.name.as_str() {
+    let external_etcd_values = match release.chart.name.as_str() {
         "milvus" => format!(",externalEtcd.enabled=true,externalEtcd.endpoints={{{address}}}"),
         "apisix" => {
             let login = settings
@@ -80,9 +82,9 @@ pub(super) async fn removal_steps(
     );
     let chart = shell_quote(&release.chart.name);
     let command = match &application.condition {
-        Some(condition) if !external.is_empty() => format!(
+        Some(condition) if !external_etcd_values.is_empty() => format!(
             "{upgrade} --set {}  # CHART: where you got {chart}",
-            shell_quote(&format!("{condition}=false{external}"))
+            shell_quote(&format!("{condition}=false{external_etcd_values}"))
         ),
         Some(condition) => format!(
             "{upgrade} --set {}  # CHART: where you got {chart}; add its values for an external etcd at {address}",
@@ -151,8 +153,8 @@ impl Step {
         }
     }
 
-    /// Returns whether the step was run, which a manual step is not. An edit of the EtcdCluster fails if that has changed since
-    /// `cluster` was read.
+    /// Runs the step. Returns false for a manual step, which cannot be run. An edit of the EtcdCluster fails if the object
+    /// has changed since `cluster` was read.
     pub(super) async fn run(&self, host: &Host, cluster: &EtcdCluster) -> Result<bool, Problem> {
         match self {
             Self::Take | Self::Finish => {

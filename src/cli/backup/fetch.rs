@@ -93,19 +93,19 @@ fn parse_minor(text: &str) -> Result<Minor, String> {
 
 /// Fetches, and writes the report or the error where a Pod's status shows it.
 pub(super) async fn execute(arguments: Fetch) -> anyhow::Result<Exit> {
-    // Kubernetes runs an init container again after a reboot, when the backup may be gone. The guard checks these data.
+    // After a reboot Kubernetes runs the init container again, and the backup may be gone by then. The guard checks the existing data.
     if arguments.member.quota.is_some() && arguments.into.with_file_name("data/member/wal").is_dir() {
         terminal::print("The volume has etcd's data already.\n")?;
         return Ok(Exit::Done);
     }
-    let done = arguments.run().await;
+    let result = arguments.run().await;
     if let Some(path) = std::env::var_os(REPORT_VARIABLE).map(PathBuf::from) {
-        let text = done.as_ref().map_or_else(to_sentences, |(_, report)| json!(report).to_string());
+        let text = result.as_ref().map_or_else(to_sentences, |(_, report)| json!(report).to_string());
         let written =
             std::fs::write(&path, text).with_context(|| format!("could not write {}", path.display()));
-        written.or_else(|error| if done.is_ok() { Err(error) } else { Ok(()) })?;
+        written.or_else(|error| if result.is_ok() { Err(error) } else { Ok(()) })?;
     }
-    let (what, report) = done?;
+    let (what, report) = result?;
     let notes: String = report.notes.iter().flat_map(|note| [note, "\n"]).collect();
     terminal::print(&format!("{notes}{what}: whole. {}\n", report.contents))?;
     Ok(Exit::Done)
@@ -148,16 +148,17 @@ impl Fetch {
                 id = later.id
             );
         }
-        let before =
+        let previous_backup =
             if self.from_changes { from.verify_changes(&catalog, &choice.file).await? } else { None };
-        let also = before.map(|before| format!(", also made from {before} and the changes"));
+        let also = previous_backup
+            .map(|previous_backup| format!(", also made from {previous_backup} and the changes"));
         let what = describe_choice(from, &choice, request) + &also.unwrap_or_default();
         let written = job.write(&catalog, &choice, &what).await.map_err(with_remedy)?;
         let snapshot = written.snapshot();
         let mut notes = describe_origin(&catalog, &choice, request);
         let unchecked = "It has no checksum, and may lack its member's last writes.";
         notes.extend((!written.has_checksum).then(|| unchecked.to_owned()));
-        notes.extend(self.differences(&written.base, snapshot));
+        notes.extend(self.metadata_notes(&written.base, snapshot));
         if raise_to.is_some()
             && let Some(first) = written.first_revision
         {
@@ -184,8 +185,8 @@ impl Fetch {
         Ok((what, report))
     }
 
-    /// Sentences about what the state has besides plain keys, and about what the fetch has changed of that.
-    fn differences(&self, base: &Snapshot, result: &Snapshot) -> Vec<String> {
+    /// Notes about the leases, auth, fences and alarms in the fetched state, and about what the fetch has changed in them.
+    fn metadata_notes(&self, base: &Snapshot, result: &Snapshot) -> Vec<String> {
         let before = &base.metadata;
         let after = &result.metadata;
         let leased = result.contents.leased_keys();
@@ -220,8 +221,8 @@ impl Fetch {
             )
         });
         let fences = fence_ids(result.contents.own_keys.iter().map(Vec::as_slice));
-        let enforced = if after.auth_enabled { fences.first() } else { None };
-        let fence = enforced.map(|id| {
+        let enforced_fence = if after.auth_enabled { fences.first() } else { None };
+        let fence = enforced_fence.map(|id| {
             format!(
                 "It has the fence of a mirror, so applications cannot write. Unless that mirror still copies into the cluster, lift the fence afterwards: kubectl quorate mirror unfence {} --id={id}",
                 self.for_cluster.for_cluster.as_deref().unwrap_or("NAME")
@@ -231,22 +232,22 @@ impl Fetch {
     }
 }
 
-/// Adds to an error about the quota or the volume the sizes, and the field to raise.
+/// Adds the sizes, and the field to raise, to an error about the quota or the volume.
 fn with_remedy(error: JobError) -> anyhow::Error {
     let mebibytes = |bytes: u64| format!("{}Mi", bytes.div_ceil(1 << 20));
     if let JobError::OverQuota { bytes, quota } = error {
         let size = format_bytes(bytes);
         let quota = format_bytes(quota);
-        let least = mebibytes(bytes + bytes / 4);
+        let suggested_size = mebibytes(bytes + bytes / 4);
         return anyhow::anyhow!(
-            "its data take {size}, so with a quota of {quota} etcd would refuse writes: raise spec.quotaBackend to at least {least}"
+            "its data take {size}, so with a quota of {quota} etcd would refuse writes: raise spec.quotaBackend to at least {suggested_size}"
         );
     }
     let JobError::OverVolume { needed, volume } = error else { return error.into() };
     let volume = format_bytes(volume);
-    let least = mebibytes(needed + needed / 10);
+    let suggested_size = mebibytes(needed + needed / 10);
     anyhow::anyhow!(
-        "it does not fit a volume of {volume} while it is restored: raise spec.storage.size to at least {least}"
+        "it does not fit a volume of {volume} while it is restored: raise spec.storage.size to at least {suggested_size}"
     )
 }
 

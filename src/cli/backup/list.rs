@@ -74,14 +74,14 @@ pub(super) async fn check_backups(place: &Location) -> anyhow::Result<Exit> {
     let mut results = Vec::new();
     let backups = catalog.timelines.iter().flat_map(|timeline| &timeline.backups).map(|backup| &backup.file);
     for name in catalog.foreign.iter().map(|file| &file.name).chain(backups).rev() {
-        let found = place.open(name).await;
-        results.push(found.is_ok());
-        let found = match found {
+        let outcome = place.open(name).await;
+        results.push(outcome.is_ok());
+        let outcome = match outcome {
             Ok(snapshot) => format!("whole. {}", describe_state(&snapshot)),
             Err(error) if error.is_unread() => format!("not checked: {}.", innermost_message(&error)),
             Err(error) => format!("DAMAGED: {}.", innermost_message(&error)),
         };
-        terminal::print(&format!("{}: {found}\n", place.store.place(name)))?;
+        terminal::print(&format!("{}: {outcome}\n", place.store.place(name)))?;
     }
     if let Some(why) = catalog.describe_unread() {
         results.push(false);
@@ -92,16 +92,16 @@ pub(super) async fn check_backups(place: &Location) -> anyhow::Result<Exit> {
     }
     for stretch in catalog.timelines.iter().flat_map(Timeline::stretches) {
         for ((from, before), (to, after)) in stretch.pairs() {
-            let found = place.leads_to(&before.file, &stretch.between(from, to), &after.file).await;
-            results.push(matches!(found, Ok(true)));
+            let outcome = place.leads_to(&before.file, &stretch.between(from, to), &after.file).await;
+            results.push(matches!(outcome, Ok(true)));
             let wrong = "DAMAGED: the changes do not lead from one to the other";
-            let found = match found {
+            let outcome = match outcome {
                 Ok(true) => "the changes between them are whole".to_owned(),
                 Ok(false) => wrong.to_owned(),
                 Err(error) if error.is_unread() => format!("not checked: {}", innermost_message(&error)),
                 Err(error) => format!("{wrong}: {}", innermost_message(&error)),
             };
-            terminal::print(&format!("{} to {}: {found}.\n", place.store.place(&before.file), after.file))?;
+            terminal::print(&format!("{} to {}: {outcome}.\n", place.store.place(&before.file), after.file))?;
         }
     }
     Ok(match (results.contains(&true), results.contains(&false)) {
@@ -145,6 +145,7 @@ fn corrupt_alarm(backup: &Backup) -> Option<bool> {
     backup.manifest.as_ref()?.corrupt_alarm
 }
 
+/// The backup's time, by which the rows are sorted, and its row.
 fn backup_row(backup: &Backup) -> (i64, Vec<Cell>) {
     let manifest = backup.manifest.as_ref();
     let number = |number: Option<i64>| number.map_or_else(|| "?".to_owned(), grouped);
@@ -153,8 +154,9 @@ fn backup_row(backup: &Backup) -> (i64, Vec<Cell>) {
     let encrypted =
         manifest.and_then(|manifest| manifest.encrypted).map_or("?", |is| if is { "yes" } else { "no" });
     let revision = number(backup.revision());
-    let known = [(revision.as_str(), Ink::Plain), (&keys, Ink::Plain), proven, (encrypted, Ink::Plain)];
-    row_cells(backup.made, backup.bytes, &backup.file, known)
+    let manifest_cells =
+        [(revision.as_str(), Ink::Plain), (&keys, Ink::Plain), proven, (encrypted, Ink::Plain)];
+    row_cells(backup.made, backup.bytes, &backup.file, manifest_cells)
 }
 
 /// The row of another tool's snapshot. Its name has no time, so the time of its last change is shown.
@@ -163,8 +165,8 @@ fn foreign_row(file: &Kept) -> (i64, Vec<Cell>) {
     row_cells(changed, file.bytes, &file.name, [("?", Ink::Plain); 4])
 }
 
-fn row_cells(made: i64, bytes: u64, name: &str, known: [(&str, Ink); 4]) -> (i64, Vec<Cell>) {
-    let [revision, keys, proven, encrypted] = known.map(|(text, ink)| (text.to_owned(), ink));
+fn row_cells(made: i64, bytes: u64, name: &str, manifest_cells: [(&str, Ink); 4]) -> (i64, Vec<Cell>) {
+    let [revision, keys, proven, encrypted] = manifest_cells.map(|(text, ink)| (text.to_owned(), ink));
     let [time, size, name] = [format_utc(made), format_bytes(bytes), strip_control_characters(name)]
         .map(|text| (text, Ink::Plain));
     (made, vec![time, revision, keys, size, proven, encrypted, name])

@@ -53,7 +53,7 @@ impl StoreOptions {
 
     /// The settings as they are now. The kubelet replaces the files of a Secret that was edited.
     pub(super) fn settings(&self) -> anyhow::Result<StoreSettings> {
-        let is_known = |name: &str| {
+        let is_store_variable = |name: &str| {
             // A recipient under a name in lower case must not be ignored, or backups would stay unencrypted.
             VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
                 || name.to_lowercase().starts_with("age_rec")
@@ -61,7 +61,7 @@ impl StoreOptions {
         let mut settings = StoreSettings::new();
         for (name, value) in std::env::vars_os() {
             let name = name.to_string_lossy();
-            if is_known(&name) {
+            if is_store_variable(&name) {
                 // A variable that was filled from a file may begin with that file's byte-order mark.
                 let value = text(value.to_string_lossy().as_bytes())
                     .with_context(|| format!("{name} cannot be used"))?;
@@ -69,9 +69,9 @@ impl StoreOptions {
             }
         }
         if let Some(directory) = &self.credentials {
-            let read = || format!("could not read the credentials in {}", directory.display());
-            for entry in std::fs::read_dir(directory).with_context(read)? {
-                let path = entry.with_context(read)?.path();
+            let read_failed = || format!("could not read the credentials in {}", directory.display());
+            for entry in std::fs::read_dir(directory).with_context(read_failed)? {
+                let path = entry.with_context(read_failed)?.path();
                 let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
                 // A mounted Secret also has hidden directories.
                 if !name.starts_with('.') && path.is_file() {
@@ -100,7 +100,7 @@ impl Where {
     }
 }
 
-/// The name of an EtcdCluster, if one is given, and the place.
+/// Splits the positional arguments into the name of an EtcdCluster, if one is given, and the location of the backups.
 pub(super) fn cluster_and_place(
     mut what: Vec<PathBuf>,
     target: &Target,

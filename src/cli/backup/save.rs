@@ -197,9 +197,9 @@ pub(super) async fn execute(arguments: Save) -> anyhow::Result<Exit> {
         if let Some(why) = &manifest.not_recoverable {
             terminal::print_error(&format!("Warning: a recovery from this store would stop: {why}."));
         }
-        let whole =
+        let save_report =
             SaveReport { manifest: manifest.clone(), fitting_backups: job.fitting_backups(&series).await };
-        std::fs::write(&report, json!(whole).to_string())
+        std::fs::write(&report, json!(save_report).to_string())
             .with_context(|| format!("could not write {}", report.display()))?;
     }
     // A Job that failed would save the same snapshot again, so a tie is no failure. The report shows that it is not verified.

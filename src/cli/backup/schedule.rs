@@ -27,7 +27,7 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::reach::hibernated_problem;
-use crate::restore::pod::{CommandPod, pod_phase, terminated_state};
+use crate::restore::pod::{CommandPod, GRACE_SECONDS, pod_phase, terminated_state};
 use crate::{clusters, status, terminal};
 
 /// How long the Pod may wait for a node, its volume and its image.
@@ -75,17 +75,17 @@ impl ClusterName {
         let host = self.connection.open().await?;
         let all = status::backups::list_schedules(&host, &self.name).await?;
         // Without the RBAC permission to list EtcdBackups, the schedule's backups are still listed.
-        let single = status::backups::single_backups(&host, &self.name).await.unwrap_or_default();
+        let single_backups = status::backups::single_backups(&host, &self.name).await.unwrap_or_default();
         let mut exit = Exit::Done;
         let mut listed = String::new();
-        if single.is_empty() || !all.is_empty() {
+        if single_backups.is_empty() || !all.is_empty() {
             let task = self.choice.among(&all, &host, &self.name)?.task();
-            let keep = |line: &str| {
+            let collect_line = |line: &str| {
                 listed.push_str(line);
                 Ok(())
             };
             exit = Schedule { host, task }
-                .run(&["backup", "list"], output.arguments(), Role::Command, keep)
+                .run(&["backup", "list"], output.arguments(), Role::Command, collect_line)
                 .await?;
         }
         if output.is_json() && matches!(exit, Exit::Done | Exit::Program(0)) {
@@ -96,11 +96,11 @@ impl ClusterName {
                     .with_context(|| format!("the Pod has printed no JSON: {listed}"))?
             };
             let last = |backup: &EtcdBackup| json!({"name": backup.name_any(), "last": backup.status.as_ref().map(|status| &status.last)});
-            all.insert("etcdBackups".to_owned(), single.iter().rev().map(last).collect());
+            all.insert("etcdBackups".to_owned(), single_backups.iter().rev().map(last).collect());
             return output.json(&all.into()).map(|()| exit);
         }
         output.text(&listed)?;
-        for backup in single.iter().rev() {
+        for backup in single_backups.iter().rev() {
             let Some(BackupMade { file, time, revision, keys, size, .. }) =
                 backup.status.as_ref().and_then(|status| status.last.as_ref())
             else {
@@ -135,7 +135,7 @@ impl ScheduleChoice {
         Ok(Schedule { task: self.among(&all, &host, cluster)?.task(), host })
     }
 
-    /// The named one of a cluster's schedules, or else a continuous one.
+    /// The schedule that `--schedule` names, or else a continuous one. `None` if none is named and none is continuous.
     pub(crate) fn continuous(
         &self,
         mut all: Vec<EtcdBackupSchedule>,
@@ -203,7 +203,7 @@ impl Schedule {
         Ok(cluster)
     }
 
-    /// Runs `quorate VERB STORE FLAGS`, prints its output and returns its exit code.
+    /// Runs `quorate VERB STORE FLAGS` in a Pod, passes each line of its output to `print`, and returns its exit code.
     async fn run(
         &self,
         verb: &[&str],
@@ -235,7 +235,8 @@ impl Schedule {
         }
         let pod = CommandPod::create(host, &pod).await?;
         let work = async {
-            let shown = timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.show(&pod, print)).await;
+            let shown =
+                timeout(Duration::from_secs(LONGEST_SECONDS.into()), self.follow_pod(&pod, print)).await;
             let (exit, report) =
                 shown.map_err(|_| Problem::Late(format!("the Pod {} does not end", pod.name)))??;
             if role == Role::Backup && matches!(exit, Exit::Program(0)) {
@@ -243,10 +244,10 @@ impl Schedule {
             }
             Ok(exit)
         };
-        pod.run(1, work).await
+        pod.run(GRACE_SECONDS, work).await
     }
 
-    /// Leaves the operator some time to read a backup's report from its Pod.
+    /// Waits, at most [`STATUS_TIMEOUT`], until the operator has copied the backup's report from its Pod into a schedule's status.
     async fn wait_for_status(&self, report: &str) {
         let file = serde_json::from_str::<Manifest>(report).ok().map(|made| made.file);
         let end = Instant::now() + STATUS_TIMEOUT;
@@ -263,8 +264,8 @@ impl Schedule {
         }
     }
 
-    /// Returns the Pod's exit code and termination message.
-    async fn show(
+    /// Passes the Pod's log to `print` until the Pod ends. Returns its exit code and termination message.
+    async fn follow_pod(
         &self,
         pod: &CommandPod<'_>,
         mut print: impl FnMut(&str) -> anyhow::Result<()>,
@@ -285,10 +286,10 @@ impl Schedule {
             print(&format!("{line}\n"))?;
         }
         let end = pod.wait(POD_START_TIMEOUT, terminated_state).await?.map_err(|why| late("end", why))?;
-        // Higher codes mean a signal, of which the command has printed nothing.
-        let own = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
+        // A code from 128 on means that a signal has killed the command, which then has printed no error.
+        let command_code = u8::try_from(end.exit_code).ok().filter(|code| *code < 128);
         let killed = || format!("the Pod {name} was killed ({})", end.reason.clone().unwrap_or_default());
-        let exit = Exit::Program(own.ok_or_else(|| Problem::Other(killed()))?);
+        let exit = Exit::Program(command_code.ok_or_else(|| Problem::Other(killed()))?);
         Ok((exit, end.message.unwrap_or_default()))
     }
 }

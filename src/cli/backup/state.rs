@@ -10,7 +10,7 @@ use quorate_backup::timeline::Stretch;
 use quorate_report::backup::fetched::Summary;
 
 use super::time::format_utc;
-use super::timeline::{KEPT, describe_window};
+use super::timeline::{RESTORABLE_HEADING, describe_window};
 use crate::output::Output;
 use crate::problem::Problem;
 use crate::terminal;
@@ -41,7 +41,7 @@ pub(crate) fn explain_refusal(
     request: &Request,
     refusal: Refusal,
 ) -> anyhow::Error {
-    let kept = || {
+    let restorable_ranges = || {
         let mut timelines = timelines_of_cluster(catalog, request).unwrap_or_default();
         if let Refusal::SeveralIds(ids) = &refusal {
             timelines.retain(|timeline| ids.contains(&timeline.id));
@@ -57,16 +57,18 @@ pub(crate) fn explain_refusal(
         };
         let earlier = stretches.len().saturating_sub(MAX_NAMED_RANGES);
         let shown: Vec<String> = stretches.iter().skip(earlier).map(described).collect();
-        format!("{KEPT}: {}{}.", if earlier > 0 { "…, " } else { "" }, shown.join(", "))
+        format!("{RESTORABLE_HEADING}: {}{}.", if earlier > 0 { "…, " } else { "" }, shown.join(", "))
     };
     let here = place.here();
-    let kept = kept();
+    let restorable_ranges = restorable_ranges();
     match refusal {
         Refusal::Empty => empty_store_error(place),
         Refusal::Changes(error @ RebuildError::Unwatched(_)) => Problem::Other(error.to_string()).into(),
         Refusal::Changes(error) => error.into(),
-        Refusal::NotKept(_) | Refusal::AfterEnd { .. } => Problem::Other(format!("{refusal}. {kept}")).into(),
-        Refusal::SeveralIds(_) => Problem::Usage(format!("{here}: {refusal}. {kept}")).into(),
+        Refusal::NotKept(_) | Refusal::AfterEnd { .. } => {
+            Problem::Other(format!("{refusal}. {restorable_ranges}")).into()
+        }
+        Refusal::SeveralIds(_) => Problem::Usage(format!("{here}: {refusal}. {restorable_ranges}")).into(),
         Refusal::OnlyOthers { .. }
         | Refusal::SeveralClusters(_)
         | Refusal::SeveralFiles(_)
@@ -76,7 +78,7 @@ pub(crate) fn explain_refusal(
 }
 
 /// Opens the snapshot of the state that the request means; its temporary file is already unlinked. With JSON output nothing
-/// is printed, because a Pod's log does not keep standard error apart.
+/// is printed, because a Pod's log mixes standard error into the output.
 pub(crate) async fn fetch_snapshot(
     place: &Location,
     request: &Request,
@@ -103,7 +105,7 @@ pub(super) fn describe_choice(place: &Location, choice: &Choice, request: &Reque
     format!("Revision {revision}{more}, from {file}")
 }
 
-/// A sentence about the later revisions that a user who has named no state would miss.
+/// A hint that later revisions can be restored, if the user has named no time or revision and so would miss them.
 pub(super) fn describe_later_state(choice: &Choice, request: &Request) -> Option<String> {
     let later = Some(choice.later).filter(|later| *later > 0 && request.target == Target::Backup)?;
     let revisions = if later == 1 { "revision is" } else { "revisions are" };

@@ -9,7 +9,7 @@ pub(crate) fn format_utc(at: i64) -> String {
     Timestamp::from_millisecond(at).unwrap_or_default().strftime("%F %T").to_string()
 }
 
-/// Reads a time before `now`, whose day and zone count unless the text names them. The result has the zone in which it was read.
+/// Parses a time that is not after `now`. Day and zone default to those of `now`. The result has the zone in which it was read.
 pub(super) fn parse_past_time(text: &str, now: &Zoned) -> Result<Zoned, String> {
     let lower = text.trim().to_lowercase();
     let unknown = || {
@@ -23,9 +23,9 @@ pub(super) fn parse_past_time(text: &str, now: &Zoned) -> Result<Zoned, String> 
     }
     let (day, rest) = parse_day(&lower);
     let (clock, zone) = rest.split_at(rest.find(|one| !"0123456789:.".contains(one)).unwrap_or(rest.len()));
-    let (half, zone) = ["am", "pm"]
+    let (meridiem, zone) = ["am", "pm"]
         .into_iter()
-        .find_map(|half| Some((Some(half), zone.trim().strip_prefix(half)?)))
+        .find_map(|meridiem| Some((Some(meridiem), zone.trim().strip_prefix(meridiem)?)))
         .unwrap_or((None, zone));
     let zone = self::parse_zone(zone.trim(), now).ok_or_else(unknown)?;
     let today = now.with_time_zone(zone.clone()).date();
@@ -34,7 +34,7 @@ pub(super) fn parse_past_time(text: &str, now: &Zoned) -> Result<Zoned, String> 
         Day::Yesterday => today.yesterday().map_err(|_| unknown())?,
         Day::Named(date) => date,
     };
-    let time = date.to_datetime(self::parse_clock_time(clock, half).ok_or_else(unknown)?);
+    let time = date.to_datetime(self::parse_clock_time(clock, meridiem).ok_or_else(unknown)?);
     let time = zone.to_ambiguous_zoned(time).unambiguous().map_err(|_| {
         format!("the clocks were changed around {text}: name the zone, as in 2026-12-24T14:03:00+01:00")
     })?;
@@ -72,12 +72,12 @@ fn parse_day(text: &str) -> (Day, &str) {
     (day, rest.trim_start())
 }
 
-/// Reads `14:03`, `9:03:10.5`, or `2` or `2:20` with the half of the day.
-fn parse_clock_time(text: &str, half: Option<&str>) -> Option<Time> {
-    let (hour, rest) = text.split_once(':').or(half.map(|_| (text, "00")))?;
-    let hour = match (hour.parse::<u8>().ok()?, half) {
+/// Parses `14:03` or `9:03:10.5`; with `am` or `pm` as `meridiem`, also `2`.
+fn parse_clock_time(text: &str, meridiem: Option<&str>) -> Option<Time> {
+    let (hour, rest) = text.split_once(':').or(meridiem.map(|_| (text, "00")))?;
+    let hour = match (hour.parse::<u8>().ok()?, meridiem) {
         (hour, None) => hour,
-        (hour @ 1..=12, Some(half)) => hour % 12 + if half == "pm" { 12 } else { 0 },
+        (hour @ 1..=12, Some(meridiem)) => hour % 12 + if meridiem == "pm" { 12 } else { 0 },
         (_, Some(_)) => return None,
     };
     format!("{hour:02}:{rest}").parse().ok()

@@ -8,7 +8,7 @@ use crate::style::{Ink, Style, strip_control_characters};
 
 /// Width of the bar.
 const BAR_WIDTH: i64 = 38;
-pub(super) const KEPT: &str = "Revisions that can be restored, and their times (UTC)";
+pub(super) const RESTORABLE_HEADING: &str = "Revisions that can be restored, and their times (UTC)";
 
 /// The revisions, and the first and last whole second that can be restored.
 pub(super) fn describe_window(&Window { first, last, since, at }: &Window) -> String {
@@ -31,7 +31,7 @@ pub(super) fn describe_timeline(timeline: &Timeline, style: &Style) -> String {
     let cluster = &timeline.cluster;
     let id = strip_control_characters(&timeline.describe());
     let mut text = format!(
-        "\n{KEPT}, of {cluster}-{id}{}:\n{}",
+        "\n{RESTORABLE_HEADING}, of {cluster}-{id}{}:\n{}",
         parent.unwrap_or_default(),
         draw_timeline(&windows, style)
     );
@@ -46,11 +46,12 @@ fn draw_timeline(windows: &[Window], style: &Style) -> String {
     let (Some(first), Some(last)) = (windows.first(), windows.last()) else { return String::new() };
     let kept = style.paint(style.symbol("█", "#"), Ink::Good);
     let lost = style.paint(style.symbol("░", "-"), Ink::Warning);
-    let gaps = || windows.iter().zip(windows.iter().skip(1));
+    let adjacent_windows = || windows.iter().zip(windows.iter().skip(1));
     let cell = |at: i64| ((at - first.since) * BAR_WIDTH / (last.at - first.since).max(1)).min(BAR_WIDTH - 1);
-    // Also the shortest gap gets a cell.
-    let has_gap =
-        |number| gaps().any(|(before, after)| (cell(before.at)..=cell(after.since)).contains(&number));
+    // Even the shortest gap gets a cell.
+    let has_gap = |number| {
+        adjacent_windows().any(|(before, after)| (cell(before.at)..=cell(after.since)).contains(&number))
+    };
     let bar: String =
         (0..BAR_WIDTH).map(|number| if has_gap(number) { lost.as_str() } else { &kept }).collect();
     let mut text = format!(
@@ -59,7 +60,7 @@ fn draw_timeline(windows: &[Window], style: &Style) -> String {
         time(last.at),
         describe_window(first)
     );
-    for (before, after) in gaps() {
+    for (before, after) in adjacent_windows() {
         text.push_str(&format!("  {lost} none between {} and {}\n", before.last, after.first));
         text.push_str(&format!("  {kept} {}\n", describe_window(after)));
     }

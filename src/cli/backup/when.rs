@@ -67,7 +67,7 @@ impl When {
         }
     }
 
-    /// `--at` for another machine.
+    /// The value of `--at`, in a form that means the same on another machine.
     pub(crate) fn time(&self) -> Option<String> {
         self.at.as_ref().map(|at| match at {
             At::Latest => "latest".to_owned(),

@@ -1,4 +1,4 @@
-//! Requests to the Kubernetes API. Each has the deadline, and its error names the RBAC permission.
+//! Requests to the Kubernetes API. Each has the deadline of `--timeout`, and its error names the RBAC permission.
 
 use std::fmt::Debug;
 use std::time::Duration;

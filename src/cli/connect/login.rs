@@ -1,7 +1,7 @@
 //! Credentials that expire: those of exec plugins, OIDC and token files.
 //!
-//! kube would run a plugin three times for one client and quote its arguments, variables and output in errors. And it would not store
-//! a new refresh token, after which kubectl's own is no longer valid.
+//! kube's own login is not used. It would run a plugin three times for one client, and quote its arguments, variables and output in
+//! errors. And it would not store a new refresh token, although a refresh invalidates the one that kubectl has.
 
 use std::io::IsTerminal as _;
 use std::process::Stdio;
@@ -30,7 +30,7 @@ use crate::problem::Problem;
 const LOGIN_DEADLINE: Duration = Duration::from_mins(10);
 const MAX_PLUGIN_OUTPUT_BYTES: u64 = 1 << 20;
 
-enum Source {
+enum CredentialSource {
     Plugin(Box<ExecConfig>),
     Oidc(Selection),
     /// The path of a token file. kube would send the line break at the file's end as part of the token.
@@ -55,7 +55,7 @@ struct Session {
 
 /// A client that logs in now, and again when its credentials have expired.
 pub(super) async fn client_with_login(mut config: Config, selection: Selection) -> Result<Client, Problem> {
-    let Some(source) = Source::take(&mut config.auth_info, selection) else {
+    let Some(source) = CredentialSource::take(&mut config.auth_info, selection) else {
         return client_without_login(config);
     };
     let current = Mutex::new(source.log_in(&config).await?);
@@ -91,7 +91,7 @@ fn has_expired(at: Option<Timestamp>) -> bool {
     at.is_some_and(|at| at <= Timestamp::now())
 }
 
-impl Source {
+impl CredentialSource {
     /// Removes the source of credentials from `user`, so that kube does not use it. As in kubectl, fixed credentials win over
     /// a plugin.
     fn take(user: &mut AuthInfo, selection: Selection) -> Option<Self> {
@@ -180,15 +180,19 @@ async fn run_plugin(plugin: &ExecConfig) -> Result<Credentials, Problem> {
     if !status.success() {
         return Err(failed(format!("has failed ({status}); log in again")));
     }
-    let mut found =
+    let mut credentials =
         serde_saphyr::from_slice(&output).map(|all: ExecCredential| all.status).unwrap_or_default();
-    for text in [&mut found.token, &mut found.client_certificate_data, &mut found.client_key_data] {
+    for text in
+        [&mut credentials.token, &mut credentials.client_certificate_data, &mut credentials.client_key_data]
+    {
         text.take_if(|text| text.is_empty());
     }
-    if found.token.is_none() && (found.client_certificate_data.is_none() || found.client_key_data.is_none()) {
+    if credentials.token.is_none()
+        && (credentials.client_certificate_data.is_none() || credentials.client_key_data.is_none())
+    {
         return Err(failed("has printed no ExecCredential with a token or a certificate".to_owned()));
     }
-    Ok(found)
+    Ok(credentials)
 }
 
 /// Reads a token file. The kubelet replaces the token of a service account, so the credentials expire after a minute.

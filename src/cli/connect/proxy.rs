@@ -23,13 +23,13 @@ pub(super) fn choose_proxy(
     if let Some(url) = configured {
         return parse(url, "proxy-url in the kubeconfig").map(Some);
     }
-    let set = |name: &str| variable(name).filter(|value| !value.is_empty());
-    let either = |name: &str| set(name).or_else(|| set(&name.to_lowercase()));
-    if is_loopback(server) || either("NO_PROXY").is_some_and(|list| is_excluded(server, &list)) {
+    let non_empty = |name: &str| variable(name).filter(|value| !value.is_empty());
+    let in_either_case = |name: &str| non_empty(name).or_else(|| non_empty(&name.to_lowercase()));
+    if is_loopback(server) || in_either_case("NO_PROXY").is_some_and(|list| is_excluded(server, &list)) {
         return Ok(None);
     }
     let name = if server.scheme_str() == Some("https") { "HTTPS_PROXY" } else { "HTTP_PROXY" };
-    either(name).map(|url| parse(&url, name)).transpose()
+    in_either_case(name).map(|url| parse(&url, name)).transpose()
 }
 
 /// Like kubectl, the program uses no proxy from the environment for a server on this machine.
@@ -46,7 +46,7 @@ fn is_excluded(server: &Uri, no_proxy: &str) -> bool {
         entry => entry.trim_start_matches("*.").trim_matches(['[', ']']),
     });
     let no_proxy = entries.collect::<Vec<_>>().join(",");
-    // The matcher gets a placeholder: it would take an invalid proxy URL for none, which `parse` reports.
+    // The matcher gets a placeholder for the proxy: it would treat an invalid URL as no proxy, but `parse` must report that.
     let matcher = Matcher::builder().all("http://proxy.invalid").no(no_proxy).build();
     matcher.intercept(server).is_none()
 }

@@ -113,7 +113,7 @@ impl CertificateFiles {
     /// Finds out by which name to address this machine, `127.0.0.1` or `localhost`: etcdctl accepts only a name that
     /// the certificate of the member behind `port` has, and in mode Secrets the user has chosen the names. If the
     /// handshakes are inconclusive, the first name that was not refused is used.
-    pub(super) async fn name_of(&self, port: u16, server: &str) -> anyhow::Result<&'static str> {
+    pub(super) async fn accepted_host_name(&self, port: u16, server: &str) -> anyhow::Result<&'static str> {
         const MAX_HANDSHAKE_RETRIES: usize = 3;
         let read = |key: &str| std::fs::read(self.directory.path().join(key));
         let identity = ClientIdentity {
@@ -214,7 +214,7 @@ mod tests {
         let data = fields.into_iter().map(|(name, value)| (name.to_owned(), text(value))).collect();
         let credentials =
             CertificateFiles::store(&Secret { data: Some(data), ..Secret::default() }, "own-client")?;
-        let chosen = credentials.name_of(port, "own-server").await;
+        let chosen = credentials.accepted_host_name(port, "own-server").await;
         server.abort();
         chosen
     }

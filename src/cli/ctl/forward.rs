@@ -33,8 +33,8 @@ impl Drop for Forward {
 }
 
 impl Forward {
-    /// Opens the first connection to the member before etcdctl starts, so that a refusal is reported with its cause and
-    /// not as etcdctl's "deadline exceeded".
+    /// Forwards to the Pod's client port. The first connection is opened at once, so that a refusal is reported with its cause
+    /// and not as etcdctl's "deadline exceeded".
     pub(crate) async fn open(host: &Host, pod: &str) -> anyhow::Result<Self> {
         Self::to_port(host, pod, CLIENT_PORT).await
     }
@@ -62,7 +62,7 @@ async fn forward_connections(
     pod: String,
     target: u16,
 ) {
-    let mut ready = Some(first);
+    let mut already_open = Some(first);
     let mut connections = JoinSet::new();
     // A client that retries would repeat the message without end.
     let reported = Arc::new(Once::new());
@@ -74,13 +74,13 @@ async fn forward_connections(
             terminal::print_error("The local port was closed.");
             return;
         };
-        let ready = ready.take();
+        let already_open = already_open.take();
         let host = host.clone();
         let pod = pod.clone();
         let reported = Arc::clone(&reported);
         connections.spawn(async move {
-            let opened = match ready {
-                Some(ready) => Ok(ready),
+            let opened = match already_open {
+                Some(already_open) => Ok(already_open),
                 None => open_port_forward(&host, &pod, target).await,
             };
             let failure = match opened {

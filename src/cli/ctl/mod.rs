@@ -58,8 +58,8 @@ pub(crate) struct Arguments {
     pub(crate) rest: Vec<OsString>,
 }
 
-/// Flags for the address and the certificates, which `ctl` sets itself by environment variables; etcdctl refuses to
-/// have both. (`--cluster` would connect to the members' own addresses, which only Pods can reach.)
+/// Flags for the address and the certificates, which `ctl` sets itself by environment variables; etcdctl refuses a flag
+/// whose variable is set. (`--cluster` would connect to the members' own addresses, which only Pods can reach.)
 const RESERVED_FLAGS: [&str; 7] =
     ["--cluster", "--endpoints", "--cacert", "--cert", "--key", "--insecure-transport", "--discovery-srv"];
 
@@ -85,26 +85,26 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         None => vec![any_member(&host, &cluster).await?],
         Some(chosen) => choose_members(&cluster, chosen)?,
     };
-    let mut ended = 0;
+    let mut exit_code = 0;
     for member in &members {
         if members.len() > 1 {
             terminal::print_error(&format!("{member}:"));
         }
-        ended = run_etcdctl(&arguments, &host, &cluster, credentials.as_ref(), member).await?;
-        if ended != 0 {
+        exit_code = run_etcdctl(&arguments, &host, &cluster, credentials.as_ref(), member).await?;
+        if exit_code != 0 {
             break;
         }
     }
-    let lacks_user = cluster.spec.auth.enabled
+    let certificate_lacks_etcd_user = cluster.spec.auth.enabled
         && cluster.spec.handover.is_some()
         && cluster.status.as_ref().and_then(|status| status.auth.as_deref()).and_then(Auth::of)
             != Some(Auth::On);
-    if ended != 0 && lacks_user && !arguments.root && arguments.user.is_none() {
+    if exit_code != 0 && certificate_lacks_etcd_user && !arguments.root && arguments.user.is_none() {
         terminal::print_error(
             "If permission is denied, use --root: the client certificate gets its etcd user when spec.handover is removed.",
         );
     }
-    Ok(Exit::Program(ended))
+    Ok(Exit::Program(exit_code))
 }
 
 /// The Secret with the client certificate to use; `None` without TLS.
@@ -163,7 +163,7 @@ async fn run_etcdctl(
     match credentials {
         Some(credentials) => {
             let name = match &cluster.spec.tls.secrets {
-                Some(secrets) => credentials.name_of(forward.port, &secrets.server).await?,
+                Some(secrets) => credentials.accepted_host_name(forward.port, &secrets.server).await?,
                 None => ADDRESS,
             };
             command.env("ETCDCTL_ENDPOINTS", format!("https://{name}:{}", forward.port));
@@ -173,7 +173,7 @@ async fn run_etcdctl(
             command.env("ETCDCTL_ENDPOINTS", format!("http://{ADDRESS}:{}", forward.port));
         }
     }
-    let child = command.spawn().map_err(|error| not_started(&arguments.etcdctl, error))?;
+    let child = command.spawn().map_err(|error| spawn_error(&arguments.etcdctl, error))?;
     Ok(shell_exit_code(signals.wait_and_forward(child).await?))
 }
 
@@ -196,7 +196,7 @@ fn shell_exit_code(ended: ExitStatus) -> u8 {
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
-fn not_started(etcdctl: &Path, error: std::io::Error) -> anyhow::Error {
+fn spawn_error(etcdctl: &Path, error: std::io::Error) -> anyhow::Error {
     if error.kind() == std::io::ErrorKind::NotFound {
         let shown = etcdctl.display();
         return Problem::Other(format!(
@@ -397,7 +397,7 @@ mod tests {
 
     #[test]
     fn a_missing_etcdctl_says_where_to_get_it() {
-        let error = not_started(Path::new("etcdctl"), std::io::Error::from(std::io::ErrorKind::NotFound));
+        let error = spawn_error(Path::new("etcdctl"), std::io::Error::from(std::io::ErrorKind::NotFound));
         expect!["there is no etcdctl on this machine: unpack it from a release of etcd 3.5 or newer (https://github.com/etcd-io/etcd/releases) into a directory of PATH, or name it with --etcdctl FILE"].assert_eq(&error.to_string());
     }
 

@@ -1,6 +1,6 @@
 //! `doctor --bundle`: a ZIP file for a bug report.
 //!
-//! **Invariant:** no Secret, no ConfigMap and no key of etcd is read for it. Objects and members' logs pass `redact`.
+//! **Invariant:** no Secret, no ConfigMap and no key of etcd is read for it. Objects and members' logs are filtered by `redact`.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -86,30 +86,32 @@ impl Bundle {
             ApiResource::erase::<PodDisruptionBudget>(&()),
             ApiResource::erase::<Event>(&()),
         ];
-        // The events come last, and are those of the objects before them.
+        // Events are last in `kinds`, so that only those about the objects collected before are kept.
         let mut uids: Vec<Value> = Vec::new();
         let mut schedules = Vec::new();
         for kind in kinds {
-            let is_own = kind.group == quorate_api::GROUP;
-            let mut all = ListParams::default().limit(MAX_OBJECTS);
-            all.label_selector =
-                (!is_own && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
+            let is_quorate_kind = kind.group == quorate_api::GROUP;
+            let mut parameters = ListParams::default().limit(MAX_OBJECTS);
+            parameters.label_selector =
+                (!is_quorate_kind && kind.kind != "Event").then(|| format!("{}={name}", names::CLUSTER));
             // Users and mirrors may be in any namespace.
             let is_anywhere = ["EtcdUser", "EtcdMirror"].contains(&kind.kind.as_str());
             let everywhere = if is_anywhere {
-                self.note_if_missing(host.untyped(&kind, None).list(&all).await)
+                self.note_if_missing(host.untyped(&kind, None).list(&parameters).await)
             } else {
                 None
             };
             let list = match everywhere {
                 Some(list) => Some(list),
-                None => self.note_if_missing(host.untyped(&kind, Some(&host.namespace)).list(&all).await),
+                None => {
+                    self.note_if_missing(host.untyped(&kind, Some(&host.namespace)).list(&parameters).await)
+                }
             };
             let Some(list) = list else { continue };
             let belongs = |object: &DynamicObject| match kind.kind.as_str() {
                 "EtcdCluster" => object.name_any() == name,
                 "Event" => object.data.pointer("/involvedObject/uid").is_some_and(|uid| uids.contains(uid)),
-                _ => !is_own || refers_to(object, &host.namespace, name),
+                _ => !is_quorate_kind || refers_to(object, &host.namespace, name),
             };
             let objects: Vec<DynamicObject> = list.into_iter().filter(belongs).collect();
             uids.extend(objects.iter().filter_map(|object| object.uid().map(Value::from)));
@@ -130,7 +132,7 @@ impl Bundle {
                 self.add_log(host, pod, parameters, |line| Some(redact::log_line(line))).await?;
             }
         }
-        // The other Pods of a schedule may run `du` or `history`, whose output has keys.
+        // Of a schedule's Pods, only those that store changes are read. The others may run `du` or `history`, whose output has keys.
         for uid in schedules {
             let labels = format!("{}={uid},app.kubernetes.io/component=backup-changes", names::BACKUP_UID);
             for pod in self
@@ -181,8 +183,12 @@ impl Bundle {
             self.add("missing.txt", &(self.missing.join("\n") + "\n"))?;
             " Its missing.txt lists what could not be read."
         };
-        let written = || format!("could not write {}", self.path.display());
-        self.zip.finish().with_context(written)?.persist_noclobber(&self.path).with_context(written)?;
+        let write_failed = || format!("could not write {}", self.path.display());
+        self.zip
+            .finish()
+            .with_context(write_failed)?
+            .persist_noclobber(&self.path)
+            .with_context(write_failed)?;
         Ok(format!(
             "Wrote {}. It has names and addresses of your systems; read it before you share it.{lacks}",
             self.path.display()
@@ -195,8 +201,9 @@ fn refers_to(object: &DynamicObject, namespace: &str, name: &str) -> bool {
     let Some(spec) = object.data.get("spec") else { return false };
     let sites = spec.get("sites").and_then(Value::as_array).into_iter().flatten();
     sites.chain([spec]).filter_map(|part| part.get("clusterRef")).any(|cluster| {
-        let home = cluster.get("namespace").and_then(Value::as_str).or(object.metadata.namespace.as_deref());
-        cluster.get("name").is_some_and(|found| found == name) && home == Some(namespace)
+        let cluster_namespace =
+            cluster.get("namespace").and_then(Value::as_str).or(object.metadata.namespace.as_deref());
+        cluster.get("name").is_some_and(|found| found == name) && cluster_namespace == Some(namespace)
     })
 }
 

@@ -57,7 +57,7 @@ pub(super) async fn read_certificates(members: &Members, survey: &Survey) -> Vec
     found
 }
 
-/// The member list from one member's own state. Reading it needs no quorum, which expired peer certificates may have ended.
+/// The member list from one member's own state. Reading it needs no quorum, which may be lost to expired peer certificates.
 async fn member_list(members: &Members, survey: &Survey) -> Option<MemberListResponse> {
     let (name, _) = survey.iter().find(|(_, answer)| answer.is_ok())?;
     let mut client = members.dialer.connect(members.addresses.get(name)?).await.ok()?;

@@ -26,7 +26,7 @@ use super::screen::format_paragraph;
 use super::source::{count_leases, parse_metrics, quota_in_status, read_metrics, require_status};
 use crate::comparison::{compare_voters, stored_hashes, survey_until_stable};
 use crate::exit::Exit;
-use crate::fences::{read_abandoned_copies, read_orphans};
+use crate::fences::{read_abandoned_copies, read_orphaned_fences};
 use crate::output::Output;
 use crate::reach::{Members, MetricsUrls, Target};
 use crate::style::{Ink, Style, strip_control_characters};
@@ -100,7 +100,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             // The comparison comes after the measurement, so that its requests are not in the metrics.
             (facts.data, advice) = compare_data(&members, &facts, &mut unchecked).await;
             if let Some((host, name)) = &kubernetes {
-                match read_orphans(host, name, &members).await {
+                match read_orphaned_fences(host, name, &members).await {
                     Ok(found) => fences = found,
                     Err(error) => unchecked.push(format!("the mirrors' fences: {error:#}")),
                 }
@@ -140,13 +140,13 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     for copies in abandoned {
         report.add(Check::AbandonedCopies, copies.to_string());
     }
-    let named =
+    let cluster_arguments =
         kubernetes.as_ref().map(|(host, name)| format!("{name} {}", target.connection.arguments(host)));
-    let json = as_json(&report, named.as_deref());
+    let json = as_json(&report, cluster_arguments.as_deref());
     if output.is_json() {
         output.json(&json)?;
     } else {
-        terminal::print(&as_text(&report, named.as_deref(), &arguments.appearance.style()))?;
+        terminal::print(&as_text(&report, cluster_arguments.as_deref(), &arguments.appearance.style()))?;
     }
     if let Some(mut bundle) = bundle {
         bundle.add("doctor.json", &format!("{json:#}\n"))?;
@@ -173,14 +173,19 @@ async fn compare_data(
     unchecked: &mut Vec<String>,
 ) -> (Data, Option<String>) {
     let survey = &facts.survey();
-    let seen =
+    let last_compaction =
         facts.members.iter().filter_map(|member| member.metrics.as_ref().ok()?.0.whole(COMPACTED)).max();
-    let suspect =
-        stored_hashes(members, survey, seen.map(u64::cast_signed)).await.filter(CompactionHashes::differ);
+    let differing_hashes = stored_hashes(members, survey, last_compaction.map(u64::cast_signed))
+        .await
+        .filter(CompactionHashes::differ);
     let is_large = survey.values().flatten().any(Answer::is_large);
-    // The operator reads the keys without a forwarded port, and its condition has the result.
-    let depth =
-        if is_large && facts.cluster.is_some() && suspect.is_none() { Depth::Lists } else { Depth::Keys };
+    // Unless hashes differ, the keys of a large EtcdCluster are left to the operator: it needs no forwarded port, and reports
+    // the result in a condition.
+    let depth = if is_large && facts.cluster.is_some() && differing_hashes.is_none() {
+        Depth::Lists
+    } else {
+        Depth::Keys
+    };
     if depth == Depth::Lists && survey.len() > 1 {
         unchecked.push("damage to keys since the operator's last comparison, because the database is large. `diff --members` reads them all".to_owned());
     }
@@ -189,7 +194,7 @@ async fn compare_data(
     }
     let data = compare_voters(members, survey, depth).await;
     let are_equal = matches!(&data, Data::Compared(compared) if !compared.differs());
-    let advice = if are_equal && let Some(CompactionHashes { revision, hashes, .. }) = suspect {
+    let advice = if are_equal && let Some(CompactionHashes { revision, hashes, .. }) = differing_hashes {
         let names =
             |group: &BTreeSet<_>| group.iter().map(|id| name_of(survey, *id)).collect::<Vec<_>>().join(", ");
         let sides = group_by_hash(&hashes).iter().map(names).collect::<Vec<_>>().join(" against ");
@@ -235,7 +240,7 @@ async fn observe_members(
             answer: answer.clone(),
             metrics,
             memory: pod.and_then(memory_limit),
-            killed: pod.and_then(last_kill_time),
+            killed: pod.and_then(last_oom_kill_time),
             quota,
         });
     }
@@ -246,7 +251,7 @@ async fn observe_members(
             answer: Err(MemberError::other(silence())),
             metrics: Err(silence()),
             memory: None,
-            killed: last_kill_time(pod),
+            killed: last_oom_kill_time(pod),
             quota: None,
         });
     }
@@ -260,7 +265,7 @@ async fn shares_port(members: &Members) -> bool {
     quorate_client::http::read_from(address, Some(identity), "/version").await.is_ok()
 }
 
-fn last_kill_time(pod: &Pod) -> Option<Timestamp> {
+fn last_oom_kill_time(pod: &Pod) -> Option<Timestamp> {
     let etcd =
         pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "etcd")?;
     let ends =

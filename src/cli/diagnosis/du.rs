@@ -110,7 +110,7 @@ async fn read_from_running_cluster(arguments: &Arguments) -> anyhow::Result<(Sou
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { name, from, since, prefixes, output, target, .. } = &arguments;
     if from.is_none() && (arguments.backup || since.is_some()) {
-        return in_a_pod(&arguments).await;
+        return run_in_pod(&arguments).await;
     }
     let is_live = name.is_some() || target.is_foreign();
     if is_live && from.is_some() && since.is_none() {
@@ -153,7 +153,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-async fn in_a_pod(arguments: &Arguments) -> anyhow::Result<Exit> {
+async fn run_in_pod(arguments: &Arguments) -> anyhow::Result<Exit> {
     let Arguments { name, since, target, .. } = arguments;
     let what = "--since needs backups: give their directory or bucket with --from";
     let name = name.as_ref().ok_or_else(|| Problem::Usage(what.to_owned()))?;
@@ -181,17 +181,19 @@ async fn earlier_backup(place: &Location, request: &Request, age: Duration) -> a
     let timelines = timelines_of_cluster(&catalog, request)
         .map_err(|refusal| explain_refusal(place, &catalog, request, refusal))?;
     let backups = || timelines.iter().flat_map(|timeline| &timeline.backups);
-    let then =
+    let cutoff =
         Timestamp::now().as_millisecond().saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX));
-    let found =
-        backups().filter(|backup| backup.made <= then).max_by_key(|backup| backup.made).ok_or_else(|| {
+    let found = backups()
+        .filter(|backup| backup.made <= cutoff)
+        .max_by_key(|backup| backup.made)
+        .ok_or_else(|| {
             let oldest = backups().map(|backup| backup.made).min();
             let oldest = oldest
                 .map(|made| format!("; the oldest is of {} UTC. Give a shorter --since", format_utc(made)));
             Problem::Other(format!(
                 "{} has no backup of Quorate from before {} UTC{}",
                 place.here(),
-                format_utc(then),
+                format_utc(cutoff),
                 oldest.unwrap_or_default()
             ))
         })?;
@@ -203,7 +205,7 @@ fn format_signed_size(bytes: i64) -> String {
 }
 
 impl Report {
-    /// Revisions, page headers, the unused ends of pages, leases and users.
+    /// The bytes that are neither keys, values nor free pages: revisions, page headers, the unused ends of pages, leases and users.
     fn overhead(&self) -> u64 {
         self.usage.bytes.saturating_sub(self.usage.free + self.usage.all.bytes())
     }
@@ -280,7 +282,7 @@ impl Report {
             &[heading_cells(&["   LIVE", "LARGEST KEYS"])].into_iter().chain(largest).collect::<Vec<_>>(),
             style,
         );
-        let most = usage
+        let most_history = usage
             .history
             .heaviest(MAX_KEY_ROWS)
             .into_iter()
@@ -288,7 +290,7 @@ impl Report {
         text += &format_section(
             &[heading_cells(&["HISTORY", "KEYS WITH MOST HISTORY"])]
                 .into_iter()
-                .chain(most)
+                .chain(most_history)
                 .collect::<Vec<_>>(),
             style,
         );

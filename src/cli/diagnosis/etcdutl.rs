@@ -13,7 +13,7 @@ use crate::problem::Problem;
 const PROGRAMS: [&str; 2] = ["etcdutl", "/usr/local/bin/etcdutl"];
 const MAX_ERROR_BYTES: u64 = 1024;
 
-/// The image of a running member, if it lacks the program. etcd's own images are not tried.
+/// The image of a running member, if it lacks etcdutl. etcd's own images are assumed to have it.
 pub(super) async fn image_without_etcdutl(host: &Host, members: &[Pod]) -> Result<Option<String>, Problem> {
     let Some((member, image)) = members.iter().find_map(|pod| Some((pod.name_any(), running_image(pod)?)))
     else {

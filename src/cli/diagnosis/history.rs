@@ -1,7 +1,7 @@
 //! `history`: what has happened to one key.
 //!
-//! The cheapest source is asked first: etcd for each version of a key that exists, then a continuous backup, which also has the times.
-//! Only a database has every record that etcd still keeps of a deleted key.
+//! The cheapest source is asked first: etcd, for each version of a key that exists; then a continuous backup, which also has the times.
+//! For a deleted key a snapshot is read, because only that has every record that etcd still keeps.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -112,7 +112,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return Err(Problem::Usage("the key is empty".to_owned()).into());
     }
     if let Some(name) = name
-        && let Some(exit) = in_a_pod(&arguments, name, &key).await?
+        && let Some(exit) = run_in_pod(&arguments, name, &key).await?
     {
         return Ok(exit);
     }
@@ -127,28 +127,28 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let Some(members) = connect_to_members(&arguments, name).await? else { return Ok(None) };
         anyhow::Ok(Some((ask_etcd(&members, &mut history).await?, members)))
     };
-    let (present, members) = unless_outage(asked.await, &arguments, place.is_some())?.unzip();
+    let (current_state, members) = unless_outage(asked.await, &arguments, place.is_some())?.unzip();
     if let Some(place) = place.as_ref().filter(|place| place.name.is_none()) {
-        read_changes(place, &request, present, *all, &mut history).await?;
+        read_changes(place, &request, current_state, *all, &mut history).await?;
     }
     let is_complete = history.ends_after(0, *all);
     if let Some(place) =
-        place.as_ref().filter(|place| place.name.is_some() || present.is_none() && !is_complete)
+        place.as_ref().filter(|place| place.name.is_some() || current_state.is_none() && !is_complete)
     {
         Source::backup(place, &named_or_newest(place, &request).await?)
             .await?
             .read(|file| history.add_database(file))?;
     }
     // A backup lacks the last seconds, in which a key may have been created and deleted again.
-    let is_absent = present.is_some_and(|now| now.modified.is_none());
+    let is_absent = current_state.is_some_and(|now| now.modified.is_none());
     let needs_snapshot = is_absent || *all && !is_complete;
     if needs_snapshot && let Some(members) = &members {
         Source::snapshot(members, NEEDS_ROOT).await?.read(|file| history.add_database(file))?;
     }
     if arguments.output.is_json() {
-        arguments.output.json(&as_json(&history, &arguments, present))?;
+        arguments.output.json(&as_json(&history, &arguments, current_state))?;
     } else {
-        terminal::print(&as_text(&history, &arguments, present, &arguments.appearance.style()))?;
+        terminal::print(&as_text(&history, &arguments, current_state, &arguments.appearance.style()))?;
     }
     Ok(if history.changes().next().is_some() { Exit::Done } else { Exit::Degraded })
 }
@@ -209,7 +209,7 @@ async fn show_prefix_history(
 
 /// Runs the command in a Pod that can read the cluster's continuous backup, if there is one. Not with `--values`, because the
 /// values would be in the Pod's log.
-async fn in_a_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Result<Option<Exit>> {
+async fn run_in_pod(arguments: &Arguments, name: &str, key: &[u8]) -> anyhow::Result<Option<Exit>> {
     const VERB: &[&str] = &["history", "--from"];
     if arguments.from.is_some() || arguments.no_backup || arguments.values {
         return Ok(None);
@@ -238,32 +238,33 @@ async fn ask_etcd(members: &Members, history: &mut History) -> anyhow::Result<Cu
     let asked = try_each_member(members, NEEDS_KEY, async |client| {
         let mut keys = client.kv_client().max_decoding_message_size(64 << 20);
         let mut options = GetOptions::new();
-        let mut present = CurrentState { cluster_id: 0, modified: None };
-        let mut before = i64::MAX;
+        let mut current_state = CurrentState { cluster_id: 0, modified: None };
+        let mut oldest_seen = i64::MAX;
         while let Some(found) = wait_for_answer(keys.get(history.key(), Some(options))).await? {
-            present.cluster_id = found.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
-            let Some(pair) = found.kvs().first().filter(|pair| (2..before).contains(&pair.mod_revision()))
+            current_state.cluster_id = found.header().map_or(0, etcd_client::ResponseHeader::cluster_id);
+            let Some(pair) =
+                found.kvs().first().filter(|pair| (2..oldest_seen).contains(&pair.mod_revision()))
             else {
                 break;
             };
-            before = pair.mod_revision();
-            present.modified.get_or_insert(before);
+            oldest_seen = pair.mod_revision();
+            current_state.modified.get_or_insert(oldest_seen);
             history.add_answer(pair);
-            if history.ends_after(before - 1, false) {
+            if history.ends_after(oldest_seen - 1, false) {
                 break;
             }
-            options = GetOptions::new().with_revision(before - 1).with_serializable();
+            options = GetOptions::new().with_revision(oldest_seen - 1).with_serializable();
         }
-        Ok(present)
+        Ok(current_state)
     });
     Ok(asked.await?.1)
 }
 
-/// Reads the files of a continuous backup from the newest to the oldest, as far as they can add anything.
+/// Reads the files of a continuous backup from the newest to the oldest, until older ones cannot add a change to show.
 async fn read_changes(
     place: &Location,
     request: &Request,
-    present: Option<CurrentState>,
+    current_state: Option<CurrentState>,
     all: bool,
     history: &mut History,
 ) -> anyhow::Result<()> {
@@ -276,9 +277,9 @@ async fn read_changes(
     // After a restore the cluster has another ID, and the later changes in the old timeline do not apply to it.
     let timeline = timelines
         .iter()
-        .rfind(|timeline| present.is_none_or(|now| timeline.id == format!("{:x}", now.cluster_id)));
+        .rfind(|timeline| current_state.is_none_or(|now| timeline.id == format!("{:x}", now.cluster_id)));
     let mut pieces: Vec<Piece> = Vec::new();
-    let mut before = present.and_then(|now| now.modified).unwrap_or(i64::MAX);
+    let mut before = current_state.and_then(|now| now.modified).unwrap_or(i64::MAX);
     for stretch in timeline.iter().flat_map(|timeline| timeline.stretches()).rev() {
         pieces.extend(stretch.between(stretch.window.first, before).into_iter().rev());
         before = before.min(stretch.window.first);
@@ -310,7 +311,7 @@ fn changes_to_show<'a>(history: &'a History, arguments: &Arguments) -> Vec<(&'a 
     history.changes().zip(earlier).take(arguments.limit.into()).collect()
 }
 
-fn as_json(history: &History, arguments: &Arguments, present: Option<CurrentState>) -> Value {
+fn as_json(history: &History, arguments: &Arguments, current_state: Option<CurrentState>) -> Value {
     let change = |(change, _): (&Change, _)| {
         json!({
             "revision": change.revision,
@@ -324,13 +325,18 @@ fn as_json(history: &History, arguments: &Arguments, present: Option<CurrentStat
         })
     };
     let changes: Value = changes_to_show(history, arguments).into_iter().map(change).collect();
-    json!({"key": escaped(history.key()), "exists": present.map(|now| now.modified.is_some()), "changes": changes, "more": history.is_full()})
+    json!({"key": escaped(history.key()), "exists": current_state.map(|now| now.modified.is_some()), "changes": changes, "more": history.is_full()})
 }
 
-fn as_text(history: &History, arguments: &Arguments, present: Option<CurrentState>, style: &Style) -> String {
+fn as_text(
+    history: &History,
+    arguments: &Arguments,
+    current_state: Option<CurrentState>,
+    style: &Style,
+) -> String {
     let changes = changes_to_show(history, arguments);
     let Some((oldest, _)) = changes.last() else {
-        let absent = if present.is_some() { "The key does not exist, and no" } else { "No" };
+        let absent = if current_state.is_some() { "The key does not exist, and no" } else { "No" };
         return format_paragraph(
             &format!(
                 "{absent} change of {} is kept. If it is a prefix, add --prefix. If it was deleted before the last compaction, an earlier backup has it: give that with --from.",
@@ -369,7 +375,7 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<CurrentStat
     text.extend(table.next());
     for ((change, earlier), line) in changes.iter().zip(table) {
         text.push(line);
-        let before = earlier.filter(|earlier| change.follows(earlier));
+        let direct_predecessor = earlier.filter(|earlier| change.follows(earlier));
         if arguments.values && change.version > 0 {
             let painted = |line: DiffLine| {
                 let ink = match line {
@@ -383,12 +389,12 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<CurrentStat
                 )
             };
             text.extend(
-                difference(before.map_or(&[], |before| &before.value), &change.value)
+                difference(direct_predecessor.map_or(&[], |earlier| &earlier.value), &change.value)
                     .into_iter()
                     .map(painted),
             );
         }
-        if earlier.is_some() && before.is_none() {
+        if earlier.is_some() && direct_predecessor.is_none() {
             text.push(style.paint("(changes in between are not kept)", Ink::Faint));
         }
     }
@@ -408,7 +414,7 @@ fn as_text(history: &History, arguments: &Arguments, present: Option<CurrentStat
     if !has_times {
         notes.push(no_times);
     }
-    if present.is_some_and(|now| now.modified.is_none())
+    if current_state.is_some_and(|now| now.modified.is_none())
         && history.changes().next().is_some_and(|last| last.version > 0)
     {
         notes.insert(0, "The key does not exist any more.");

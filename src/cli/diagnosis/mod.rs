@@ -44,10 +44,11 @@ impl Prefixes {
         Grouping { prefix, separator: self.separator, depth: self.depth }
     }
 
-    /// Which rows are shown. `all` is the rank of all keys together.
-    fn selection<T>(&self, rank: fn(T) -> u64, all: u64) -> Selection<T> {
-        let (least, most) = self.limit.map_or(((all / 100).max(1), 8), |limit| (0, limit.into()));
-        Selection { rank, least, most }
+    /// Which rows are shown. `total_rank` is the rank of all keys together.
+    fn selection<T>(&self, rank: fn(T) -> u64, total_rank: u64) -> Selection<T> {
+        let (min_rank, max_rows) =
+            self.limit.map_or(((total_rank / 100).max(1), 8), |limit| (0, limit.into()));
+        Selection { rank, min_rank, max_rows }
     }
 
     /// These flags, for a command that runs in a Pod.

@@ -41,7 +41,7 @@ pub(super) fn share_cell(part: u64, all: u64, style: &Style) -> Cell {
 /// The name of a row, indented by its level.
 pub(super) fn name_cell<T>(row: &Row<T>) -> Cell {
     let indent = "  ".repeat(row.level);
-    let name = escaped(row.prefix.get(row.inherited..).unwrap_or_default());
+    let name = escaped(row.prefix.get(row.parent_prefix_length..).unwrap_or_default());
     match row.kind {
         RowKind::Exact => plain_cell(format!("{indent}{name}")),
         RowKind::LowerBound => plain_cell(format!("{indent}{name} (at least)")),

@@ -26,7 +26,7 @@ use crate::terminal::Progress;
 
 /// How long a member may take for one small request.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
-/// The count that is reported for a list of leases above the client's limit of 4 MiB. Such a list has more.
+/// The count that is reported if the list of leases exceeds the client's limit of 4 MiB. The real count is higher.
 const MAX_COUNTED_LEASES: u64 = 300_000;
 
 /// Why a request to a member has failed.
@@ -71,10 +71,11 @@ pub(super) async fn wait_for_answer<T>(
     }
 }
 
-/// Tries one member after the other, followers first. `needs` says which permission the request needs. Also returns the member's name.
+/// Tries one member after the other, followers first. Returns the name of the first that succeeds, and its result.
+/// `permission_hint` is the sentence that follows a refusal by etcd's auth.
 pub(super) async fn try_each_member<T>(
     members: &Members,
-    needs: &str,
+    permission_hint: &str,
     mut request: impl AsyncFnMut(Client) -> Result<T, Failure>,
 ) -> anyhow::Result<(String, T)> {
     let mut order: Vec<_> = members.addresses.iter().collect();
@@ -86,25 +87,29 @@ pub(super) async fn try_each_member<T>(
     });
     let mut failures = Vec::new();
     for (name, address) in order {
-        let done = match members.dialer.connect(address).await {
+        let result = match members.dialer.connect(address).await {
             Ok(client) => request(client).await,
             Err(error) => Err(Failure::of(&quorate_client::error::chain(&error))),
         };
-        match done {
-            Ok(done) => return Ok((name.clone(), done)),
+        match result {
+            Ok(result) => return Ok((name.clone(), result)),
             Err(Failure::Member(why)) => failures.push(format!("{name}: {why}")),
             Err(Failure::Denied(why)) => {
-                return Err(Problem::Forbidden(format!("etcd refuses the request ({why}). {needs}")).into());
+                return Err(Problem::Forbidden(format!(
+                    "etcd refuses the request ({why}). {permission_hint}"
+                ))
+                .into());
             }
             Err(Failure::Local(error)) => return Err(error),
         }
     }
-    let seen = if failures.is_empty() {
+    let causes = if failures.is_empty() {
         "the cluster has no running member".to_owned()
     } else {
         failures.join("; ")
     };
-    Err(Problem::Other(format!("no member serves the request ({seen}); `doctor` shows what is wrong")).into())
+    Err(Problem::Other(format!("no member serves the request ({causes}); `doctor` shows what is wrong"))
+        .into())
 }
 
 /// Fails if etcd refuses this user the members' status. In a survey, a refusal looks like a member that is down.
@@ -178,7 +183,7 @@ pub(super) async fn count_leases(members: &Members) -> Result<u64, NoAnswer> {
     }
 }
 
-/// Whether etcd could not be reached or did not serve, so that a backup may be read instead.
+/// Whether the error is a [`Problem::Other`], as when etcd cannot be reached or does not serve. A backup may then be read instead.
 pub(super) fn is_outage(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Problem::Other(_)))
 }
@@ -187,7 +192,7 @@ pub(super) fn parse_metrics(page: &Result<String, NoAnswer>) -> Result<Metrics, 
     page.as_deref().map(Metrics::parse).map_err(Clone::clone)
 }
 
-fn no_space(error: &std::io::Error) -> anyhow::Error {
+fn temp_file_error(error: &std::io::Error) -> anyhow::Error {
     let directory = std::env::temp_dir();
     let what = format!(
         "the snapshot cannot be written to {}: {error}. Set TMPDIR to a directory with room for the database",
@@ -198,10 +203,14 @@ fn no_space(error: &std::io::Error) -> anyhow::Error {
 
 /// Writes a member's snapshot to `file`, and returns the member's name and the checksum. A member streams a snapshot from its disk,
 /// whereas it builds the answer to a range, or to a watch of old revisions, in memory.
-async fn receive_snapshot(members: &Members, needs: &str, file: &mut File) -> anyhow::Result<(String, Sum)> {
-    let local = |error: std::io::Error| Failure::Local(no_space(&error));
-    try_each_member(members, needs, async |mut client| {
-        // Another member may have sent a part.
+async fn receive_snapshot(
+    members: &Members,
+    permission_hint: &str,
+    file: &mut File,
+) -> anyhow::Result<(String, Sum)> {
+    let local = |error: std::io::Error| Failure::Local(temp_file_error(&error));
+    try_each_member(members, permission_hint, async |mut client| {
+        // A member that was tried before may have sent part of its snapshot.
         file.set_len(0).and_then(|()| file.rewind()).map_err(local)?;
         let progress = Progress::new("of a snapshot read");
         match save(&mut client, file, |written, missing| progress.report(written, written + missing)).await {
@@ -214,15 +223,16 @@ async fn receive_snapshot(members: &Members, needs: &str, file: &mut File) -> an
     .await
 }
 
-/// A snapshot whose values may be written back: it is whole, and of a member that reads with quorum and whose data are not in doubt.
-pub(crate) async fn checked_snapshot(members: &Members, needs: &str) -> anyhow::Result<Snapshot> {
+/// A snapshot whose values are safe to write back: it is whole and not behind the members that read with quorum, and the
+/// members' data are not known to differ.
+pub(crate) async fn checked_snapshot(members: &Members, permission_hint: &str) -> anyhow::Result<Snapshot> {
     let (_, head) = members.head()?;
     anyhow::ensure!(
         !members.differ,
         "the members' data differ: `kubectl quorate status` says what is done about it"
     );
-    let mut file = tempfile::NamedTempFile::new().map_err(|error| no_space(&error))?;
-    let (member, sum) = receive_snapshot(members, needs, file.as_file_mut()).await?;
+    let mut file = tempfile::NamedTempFile::new().map_err(|error| temp_file_error(&error))?;
+    let (member, sum) = receive_snapshot(members, permission_hint, file.as_file_mut()).await?;
     let snapshot =
         examine(file.path(), sum).with_context(|| format!("what {member} has sent cannot be used"))?;
     anyhow::ensure!(
@@ -245,9 +255,9 @@ impl Source {
     }
 
     /// Receives a snapshot into a temporary file without a name, which disappears with this process.
-    pub(super) async fn snapshot(members: &Members, needs: &str) -> anyhow::Result<Self> {
-        let mut file = tempfile::tempfile().map_err(|error| no_space(&error))?;
-        let (member, _) = receive_snapshot(members, needs, &mut file).await?;
+    pub(super) async fn snapshot(members: &Members, permission_hint: &str) -> anyhow::Result<Self> {
+        let mut file = tempfile::tempfile().map_err(|error| temp_file_error(&error))?;
+        let (member, _) = receive_snapshot(members, permission_hint, &mut file).await?;
         Self::open(member, file)
     }
 

@@ -35,7 +35,7 @@ const NEEDS_READ: &str =
 /// Limit of a watch response. etcd fragments responses at its request limit, but never within one event.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const MAX_HOT_KEYS: usize = 5;
-/// The watch is behind if its last event is so many revisions older than the beginning of the interval.
+/// The watch is behind if its last event is more than this many revisions older than the beginning of the interval.
 const MAX_WATCH_LAG: i64 = 20;
 
 #[derive(clap::Args, Debug)]
@@ -70,7 +70,8 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, &'static str> {
 struct Watch {
     member: String,
     stream: WatchStream,
-    /// Reads the cluster's revision, at `key`, which the user may read. A separate connection is not delayed by a backlog of events.
+    /// Reads the cluster's revision by a request for `key`, which the user may read. As a separate connection, it is not delayed
+    /// by a backlog of events.
     probe: Client,
     key: Vec<u8>,
     position: Position,
@@ -108,11 +109,11 @@ struct Load {
     commit: Option<f64>,
     watchers: f64,
     slow_watchers: f64,
-    leases: f64,
+    leases_granted: f64,
     /// Bytes of the answers and events that the member has sent to clients.
-    sent: u64,
+    sent_bytes: u64,
     /// Bytes that the member's Go runtime holds.
-    memory: u64,
+    memory_bytes: u64,
 }
 
 impl Position {
@@ -171,10 +172,10 @@ impl Watch {
             end.await;
             read_revision(probe, key).await
         });
-        let now = loop {
+        let head = loop {
             tokio::select! {
                 biased;
-                now = &mut end => break now,
+                head = &mut end => break head,
                 message = stream.message(), if !has_ended => match message.map_err(Failure::from).and_then(check_watch_response) {
                     Ok(response) => {
                         let last = response.events().last().and_then(|event| Some(event.kv()?.mod_revision()));
@@ -185,12 +186,12 @@ impl Watch {
                 },
             }
         };
-        let now = match now {
-            Ok(now) if !has_ended => now,
+        let head = match head {
+            Ok(head) if !has_ended => head,
             Ok(_) | Err(_) => return Err(format!("The watch of {member} has ended, so writes are missing.")),
         };
         // For a watcher that is behind, etcd reads its whole backlog again and again, while its writes wait.
-        if position.end_interval(now) {
+        if position.end_interval(head) {
             return Err("The watch is too slow, so writes are missing: give a --prefix.".to_owned());
         }
         Ok(())
@@ -256,16 +257,19 @@ async fn show_until_interrupted(arguments: &Arguments) -> anyhow::Result<Exit> {
             },
         };
         let mut activity = Activity::default();
-        let mut now = Vec::new();
+        let mut after = Vec::new();
         let end = async {
             sleep_until(begun + *interval).await;
-            now = read_metrics(&members).await.iter().map(parse_metrics).collect();
+            after = read_metrics(&members).await.iter().map(parse_metrics).collect();
         };
         let gap = watch.count(&mut activity, &grouping, end).await.err();
         let length = std::mem::replace(&mut begun, Instant::now()).elapsed();
         let all = activity.prefixes.sum();
-        let loads = now.iter().zip(&before).map(|(now, before)| {
-            now.as_ref().map(|now| Load::of(now, before.as_ref().unwrap_or(now))).map_err(Clone::clone)
+        let loads = after.iter().zip(&before).map(|(after, before)| {
+            after
+                .as_ref()
+                .map(|after| Load::of(after, before.as_ref().unwrap_or(after)))
+                .map_err(Clone::clone)
         });
         let frame = Frame {
             time: Timestamp::now(),
@@ -279,7 +283,7 @@ async fn show_until_interrupted(arguments: &Arguments) -> anyhow::Result<Exit> {
             keys: activity.keys.heaviest(MAX_HOT_KEYS),
             members: members.addresses.keys().cloned().zip(loads).collect(),
         };
-        running = frame.gap.is_none().then_some((members, now, watch));
+        running = frame.gap.is_none().then_some((members, after, watch));
         terminal::print(&match terminal::height() {
             _ if output.is_json() => format!("{}\n", frame.json()),
             Some(height) => frame.screen(&arguments.appearance.style(), height, number == 0),
@@ -301,9 +305,9 @@ impl Load {
             commit,
             watchers,
             slow_watchers,
-            leases: interval.get(LEASES_GRANTED).unwrap_or_default(),
-            sent: interval.whole(SENT).unwrap_or_default(),
-            memory: now.heap_bytes().unwrap_or_default(),
+            leases_granted: interval.get(LEASES_GRANTED).unwrap_or_default(),
+            sent_bytes: interval.whole(SENT).unwrap_or_default(),
+            memory_bytes: now.heap_bytes().unwrap_or_default(),
         }
     }
 }
@@ -320,9 +324,12 @@ fn latency_cell(seconds: Option<f64>) -> Cell {
 
 impl Frame {
     /// Leases granted per second. Every member applies every grant, so the highest count is taken.
-    fn leases(&self) -> f64 {
-        let most =
-            self.members.iter().filter_map(|(_, load)| Some(load.as_ref().ok()?.leases)).fold(0.0, f64::max);
+    fn leases_granted(&self) -> f64 {
+        let most = self
+            .members
+            .iter()
+            .filter_map(|(_, load)| Some(load.as_ref().ok()?.leases_granted))
+            .fold(0.0, f64::max);
         most / self.length.as_secs_f64()
     }
 
@@ -350,7 +357,7 @@ impl Frame {
                     grouped(puts),
                     grouped(deletes),
                     format_size(bytes),
-                    self.leases()
+                    self.leases_granted()
                 ),
                 Ink::Plain,
             ),
@@ -368,8 +375,8 @@ impl Frame {
                     latency_cell(load.commit),
                     plain_cell(load.watchers.to_string()),
                     slow,
-                    plain_cell(format_size(self.rate(load.sent))),
-                    plain_cell(format_size(load.memory)),
+                    plain_cell(format_size(self.rate(load.sent_bytes))),
+                    plain_cell(format_size(load.memory_bytes)),
                     name,
                 ]
             }
@@ -406,17 +413,17 @@ impl Frame {
             ]
         };
         // The keys get at most half of the remaining rows, and the prefixes the rest.
-        let room = height.saturating_sub(above.len() + 5);
-        let keys = self.keys.len().min(room / 2);
-        let table = |last: &str, rows: &[Row<Writes>], most: usize, bars: &Style| {
+        let free_rows = height.saturating_sub(above.len() + 5);
+        let keys = self.keys.len().min(free_rows / 2);
+        let table = |last: &str, rows: &[Row<Writes>], max_rows: usize, bars: &Style| {
             let head = heading_cells(&["SHARE", "PUTS/s", "DELS/s", "BYTES/s", last]);
             let rows: Vec<_> =
-                [head].into_iter().chain(rows.iter().take(most).map(|one| row(one, bars))).collect();
+                [head].into_iter().chain(rows.iter().take(max_rows).map(|one| row(one, bars))).collect();
             [vec![String::new()], table_lines(&rows, style)].concat()
         };
         let all = [
             above,
-            table("PREFIX", &self.prefixes, room - keys, style),
+            table("PREFIX", &self.prefixes, free_rows - keys, style),
             table("HOTTEST KEYS", &self.keys, keys, &without_bars),
         ]
         .concat();
@@ -434,7 +441,7 @@ impl Frame {
             let [puts, deletes, bytes] = self.rates(sum);
             format!("{kind} puts/s={puts} deletes/s={deletes} bytes/s={bytes} {rest}")
         };
-        let mut all = vec![writes("all", self.all, &format!("leases/s={:.1}", self.leases()))];
+        let mut all = vec![writes("all", self.all, &format!("leases/s={:.1}", self.leases_granted()))];
         all.extend(self.gap.iter().map(|gap| format!("warning {gap}")));
         for (kind, rows) in [("prefix", &self.prefixes), ("key", &self.keys)] {
             all.extend(
@@ -450,8 +457,8 @@ impl Frame {
                 latency_cell(load.commit).0,
                 load.watchers,
                 load.slow_watchers,
-                self.rate(load.sent),
-                load.memory
+                self.rate(load.sent_bytes),
+                load.memory_bytes
             ),
             Err(why) => format!("warning The metrics of {name} cannot be read: {why}. Either it is down, or, with --endpoints, its metrics have another address, which --metrics takes."),
         }));
@@ -465,8 +472,8 @@ impl Frame {
         let key = |row: &Row<Writes>| json!({"key": escaped(&row.prefix), "puts": row.sum.puts, "deletes": row.sum.deletes, "bytes": row.sum.bytes});
         let member = |(name, load): &(String, Result<Load, NoAnswer>)| match load {
             Ok(load) => json!({
-                "name": name, "leader": load.is_leader, "watchers": load.watchers, "slowWatchers": load.slow_watchers, "leasesGranted": load.leases,
-                "sentBytes": load.sent, "memoryBytes": load.memory,
+                "name": name, "leader": load.is_leader, "watchers": load.watchers, "slowWatchers": load.slow_watchers, "leasesGranted": load.leases_granted,
+                "sentBytes": load.sent_bytes, "memoryBytes": load.memory_bytes,
                 "fsyncP99Seconds": load.fsync.map(|seconds| seconds.min(f64::MAX)), "commitP99Seconds": load.commit.map(|seconds| seconds.min(f64::MAX)),
             }),
             Err(why) => json!({"name": name, "error": why}),

@@ -49,16 +49,16 @@ pub(super) async fn read_mirror(host: &Host, name: &str) -> Result<EtcdMirror, P
     }
 }
 
-pub(super) async fn patch_mirror(change: &EditArguments, what: &Value) -> anyhow::Result<Exit> {
+pub(super) async fn patch_mirror(change: &EditArguments, patch: &Value) -> anyhow::Result<Exit> {
     let host = change.named.connection.open().await?;
     let object = read_mirror(&host, &change.named.name).await?;
-    write_change(&host, change, what).await?;
-    warn_of_git(&object, what);
+    write_change(&host, change, patch).await?;
+    warn_of_gitops(&object, patch);
     Ok(Exit::Done)
 }
 
-pub(super) fn warn_of_git(before: &EtcdMirror, what: &Value) {
-    if let Some(warning) = what.get("spec").and_then(|spec| git::gitops_warning(&before.metadata, spec)) {
+pub(super) fn warn_of_gitops(before: &EtcdMirror, patch: &Value) {
+    if let Some(warning) = patch.get("spec").and_then(|spec| git::gitops_warning(&before.metadata, spec)) {
         terminal::print_error(warning.trim_end());
     }
 }
@@ -97,7 +97,7 @@ pub(super) async fn request_verification(change: &EditArguments) -> anyhow::Resu
 pub(super) async fn write_change(
     host: &Host,
     change: &EditArguments,
-    what: &Value,
+    patch: &Value,
 ) -> anyhow::Result<EtcdMirror> {
     let name = &change.named.name;
     let parameters = PatchParams {
@@ -107,9 +107,9 @@ pub(super) async fn write_change(
     };
     let mirrors = host.objects::<EtcdMirror>();
     let changed =
-        mirrors.send("patch", Some(name), mirrors.api.patch(name, &parameters, &Patch::Merge(what))).await?;
+        mirrors.send("patch", Some(name), mirrors.api.patch(name, &parameters, &Patch::Merge(patch))).await?;
     if change.dry_run {
-        let yaml = serde_saphyr::to_string(what).context("could not write the change as YAML")?;
+        let yaml = serde_saphyr::to_string(patch).context("could not write the change as YAML")?;
         terminal::print(&format!("# The change would be:\n{yaml}"))?;
     } else {
         terminal::print(&format!("etcdmirror.quorate.dev/{name} patched\n"))?;

@@ -24,7 +24,7 @@ pub(super) async fn follow_switchover(
     name: &str,
     to: &str,
     before: &EtcdMirrorStatus,
-    longest: Duration,
+    timeout: Duration,
     next_steps: &str,
 ) -> anyhow::Result<Exit> {
     let api: Api<EtcdMirror> = Api::namespaced(host.client.clone(), &host.namespace);
@@ -49,7 +49,7 @@ pub(super) async fn follow_switchover(
     };
     let (why, exit) = tokio::select! {
         ended = watched => return ended,
-        () = tokio::time::sleep(longest) => (format!("Not done within {} s.", longest.as_secs_f64()), Exit::Timeout),
+        () = tokio::time::sleep(timeout) => (format!("Not done within {} s.", timeout.as_secs_f64()), Exit::Timeout),
         Ok(()) = tokio::signal::ctrl_c() => ("\nInterrupted.".to_owned(), Exit::Program(EXIT_INTERRUPTED)),
     };
     terminal::print_error(&format!("{why} {next_steps}"));
@@ -96,7 +96,7 @@ fn may_concern_lost_site(spec: &EtcdMirrorSpec, status: &EtcdMirrorStatus, reaso
 /// have had the same sites, and the reasons why nothing was switched, because this command has solved them.
 fn status_since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> EtcdMirrorStatus {
     status.switch.take_if(|switch| switch.finished_at.is_some() && Some(&*switch) == before.switch.as_ref());
-    let answered = [
+    let resolved_reasons = [
         Reason::FenceMissing,
         Reason::SwitchRefused,
         Reason::FailoverRefused,
@@ -104,9 +104,9 @@ fn status_since(mut status: EtcdMirrorStatus, before: &EtcdMirrorStatus) -> Etcd
         Reason::WritersKeptOut,
     ]
     .map(|reason| reason.to_string());
-    status
-        .conditions
-        .retain(|condition| !answered.contains(&condition.reason) || !before.conditions.contains(condition));
+    status.conditions.retain(|condition| {
+        !resolved_reasons.contains(&condition.reason) || !before.conditions.contains(condition)
+    });
     status
 }
 

@@ -25,7 +25,7 @@ use crate::output::Output;
 use crate::problem::Problem;
 use crate::restore::in_place::{InPlace, describe_consequences, has_ended, wrong_id};
 use crate::restore::pod::until_interrupted;
-use crate::restore::upload::upload_file;
+use crate::restore::upload::{Uploaded, upload_file};
 use crate::{reach, terminal};
 
 /// Arguments of `raise-revision`.
@@ -45,13 +45,18 @@ pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> 
     let name = &arguments.named.name;
     let host = arguments.named.connection.open().await?;
     let mirror = read_mirror(&host, name).await?;
-    if let Some((target, begun)) = arguments.begun(&host, &mirror).await {
-        return restore_at_revision(&target, EtcdRestore::new("", begun.spec.clone()), Some(begun)).await;
+    if let Some((target, earlier_run)) = arguments.earlier_run(&host, &mirror).await {
+        return restore_at_revision(
+            &target,
+            EtcdRestore::new("", earlier_run.spec.clone()),
+            Some(earlier_run),
+        )
+        .await;
     }
     let (site, cluster) = find_follower(&mirror).map_err(Problem::Usage)?;
     let target = arguments.open(&host, cluster).await?;
     let Some(goal) = find_target_revision(&target, &mirror, site).await? else { return Ok(Exit::Done) };
-    let Some(given) = &arguments.gives_up else {
+    let Some(given_id) = &arguments.gives_up else {
         terminal::print(&format!(
             "Restores  {}, the site {site}, from a new backup of itself, which passes through this machine\n\
              Raises    its revision to {}\n{}\n\
@@ -64,12 +69,12 @@ pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> 
                 "",
                 &format!("{name} continues from its checkpoint in the backup")
             ),
-            target.present()?,
+            target.current_cluster_id()?,
             arguments.named.connection.arguments(&host)
         ))?;
         return Ok(Exit::Done);
     };
-    let earlier = target.earlier(given).await?;
+    let earlier = target.earlier_restore(given_id).await?;
     if let Some(other) = earlier.as_ref().filter(|other| !has_ended(other)) {
         let what = format!(
             "the EtcdRestore {} restores {} already: wait for its end, or delete it to cancel it",
@@ -78,15 +83,15 @@ pub(super) async fn execute(arguments: &RaiseArguments) -> anyhow::Result<Exit> 
         );
         return Err(Problem::Usage(what).into());
     }
-    if target.present()? != given {
-        return Err(wrong_id(&cluster.name, given).into());
+    if target.current_cluster_id()? != given_id {
+        return Err(wrong_id(&cluster.name, given_id).into());
     }
-    let from = until_interrupted(Box::pin(own_backup(&target))).await?;
+    let from = until_interrupted(Box::pin(upload_new_backup(&target))).await?;
     // The backup may have taken long.
     let mirror = read_mirror(&host, name).await?;
     find_follower(&mirror).map_err(Problem::Usage)?;
     let Some(goal) = self::find_target_revision(&target, &mirror, site).await? else { return Ok(Exit::Done) };
-    restore_at_revision(&target, target.object(from, given, Some(goal)), earlier).await
+    restore_at_revision(&target, target.restore_object(from, given_id, Some(goal)), earlier).await
 }
 
 impl RaiseArguments {
@@ -98,13 +103,13 @@ impl RaiseArguments {
 
     /// The restore that an earlier run with the same cluster ID has created, unless it has failed. Both sites are searched, because
     /// a failover continues as soon as the revision is raised.
-    async fn begun(&self, host: &Host, mirror: &EtcdMirror) -> Option<(InPlace, EtcdRestore)> {
-        let given = self.gives_up.as_deref()?;
+    async fn earlier_run(&self, host: &Host, mirror: &EtcdMirror) -> Option<(InPlace, EtcdRestore)> {
+        let given_id = self.gives_up.as_deref()?;
         for cluster in mirror.spec.sites.iter().filter_map(|site| site.cluster_ref.as_ref()) {
-            // The other site may be gone. An error at the follower comes again, and is reported then.
+            // Errors are skipped, because the other site may be gone. An error at the follower recurs later, and is reported then.
             let Ok(target) = self.open(host, cluster).await else { continue };
-            let Ok(Some(earlier)) = target.earlier(given).await else { continue };
-            let has_failed = has_ended(&earlier) && target.found.cluster_id() == Some(given);
+            let Ok(Some(earlier)) = target.earlier_restore(given_id).await else { continue };
+            let has_failed = has_ended(&earlier) && target.found.cluster_id() == Some(given_id);
             if earlier.spec.raise_revision_to.is_some() && !has_failed {
                 return Some((target, earlier));
             }
@@ -113,7 +118,7 @@ impl RaiseArguments {
     }
 }
 
-/// The site that is not published and its EtcdCluster, or why the command is not for this mirror now.
+/// The follower site and its EtcdCluster, or why the command cannot be used on this mirror now.
 fn find_follower(mirror: &EtcdMirror) -> Result<(&str, &SiteClusterRef), String> {
     let name = mirror.name_any();
     if mirror.spec.revisions != Revisions::Rising {
@@ -176,7 +181,7 @@ async fn find_target_revision(
 }
 
 /// Saves a backup of the cluster on a volume beside it.
-async fn own_backup(target: &InPlace) -> anyhow::Result<RestoreFrom> {
+async fn upload_new_backup(target: &InPlace) -> anyhow::Result<RestoreFrom> {
     const FILE: &str = "own.db";
     // The backup contains all keys of the cluster, so only this user may read it.
     let directory = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
@@ -184,7 +189,7 @@ async fn own_backup(target: &InPlace) -> anyhow::Result<RestoreFrom> {
     let cluster = target.found.name_any();
     let members = reach::forward_to_members(&target.host, &cluster).await?;
     save_verified(&members, &cluster, directory.path(), FILE).await?;
-    let (claim, file) =
+    let Uploaded { claim, file } =
         upload_file(&target.host, &target.found, &directory.path().join(FILE), target.output).await?;
     let store = BackupStore { claim_name: Some(claim), ..BackupStore::default() };
     Ok(RestoreFrom { store: Some(store), file: Some(file), ..RestoreFrom::default() })

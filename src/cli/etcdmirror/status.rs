@@ -50,9 +50,9 @@ fn agent_address(url: &str) -> Result<String, &'static str> {
 
 pub(super) async fn show_mirror(arguments: &StatusArguments) -> anyhow::Result<Exit> {
     let StatusArguments { name, agent, connection, output } = arguments;
-    let (whole, text, exit) = if let Some(address) = agent {
-        let (whole, status) = ask_agent(address).await?;
-        (whole, format_facts(address, &status, None), exit_code(&status))
+    let (raw_json, text, exit) = if let Some(address) = agent {
+        let (raw_json, status) = ask_agent(address).await?;
+        (raw_json, format_facts(address, &status, None), exit_code(&status))
     } else if let Some(name) = name {
         let object = read_mirror(&connection.open().await?, name).await?;
         (json!(object), format_details(&object), exit_code(&object.status.unwrap_or_default()))
@@ -68,7 +68,7 @@ pub(super) async fn show_mirror(arguments: &StatusArguments) -> anyhow::Result<E
         (list, all.iter().map(format_details).collect::<Vec<_>>().join("\n"), worst)
     };
     if output.is_json() {
-        output.json(&whole)?;
+        output.json(&raw_json)?;
     } else {
         terminal::print(&terminal::wrap_to_terminal(&text))?;
     }
@@ -84,11 +84,12 @@ async fn ask_agent(address: &str) -> Result<(Value, EtcdMirrorStatus), Problem> 
     };
     let answer = quorate_client::http::read(address, "/status").await.map_err(failed)?;
     // Every field is optional, so any JSON object would pass for an agent that starts.
-    let whole = serde_json::from_slice::<Value>(&answer).ok().filter(|whole| whole.get("phase").is_some());
-    let whole = whole.ok_or_else(|| failed(format!("{address}: another program answers")))?;
+    let raw_json =
+        serde_json::from_slice::<Value>(&answer).ok().filter(|raw_json| raw_json.get("phase").is_some());
+    let raw_json = raw_json.ok_or_else(|| failed(format!("{address}: another program answers")))?;
     let agent: AgentStatus =
-        serde_json::from_value(whole.clone()).map_err(|error| failed(format!("{address}: {error}")))?;
-    Ok((whole, host::status(&agent, Timestamp::now())))
+        serde_json::from_value(raw_json.clone()).map_err(|error| failed(format!("{address}: {error}")))?;
+    Ok((raw_json, host::status(&agent, Timestamp::now())))
 }
 
 /// What is lost if a site is given up.
@@ -244,13 +245,13 @@ fn site_line(site: &SiteStatus, is_asked: bool) -> String {
 }
 
 fn format_steps(switch: &SwitchStatus) -> String {
-    let taken = |started: &str, finished: &Option<String>| {
+    let duration_text = |started: &str, finished: &Option<String>| {
         let started: Timestamp = started.parse().ok()?;
         let finished: Timestamp = finished.as_ref()?.parse().ok()?;
         Some(format!(" {:.1}s", finished.duration_since(started).as_secs_f64()))
     };
     let names = switch.steps.iter().map(|step| {
-        format!("{}{}", step.name, taken(&step.started_at, &step.finished_at).unwrap_or_default())
+        format!("{}{}", step.name, duration_text(&step.started_at, &step.finished_at).unwrap_or_default())
     });
     let mut text = format!("{} -> {}: {}", switch.from, switch.to, names.collect::<Vec<_>>().join(", "));
     if let Some(finished) = &switch.finished_at {

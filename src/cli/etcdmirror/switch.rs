@@ -10,7 +10,7 @@ use quorate_plan::mirror::self_heal::{GIT_HAS, git_has, override_annotation};
 use quorate_plan::mirror::writers::{COMMAND, WRITERS_STOPPED, is_left_over, said, stopped};
 use serde_json::{Value, json};
 
-use super::edit::{EditArguments, read_mirror, warn_of_git, write_change};
+use super::edit::{EditArguments, read_mirror, warn_of_gitops, write_change};
 use super::progress::follow_switchover;
 use super::status::describe_missing_writes;
 use crate::connect::parse_duration;
@@ -18,7 +18,7 @@ use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::{git, terminal};
 
-/// How often the confirmation of stopped writers is written again, if the spec is edited meanwhile.
+/// How many times the confirmation of stopped writers is written again, if the spec is edited meanwhile.
 const MAX_CONFIRMATION_WRITES: usize = 3;
 /// For this long after a switchover, a command without `--to` may be an accidental repetition, so it asks first.
 const ASK_BEFORE_SWITCH_BACK_WITHIN: SignedDuration = SignedDuration::from_hours(1);
@@ -79,22 +79,23 @@ pub(super) async fn switch_over(switch: &SwitchArguments) -> anyhow::Result<Exit
             Problem::Usage("nothing was changed: name the site that you want with --to".to_owned()).into()
         );
     }
-    let mut what = json!({"spec": {"active": to}});
+    let mut patch = json!({"spec": {"active": to}});
     if switch.writers_stopped {
-        what = with_confirmation(&object, &to).map_err(Problem::Usage)?;
+        patch = with_confirmation(&object, &to).map_err(Problem::Usage)?;
     }
-    let what = with_gives_up(what, &object, &to, switch.gives_up.is_some());
-    let mut changed = write_change(&host, &switch.change, &what).await?;
+    let patch = with_gives_up(patch, &object, &to, switch.gives_up.is_some());
+    let mut changed = write_change(&host, &switch.change, &patch).await?;
     terminal::print(&describe_consequences(&object, &to, switch.gives_up.as_deref()))?;
-    warn_of_git(&object, &what);
+    warn_of_gitops(&object, &patch);
     // The confirmation is valid for one generation of the spec only. If the spec was edited meanwhile, write it again.
     for _ in 0..MAX_CONFIRMATION_WRITES {
-        let counts = !switch.writers_stopped || switch.change.dry_run || stopped(&changed).is_some();
-        if counts || changed.spec.active != to {
+        let needs_no_rewrite =
+            !switch.writers_stopped || switch.change.dry_run || stopped(&changed).is_some();
+        if needs_no_rewrite || changed.spec.active != to {
             break;
         }
-        let what = with_confirmation(&changed, &to).map_err(Problem::Usage)?;
-        changed = write_change(&host, &switch.change, &what).await?;
+        let patch = with_confirmation(&changed, &to).map_err(Problem::Usage)?;
+        changed = write_change(&host, &switch.change, &patch).await?;
     }
     let Some(longest) = wait else { return Ok(Exit::Done) };
     let before = object.status.clone().unwrap_or_default();
@@ -152,31 +153,33 @@ fn confirmation_question(
         .then(|| format!("{active} has become active within the last hour. Switch back to {to}?"))
 }
 
-/// The commands that a user can run after the wait has ended early. `place` has the flags that select the same EtcdMirror.
-fn next_steps(object: &EtcdMirror, to: &str, switch: &SwitchArguments, place: &str) -> String {
+/// The commands that a user can run after the wait has ended early. `scope_flags` has the flags that select the same EtcdMirror.
+fn next_steps(object: &EtcdMirror, to: &str, switch: &SwitchArguments, scope_flags: &str) -> String {
     let command = format!("kubectl quorate mirror switch {}", switch.change.named.name);
-    let wait =
-        format!("continues without this command. To wait for it:\n  {command} --to {to} --wait {place}");
+    let wait = format!(
+        "continues without this command. To wait for it:\n  {command} --to {to} --wait {scope_flags}"
+    );
     let source = object.status.as_ref().and_then(|status| status.source.as_deref());
     match source.filter(|source| *source != to) {
         _ if switch.gives_up.is_some() => format!("The failover {wait}"),
         Some(old) => format!(
-            "The switchover {wait}\nTo cancel it, or to switch back once {to} is active:\n  {command} --to {old} {place}"
+            "The switchover {wait}\nTo cancel it, or to switch back once {to} is active:\n  {command} --to {old} {scope_flags}"
         ),
         None => format!("The change {wait}"),
     }
 }
 
-/// Adds `givesUp` to the change, or removes an old one that names the new site; and notes the value that Git has.
-fn with_gives_up(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool) -> Value {
+/// Adds `givesUp` to the patch, or removes an old one that names the new site. If a GitOps tool owns `spec.active`, the patch also
+/// records that tool's value in the annotation [`GIT_HAS`]; a switch back to that value removes the annotation.
+fn with_gives_up(mut patch: Value, object: &EtcdMirror, to: &str, is_failover: bool) -> Value {
     let failover =
-        if gives_up { object.status.as_ref().and_then(|status| status.failover.as_ref()) } else { None };
+        if is_failover { object.status.as_ref().and_then(|status| status.failover.as_ref()) } else { None };
     // A merge patch would keep the optional fields of an earlier value.
     let value = failover.map(|GivesUp { site, term, attempt, unfinished_scan }| {
         json!({"site": site, "term": term, "attempt": attempt, "unfinishedScan": unfinished_scan.then_some(true)})
     });
     let is_in_the_way = object.spec.gives_up.as_ref().is_some_and(|old| old.site == to);
-    if let Some(spec) = what.get_mut("spec").and_then(Value::as_object_mut)
+    if let Some(spec) = patch.get_mut("spec").and_then(Value::as_object_mut)
         && (value.is_some() || is_in_the_way)
     {
         spec.insert("givesUp".to_owned(), value.into());
@@ -184,34 +187,34 @@ fn with_gives_up(mut what: Value, object: &EtcdMirror, to: &str, gives_up: bool)
     let overrides = object.spec.active != to && git::owning_tool(&object.metadata, "active").is_some();
     let noted = override_annotation(&object.spec.active, object.metadata.generation.unwrap_or_default());
     let note = if git_has(object) == Some(to) { Some(Value::Null) } else { overrides.then(|| noted.into()) };
-    if let (Some(note), Some(fields)) = (note, what.as_object_mut()) {
+    if let (Some(note), Some(fields)) = (note, patch.as_object_mut()) {
         let metadata = fields.entry("metadata").or_insert_with(|| json!({"annotations": {}}));
         if let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
             annotations.insert(GIT_HAS.to_owned(), note);
         }
     }
-    what
+    patch
 }
 
 /// What a user must know about the switch to `to`, one sentence per line.
 fn describe_consequences(object: &EtcdMirror, to: &str, gives_up: Option<&str>) -> String {
     let status = object.status.clone().unwrap_or_default();
-    let changes = gives_up.is_some() || status.source.as_deref() != Some(to);
+    let changes_active_site = gives_up.is_some() || status.source.as_deref() != Some(to);
     let lost = gives_up.map(|site| describe_missing_writes(&status, site));
     let gap = gives_up.and_then(|_| failover_gap(object.metadata.name.as_deref()?, &object.spec, &status));
-    let revisions = (changes && object.spec.revisions == Revisions::Independent).then(|| {
+    let revisions = (changes_active_site && object.spec.revisions == Revisions::Independent).then(|| {
         format!(
             "Warning: {to} has unrelated revisions. A client that resumes a watch there silently misses changes: restart all \
              clients, and those that cache their data. spec.revisions: Rising prevents that."
         )
     });
-    let twin = object
+    let other_declaration = object
         .spec
         .agent
         .site
         .as_ref()
         .map(|_| "Make the same change in the other site's declaration.".to_owned());
-    [lost, gap, revisions, twin].into_iter().flatten().map(|line| line + "\n").collect()
+    [lost, gap, revisions, other_declaration].into_iter().flatten().map(|line| line + "\n").collect()
 }
 
 /// The site that remains if this one is given up, or why that is not possible.
@@ -244,9 +247,9 @@ fn with_confirmation(object: &EtcdMirror, to: &str) -> Result<Value, String> {
     let term = object.status.as_ref().and_then(|status| u64::try_from(status.term?).ok());
     let term = term.ok_or("the mirror has not reported its active site yet; try again in a few seconds")?;
     // Removes a fence that 0.1.0 has left in the spec (format 1); otherwise it would stay for good.
-    let clears = is_left_over(object);
-    let spec = if clears { json!({"active": to, "fence": null}) } else { json!({"active": to}) };
-    let is_edit = clears || object.spec.active != to;
+    let removes_old_fence = is_left_over(object);
+    let spec = if removes_old_fence { json!({"active": to, "fence": null}) } else { json!({"active": to}) };
+    let is_edit = removes_old_fence || object.spec.active != to;
     let generation = object.metadata.generation.unwrap_or_default() + i64::from(is_edit);
     Ok(json!({"metadata": {"annotations": {WRITERS_STOPPED: said(generation, term)}}, "spec": spec}))
 }
@@ -273,13 +276,13 @@ fn site_to_activate(object: &EtcdMirror, switch: &SwitchArguments) -> Result<Opt
     let names: Vec<&str> = object.spec.sites.iter().map(|site| site.name.as_str()).collect();
     let source = object.status.as_ref().and_then(|status| status.source.as_deref());
     // If the switch was requested without a fence, only the confirmation is missing.
-    let waits = switch.writers_stopped && source.is_some_and(|source| source != active);
+    let awaits_confirmation = switch.writers_stopped && source.is_some_and(|source| source != active);
     let other = names.iter().find(|name| *name != active).copied().unwrap_or_default();
-    let to = switch.to.as_deref().unwrap_or(if waits { active } else { other });
+    let to = switch.to.as_deref().unwrap_or(if awaits_confirmation { active } else { other });
     if !names.contains(&to) {
         return Err(format!("{to} is not a site of this mirror; its sites are {}", names.join(" and ")));
     }
-    if to == active && !waits {
+    if to == active && !awaits_confirmation {
         return Ok(None);
     }
     // This cancels a switch that was requested but not done, so no writer has to stop for it.

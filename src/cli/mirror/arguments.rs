@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::{etcdmirror, logging};
 
 /// Arguments that an agent's configuration file replaces.
-const IN_THE_FILE: [&str; 27] = [
+const REPLACED_BY_CONFIG: [&str; 27] = [
     "source",
     "source_ca",
     "source_cert",
@@ -53,7 +53,7 @@ pub(crate) struct Arguments {
     pub(super) action: Option<Action>,
     /// Mirror between two sites with the settings of this file, which is read again when it changes. It replaces the
     /// flags for sites and keys; /status reports the state.
-    #[arg(long, value_name = "FILE", conflicts_with_all = IN_THE_FILE)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = REPLACED_BY_CONFIG)]
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]
     pub(super) follow: Follow,
@@ -317,16 +317,16 @@ pub(super) struct Resolved {
     pub(super) pace: Pace,
 }
 
-/// The flags that also apply beside a file.
-pub(super) struct Process {
+/// The flags that also apply with `--config`.
+pub(super) struct ProcessFlags {
     pub(super) listen: Option<SocketAddr>,
     pub(super) log_format: logging::Format,
     pub(super) give_up_after: Option<Duration>,
 }
 
 impl Follow {
-    pub(super) fn process(&self) -> Process {
-        Process { listen: self.listen, log_format: self.log_format, give_up_after: self.give_up_after }
+    pub(super) fn process(&self) -> ProcessFlags {
+        ProcessFlags { listen: self.listen, log_format: self.log_format, give_up_after: self.give_up_after }
     }
 
     pub(super) fn resolved(self) -> Result<Resolved, Problem> {
@@ -340,13 +340,13 @@ impl Follow {
             leases: self.leases.into(),
         };
         let overwrite = matches!(self.initial_sync, Some(InitialSync::Overwrite));
-        let is_set = self.initial_sync.is_some() || self.prune;
+        let has_sync_policy = self.initial_sync.is_some() || self.prune;
         let config = config.in_order();
         config.keyspace().map_err(|error| Problem::Usage(error.to_string()))?;
         let settings = RunSettings {
             id: mirror_id(&self.id)?,
             config,
-            policy: is_set.then_some(InitialSyncPolicy { overwrite, prune: self.prune }),
+            policy: has_sync_policy.then_some(InitialSyncPolicy { overwrite, prune: self.prune }),
             limits: Limits::default().paced(self.keys_per_second),
             epoch: String::new(),
             resync: self.resync.is_some(),

@@ -22,7 +22,7 @@ use quorate_mirror::verify::verify;
 use quorate_operator::listen::listen;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::arguments::{Follow, Process, Resolved};
+use super::arguments::{Follow, ProcessFlags, Resolved};
 use crate::exit::Exit;
 use crate::problem::Problem;
 use crate::{logging, terminal};
@@ -33,7 +33,7 @@ const STUCK_TIMEOUT: Duration = Duration::from_mins(10);
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs the agent of a configuration file, until it gets a signal or another agent takes over.
-pub(super) async fn by_file(file: &Path, arguments: &Follow) -> anyhow::Result<Exit> {
+pub(super) async fn run_from_file(file: &Path, arguments: &Follow) -> anyhow::Result<Exit> {
     let config = file::read(file).map_err(|error| Problem::Usage(error.to_string()))?;
     if arguments.dry_run {
         let (request, notes) = file::dry_run(&config)
@@ -84,9 +84,9 @@ async fn wait_until_stuck(shared_report: &SharedReport, after: Duration) -> Stop
     loop {
         clock.tick().await;
         let report = shared_report.read();
-        let at = report.view.as_ref().map(|view| (view.revision, view.counts, view.stats.transactions));
-        if at != before {
-            before = at;
+        let progress = report.view.as_ref().map(|view| (view.revision, view.counts, view.stats.transactions));
+        if progress != before {
+            before = progress;
             since = Instant::now();
         }
         if let Some(trouble) = report.trouble() {
@@ -121,14 +121,14 @@ pub(super) async fn execute(arguments: Follow) -> anyhow::Result<Exit> {
 /// Runs the engine without an agent. `message` describes a stop in terms of the flags or of the file.
 async fn run_engine(
     request: RunRequest,
-    process: &Process,
+    process: &ProcessFlags,
     message: impl Fn(&Stop) -> String,
 ) -> anyhow::Result<Exit> {
     let mode = request.settings.mode;
     let patience = process.give_up_after;
-    let ends = mode != Mode::Follow;
+    let is_single_run = mode != Mode::Follow;
     // A mirror that runs as a service waits until invalid certificate files are corrected. A single run fails at once.
-    if ends {
+    if is_single_run {
         for access in [&request.source, &request.target] {
             if let Err(error) = check_certificates(access).await {
                 let stop = Stop::Denied(error.to_string(), None);
@@ -144,19 +144,20 @@ async fn run_engine(
     if process.listen.is_some() {
         serve_status(process.listen, shared_report.clone(), None).await?;
     }
-    let line = std::io::stderr().is_terminal().then(|| tokio::spawn(draw_progress(shared_report.clone())));
+    let progress_task =
+        std::io::stderr().is_terminal().then(|| tokio::spawn(draw_progress(shared_report.clone())));
     let streams = || shared_report.read().view.as_ref().is_some_and(|view| view.phase == Phase::Stream);
     let count = ignored::count_daily(|| streams().then(|| request.clone()), drop);
     let renew = renew_holding_lease(&request.settings.id, || request.target.clone());
     let ended = tokio::select! {
         ended = run(request.clone(), shared_report.clone(), termination_signal()?) => ended,
         stop = wait_until_stopped_for(patience, || shared_report.read().stopped.clone()) => Ok(Ended::Stopped(stop)),
-        stop = wait_until_stuck(&shared_report, patience.unwrap_or(STUCK_TIMEOUT)), if ends => Ok(Ended::Stopped(stop)),
-        never = Box::pin(count), if !ends => match never {},
-        never = Box::pin(renew), if !ends => match never {},
+        stop = wait_until_stuck(&shared_report, patience.unwrap_or(STUCK_TIMEOUT)), if is_single_run => Ok(Ended::Stopped(stop)),
+        never = Box::pin(count), if !is_single_run => match never {},
+        never = Box::pin(renew), if !is_single_run => match never {},
     };
-    if let Some(line) = line {
-        line.abort();
+    if let Some(progress_task) = progress_task {
+        progress_task.abort();
         terminal::print_error("");
     }
     let Ended::Stopped(stop) = ended.map_err(|error| Problem::Usage(error.to_string()))? else {
@@ -280,8 +281,8 @@ fn print_result(verdict: &quorate_mirror::verify::VerifyResult) -> anyhow::Resul
         text.push_str(&format!("{} {how}\n", shown(&key.key)));
     }
     terminal::print(&text)?;
-    let alike = counts.missing + counts.differing + counts.extra == 0;
-    Ok(if alike { Exit::Done } else { Exit::Degraded })
+    let are_equal = counts.missing + counts.differing + counts.extra == 0;
+    Ok(if are_equal { Exit::Done } else { Exit::Degraded })
 }
 
 /// Prints in one line why the mirror has stopped, and returns the exit code.
@@ -289,9 +290,9 @@ fn report_stop(stop: &Stop, message: &str) -> Exit {
     let code = match stop {
         Stop::Done => return Exit::Done,
         Stop::Counted { counts, .. } => {
-            let alike = counts.missing + counts.differing + counts.extra == 0;
+            let are_equal = counts.missing + counts.differing + counts.extra == 0;
             terminal::print_error(message);
-            return if alike { Exit::Done } else { Exit::Degraded };
+            return if are_equal { Exit::Done } else { Exit::Degraded };
         }
         Stop::SameCluster(_) | Stop::EndpointsDisagree(_) => 3,
         Stop::TargetDiffers(_) => 10,

@@ -31,7 +31,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         Some(Action::Unfence(of)) => unfence::execute(of).await,
         Some(Action::EtcdMirror(verb)) => etcdmirror::execute(verb).await,
         None => match arguments.config {
-            Some(file) => follow::by_file(&file, &arguments.follow).await,
+            Some(file) => follow::run_from_file(&file, &arguments.follow).await,
             None => follow::execute(arguments.follow).await,
         },
     }

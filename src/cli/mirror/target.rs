@@ -16,20 +16,25 @@ use crate::terminal;
 pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
     let id = mirror_id(&of.id)?;
     let access = of.target.access()?;
-    let done = promote::promote(&access, &id).await?;
-    let had = done.checkpoint.as_ref().map_or("an unknown revision".to_owned(), |checkpoint| {
-        format!("revision {} of the cluster {}", checkpoint.position.revision(), checkpoint.source.cluster)
-    });
+    let promotion = promote::promote(&access, &id).await?;
+    let source_position =
+        promotion.checkpoint.as_ref().map_or("an unknown revision".to_owned(), |checkpoint| {
+            format!(
+                "revision {} of the cluster {}",
+                checkpoint.position.revision(),
+                checkpoint.source.cluster
+            )
+        });
     terminal::print(&format!(
-        "promoted in term {} at revision {} of the target, which has the source's data up to {had}\n",
-        done.term, done.revision
+        "promoted in term {} at revision {} of the target, which has the source's data up to {source_position}\n",
+        promotion.term, promotion.revision
     ))?;
-    let whole =
-        done.checkpoint.is_some_and(|checkpoint| matches!(checkpoint.position, Position::Stream { .. }));
-    if !whole {
+    let was_scan_complete =
+        promotion.checkpoint.is_some_and(|checkpoint| matches!(checkpoint.position, Position::Stream { .. }));
+    if !was_scan_complete {
         terminal::print_error("a scan was not complete: the target has a mix of old and new keys");
     }
-    match &done.leased {
+    match &promotion.leased {
         Ok(0) => {}
         Ok(leased) => terminal::print(&format!(
             "{leased} keys that had a lease in the source expire in 60 s, unless their owners write them again\n"
@@ -38,7 +43,7 @@ pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
             "keys that had a lease in the source may stay for ever: {why}; repeat the command"
         )),
     }
-    match &done.let_in {
+    match &promotion.let_in {
         Ok(false) => {}
         Ok(true) => {
             terminal::print("writers that an earlier switch kept out have their permissions again\n")?;
@@ -47,7 +52,11 @@ pub(super) async fn promote_target(of: OfTarget) -> anyhow::Result<Exit> {
             "writers may still be kept out by an earlier switch: {why}; repeat the command with --target-user root"
         )),
     }
-    Ok(if whole && done.let_in.is_ok() && done.leased.is_ok() { Exit::Done } else { Exit::Degraded })
+    Ok(if was_scan_complete && promotion.let_in.is_ok() && promotion.leased.is_ok() {
+        Exit::Done
+    } else {
+        Exit::Degraded
+    })
 }
 
 pub(super) async fn release_target(of: OfTarget) -> anyhow::Result<Exit> {

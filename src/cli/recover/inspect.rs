@@ -26,7 +26,7 @@ const EXIT_USAGE: i32 = 64;
 /// What the Pods of one run share.
 struct Inspection<'a> {
     host: &'a Host,
-    model: Model<'a>,
+    template: Model<'a>,
     patience: Duration,
 }
 
@@ -50,8 +50,8 @@ None => format!("no member of {name} has a Pod: set spec.state to Running, remov
     })?;
     let image = image.map(str::to_owned).or_else(|| MemberPod::of(newest, Timestamp::now()).guard_image);
     let image = image.context("the members' Pods do not show Quorate's image: name it with --image")?;
-    let model = Model { cluster, member: newest.spec.clone().unwrap_or_default(), image };
-    let inspection = Inspection { host, model, patience };
+    let template = Model { cluster, member: newest.spec.clone().unwrap_or_default(), image };
+    let inspection = Inspection { host, template, patience };
     let all = cluster.status.iter().flat_map(|status| &status.members);
     let voters: Vec<_> = all.filter(|member| !member.joining).collect();
     let read = voters.iter().map(|voter| inspection.volume(&voter.name, pod_of(&before, &voter.name).node));
@@ -65,12 +65,12 @@ None => format!("no member of {name} has a Pod: set spec.state to Running, remov
 }
 
 impl Inspection<'_> {
-    /// A failed request is an error, never a lost volume.
+    /// Reads one member's volume. A failed request is an error, never evidence that the volume is lost.
     async fn volume(&self, member: &str, node: Option<String>) -> anyhow::Result<VolumeEvidence> {
         let host = self.host;
         let claim = host.objects::<PersistentVolumeClaim>().find(member).await?;
         let Some(claim) = claim else { return Ok(VolumeEvidence::Useless("its volume is gone")) };
-        if claim.labels().get(names::CLUSTER_UID) != self.model.cluster.metadata.uid.as_ref() {
+        if claim.labels().get(names::CLUSTER_UID) != self.template.cluster.metadata.uid.as_ref() {
             return Ok(VolumeEvidence::Useless("its volume belongs to another EtcdCluster"));
         }
         anyhow::ensure!(
@@ -78,13 +78,14 @@ impl Inspection<'_> {
             "the volume {member} is being deleted, and would go when the members stop. If you need its data, save them first with `kubectl quorate backup save`. Then delete the Pod {member}"
         );
         let seconds = i64::try_from(self.patience.as_secs()).unwrap_or(i64::MAX).saturating_add(60);
-        let inherited = Inherited::shared_by(&self.model.cluster.metadata, &claim.metadata);
-        let [little, larger] = self.model.inspection_pod(member, node.as_deref(), seconds).map(|mut pod| {
-            inherited.add_untracked_metadata(&mut pod.metadata);
-            pod
-        });
-        let pod = match CommandPod::create(host, &little).await {
-            Err(Problem::Forbidden(_)) => CommandPod::create(host, &larger).await?,
+        let inherited = Inherited::shared_by(&self.template.cluster.metadata, &claim.metadata);
+        let [small_pod, larger_pod] =
+            self.template.inspection_pod(member, node.as_deref(), seconds).map(|mut pod| {
+                inherited.add_untracked_metadata(&mut pod.metadata);
+                pod
+            });
+        let pod = match CommandPod::create(host, &small_pod).await {
+            Err(Problem::Forbidden(_)) => CommandPod::create(host, &larger_pod).await?,
             created => created?,
         };
         // Without a grace period, because a dead node confirms no deletion.
@@ -105,11 +106,11 @@ impl Inspection<'_> {
                 let answer = logs.send("get", Some(name), logs.api.logs(name, &LogParams::default())).await?;
                 let data: Data = serde_json::from_str(&answer)
                     .with_context(|| format!("the answer of the Pod {name} cannot be read"))?;
-                Ok(VolumeEvidence::of(data, self.model.cluster.cluster_id()))
+                Ok(VolumeEvidence::of(data, self.template.cluster.cluster_id()))
             }
             Ok((Some(EXIT_USAGE), _)) => anyhow::bail!(
                 "{} is too old to read a volume: name the operator's image with --image",
-                self.model.image
+                self.template.image
             ),
             Ok((_, message)) => Ok(VolumeEvidence::Unread(message.unwrap_or_default())),
             Err(why) => Ok(VolumeEvidence::Unread(why.unwrap_or_else(late))),

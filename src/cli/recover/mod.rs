@@ -1,6 +1,6 @@
 //! `recover`: a cluster whose quorum is lost for good goes on from the volume of one member.
 //!
-//! **Invariant:** an EtcdRestore is created only if the evidence of this very run leaves no majority that could live, and the user has
+//! **Invariant:** an EtcdRestore is created only if the evidence of this very run shows that no majority can return, and the user has
 //! named exactly the lost members and the ID of the current data. The operator does the rest (`quorate_plan::restore`).
 
 mod inspect;
@@ -86,24 +86,24 @@ async fn read_volumes(
     }
 }
 
-/// Shows the evidence and the plan. With consent it returns when the new cluster serves.
+/// Shows the evidence and the plan. With `--gives-up` it recovers, and returns when the new cluster serves.
 pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let Arguments { name, lost, gives_up, survivor, image, patience, wait, output, connection } = &arguments;
     let target = InPlace::open(name, *wait, connection, *output).await?;
-    let InPlace { host, found, place, .. } = &target;
+    let InPlace { host, found, scope_flags, .. } = &target;
     let mut earlier = None;
     if let Some(given) = gives_up.as_deref() {
-        let is_present = found.cluster_id() == Some(given);
+        let is_current_id = found.cluster_id() == Some(given);
         let is_meant =
             |member: &Option<String>| member.is_some() && (survivor.is_none() || member == survivor);
-        earlier = target.earlier(given).await?;
+        earlier = target.earlier_restore(given).await?;
         // After a failure the members run again, and the evidence must be new.
-        let goes_on =
-            |one: &EtcdRestore| is_meant(&one.spec.from.survivor) && !(has_ended(one) && is_present);
-        if let Some(begun) = earlier.clone().filter(goes_on) {
-            return run_recovery(&target, target.object(begun.spec.from, given, None), earlier).await;
+        let is_resumable =
+            |one: &EtcdRestore| is_meant(&one.spec.from.survivor) && !(has_ended(one) && is_current_id);
+        if let Some(begun) = earlier.clone().filter(is_resumable) {
+            return run_recovery(&target, target.restore_object(begun.spec.from, given, None), earlier).await;
         }
-        if !is_present {
+        if !is_current_id {
             return Err(wrong_id(name, given).into());
         }
     }
@@ -117,14 +117,14 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         );
         return Err(Problem::Other(message).into());
     }
-    let present = target.present()?;
+    let current_id = target.current_cluster_id()?;
     if still_has_quorum(host, found).await? {
-        return needs_nothing(name, *output);
+        return report_nothing_needed(name, *output);
     }
     output.text("First each member's volume is read, in a Pod of its own.\n")?;
     let members = read_volumes(&target, image.as_deref(), *patience).await?;
     if still_has_quorum(host, &target.cluster().await?).await? {
-        return needs_nothing(name, *output);
+        return report_nothing_needed(name, *output);
     }
     output.text(&format!("\n{}\n", format_evidence(&members)))?;
     let foreign = found.status.as_ref().map_or(&[][..], |status| &status.foreign_members);
@@ -135,7 +135,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let schedules = status::backups::list_schedules(host, name).await.unwrap_or_default();
     let backup = schedules.into_iter().filter_map(|one| one.status?.last).max_by_key(|last| last.revision);
     output.sentences(&plan.message(name, backup.as_ref()))?;
-    output.text(&describe_consequences(found, "", &target.mirrors().await))?;
+    output.text(&describe_consequences(found, "", &target.describe_mirrors().await))?;
     output.text("\n")?;
     let source = &plan.source.status.name;
     let names = plan.lost.join(",");
@@ -145,12 +145,12 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         let patience =
             patience.map(|own| format!(" --patience={}s", own.as_secs().max(1))).unwrap_or_default();
         let command = format!(
-            "kubectl quorate recover {name} --survivor={source} --lost={names} --gives-up={present}{image}{patience} {place}"
+            "kubectl quorate recover {name} --survivor={source} --lost={names} --gives-up={current_id}{image}{patience} {scope_flags}"
         );
         output.text(&format!(
             "Nothing was changed. If the lost members are gone permanently, run:\n  {command}\n"
         ))?;
-        output.json(&json!({"changed": false, "clusterID": present, "survivor": source, "lost": plan.lost, "command": command}))?;
+        output.json(&json!({"changed": false, "clusterID": current_id, "survivor": source, "lost": plan.lost, "command": command}))?;
         return Ok(Exit::Done);
     }
     if lost.iter().map(String::as_str).collect::<BTreeSet<_>>()
@@ -161,7 +161,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
         return Err(Problem::Usage(message).into());
     }
     let from = RestoreFrom { survivor: Some(source.clone()), ..RestoreFrom::default() };
-    run_recovery(&target, target.object(from, present, None), earlier).await
+    run_recovery(&target, target.restore_object(from, current_id, None), earlier).await
 }
 
 async fn run_recovery(
@@ -201,7 +201,7 @@ async fn still_has_quorum(host: &Host, cluster: &EtcdCluster) -> anyhow::Result<
         && status::is_serving(&status::freshness::read_one(host, &cluster.name_any()).await?))
 }
 
-fn needs_nothing(name: &str, output: Output) -> anyhow::Result<Exit> {
+fn report_nothing_needed(name: &str, output: Output) -> anyhow::Result<Exit> {
     output.text(&format!("{name} has quorum, so nothing is needed.\n"))?;
     output.json(&json!({"changed": false, "hasQuorum": true}))?;
     Ok(Exit::Done)

@@ -30,10 +30,10 @@ pub(crate) struct InPlace {
     name: String,
     wait: Duration,
     /// The flags that lead another command to the same namespace.
-    pub(crate) place: String,
+    pub(crate) scope_flags: String,
     pub(crate) host: Host,
     pub(crate) output: Output,
-    /// The cluster as the command has found it.
+    /// The cluster as it was when the command began.
     pub(crate) found: EtcdCluster,
 }
 
@@ -59,11 +59,18 @@ impl InPlace {
         if found.spec.paused {
             return Err(Problem::Other(format!("{name} is paused: set spec.paused to false first")).into());
         }
-        Ok(Self { name: name.to_owned(), wait, place: connection.arguments(&host), host, output, found })
+        Ok(Self {
+            name: name.to_owned(),
+            wait,
+            scope_flags: connection.arguments(&host),
+            host,
+            output,
+            found,
+        })
     }
 
     /// The ID of the current data.
-    pub(crate) fn present(&self) -> anyhow::Result<&str> {
+    pub(crate) fn current_cluster_id(&self) -> anyhow::Result<&str> {
         let name = &self.name;
         self.found.cluster_id().with_context(|| {
             format!("{name} has no cluster ID yet, so it has no data to replace: see `kubectl quorate status {name}`")
@@ -71,18 +78,18 @@ impl InPlace {
     }
 
     /// A text about the EtcdMirrors that use the cluster. A missing RBAC permission to list them does not hold up a restore.
-    pub(crate) async fn mirrors(&self) -> String {
+    pub(crate) async fn describe_mirrors(&self) -> String {
         let Host { client, namespace, timeout, .. } = &self.host;
         let everywhere = (Api::<EtcdMirror>::all(client.clone()), "");
         let here = (Api::namespaced(client.clone(), namespace), " (other namespaces cannot be listed)");
-        for (api, limit) in [everywhere, here] {
+        for (api, caveat) in [everywhere, here] {
             let all = ListParams::default();
             let Ok(Ok(found)) = tokio::time::timeout(*timeout, api.list(&all)).await else { continue };
             let names = using(&found.items, namespace, &self.name);
             return if names.is_empty() {
-                format!("none{limit}")
+                format!("none{caveat}")
             } else {
-                format!("{names}{limit}: check their status afterwards, since the cluster ID changes")
+                format!("{names}{caveat}: check their status afterwards, since the cluster ID changes")
             };
         }
         "not known, because EtcdMirrors cannot be listed".to_owned()
@@ -101,7 +108,7 @@ impl InPlace {
     }
 
     /// An EtcdRestore without a name.
-    pub(crate) fn object(
+    pub(crate) fn restore_object(
         &self,
         from: RestoreFrom,
         gives_up: &str,
@@ -113,60 +120,62 @@ impl InPlace {
         EtcdRestore { metadata: kube::api::ObjectMeta::default(), spec, status: None }
     }
 
-    fn object_name(&self, given: &str) -> String {
-        format!("{}-{}", self.name, given.to_lowercase())
+    fn object_name(&self, given_id: &str) -> String {
+        format!("{}-{}", self.name, given_id.to_lowercase())
     }
 
-    /// The EtcdRestore of an earlier run with this cluster ID. Without one, the ID must be the present one.
-    pub(crate) async fn earlier(&self, given: &str) -> Result<Option<EtcdRestore>, Problem> {
-        if given.len() > 16 || !given.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(wrong_id(&self.name, given));
+    /// The EtcdRestore of an earlier run with this cluster ID. If there is none, any ID but the current one is an error.
+    pub(crate) async fn earlier_restore(&self, given_id: &str) -> Result<Option<EtcdRestore>, Problem> {
+        if given_id.len() > 16 || !given_id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err(wrong_id(&self.name, given_id));
         }
-        let earlier = self.get(&self.object_name(given)).await?;
-        if earlier.is_some() || self.found.cluster_id() == Some(given) {
+        let earlier = self.get(&self.object_name(given_id)).await?;
+        if earlier.is_some() || self.found.cluster_id() == Some(given_id) {
             return Ok(earlier);
         }
         let name = &self.name;
-        if self.found.spec.start_from.as_ref().is_some_and(|from| from.gives_up.as_deref() == Some(given)) {
+        if self.found.spec.start_from.as_ref().is_some_and(|from| from.gives_up.as_deref() == Some(given_id))
+        {
             return Err(Problem::Usage(format!(
-                "spec.startFrom of {name} has already discarded the cluster ID {given}, so nothing was changed: follow that restore with `kubectl quorate status {name}`"
+                "spec.startFrom of {name} has already discarded the cluster ID {given_id}, so nothing was changed: follow that restore with `kubectl quorate status {name}`"
             )));
         }
-        Err(wrong_id(name, given))
+        Err(wrong_id(name, given_id))
     }
 
-    /// Creates the `wanted` EtcdRestore, unless it is the `earlier` one, and waits until it is complete.
+    /// Creates the `wanted` EtcdRestore, and waits until it is complete. An `earlier` one is replaced if it has ended and the cluster
+    /// still has the ID; otherwise it is followed if it has the same spec, and is an error if not.
     pub(crate) async fn restore(
         &self,
         mut wanted: EtcdRestore,
         earlier: Option<EtcdRestore>,
     ) -> anyhow::Result<RestoreStatus> {
-        let given = wanted.spec.gives_up.clone();
-        let object = self.object_name(&given);
-        let is_present = self.found.cluster_id() == Some(&given);
+        let given_id = wanted.spec.gives_up.clone();
+        let object = self.object_name(&given_id);
+        let is_current_id = self.found.cluster_id() == Some(&given_id);
         wanted.metadata.name = Some(object.clone());
         match earlier {
-            Some(found) if has_ended(&found) && is_present && found.spec.gives_up == given => {
+            Some(found) if has_ended(&found) && is_current_id && found.spec.gives_up == given_id => {
                 self.delete(&object).await?;
                 self.create(&wanted).await?;
             }
             Some(found) if found.spec == wanted.spec => {
                 self.output.sentences(&format!(
-                    "The restore of {given} was started already, by the EtcdRestore {object}.\n"
+                    "The restore of {given_id} was started already, by the EtcdRestore {object}.\n"
                 ))?;
             }
-            Some(_) if is_present => {
+            Some(_) if is_current_id => {
                 let what = format!(
                     "the EtcdRestore {object} restores another state: wait for its end, or delete it to cancel it"
                 );
                 return Err(Problem::Usage(what).into());
             }
-            Some(_) => return Err(wrong_id(&self.name, &given).into()),
+            Some(_) => return Err(wrong_id(&self.name, &given_id).into()),
             None => drop(self.create(&wanted).await?),
         }
-        let place = &self.place;
+        let scope_flags = &self.scope_flags;
         let status = self.follow(&object).await.with_context(|| format!(
-            "the restore continues without this command. Repeat the command to wait for it, or cancel it with `kubectl delete etcdrestores.quorate.dev {object} {place}`"
+            "the restore continues without this command. Repeat the command to wait for it, or cancel it with `kubectl delete etcdrestores.quorate.dev {object} {scope_flags}`"
         ))?;
         Ok(check_succeeded(status)?)
     }
@@ -198,6 +207,7 @@ impl InPlace {
         .await
     }
 
+    /// Reads the cluster again.
     pub(crate) async fn cluster(&self) -> anyhow::Result<EtcdCluster> {
         let name = &self.name;
         let cluster = clusters::parse_cluster(&clusters::read_untyped(&self.host, name).await?)?;
@@ -248,19 +258,19 @@ pub(super) fn check_succeeded(status: RestoreStatus) -> Result<RestoreStatus, Pr
     Err(Problem::Other(ready.map(|one| format!("{}: {}", one.reason, one.message)).unwrap_or_default()))
 }
 
-pub(crate) fn wrong_id(name: &str, given: &str) -> Problem {
+pub(crate) fn wrong_id(name: &str, given_id: &str) -> Problem {
     Problem::Usage(format!(
-        "{given} is not the cluster ID of {name}, so nothing was changed: leave --gives-up out to see the plan"
+        "{given_id} is not the cluster ID of {name}, so nothing was changed: leave --gives-up out to see the plan"
     ))
 }
 
 /// The lines of a plan that are the same for every source. `discards` is the line about the writes that are lost, if there is one.
 pub(crate) fn describe_consequences(cluster: &EtcdCluster, discards: &str, mirrors: &str) -> String {
     let name = cluster.name_any();
-    let present = cluster.cluster_id().unwrap_or_default();
+    let current_id = cluster.cluster_id().unwrap_or_default();
     let kept = if cluster.spec.storage.on_delete == OnDelete::Delete { " for seven days" } else { "" };
     terminal::wrap_to_terminal(&format!(
-        "Replaces  the data of {name}: cluster ID {present}\n\
+        "Replaces  the data of {name}: cluster ID {current_id}\n\
          {discards}\
          Volumes   the old ones are kept{kept}\n\
          Clients   get no answer until the data are restored, because all members stop\n\

@@ -75,18 +75,18 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
     let restore = Restore { arguments, target };
     match &restore.arguments.gives_up {
         None => restore.plan().await,
-        Some(given) => restore.restore(given).await,
+        Some(given_id) => restore.restore(given_id).await,
     }
 }
 
 impl Restore {
     async fn plan(&self) -> anyhow::Result<Exit> {
         let name = &self.arguments.name;
-        let present = self.target.present()?;
+        let current_id = self.target.current_cluster_id()?;
         let from = self.from().await?;
-        let mut check = self.object(from.clone(), "").await;
+        let mut check = self.restore_object(from.clone(), "").await;
         check.metadata.generate_name = Some(format!("{name}-check-"));
-        // If this command is killed, the object goes with the cluster.
+        // The owner reference removes the object with the cluster, in case this command is killed before it deletes the object.
         check.metadata.owner_references = self.target.found.owner_ref(&()).map(|owner| vec![owner]);
         let check = self.target.create(&check).await?.name_any();
         self.target.output.text("First etcd tries the backup, in a Pod of its own.\n")?;
@@ -95,14 +95,14 @@ impl Restore {
             terminal::print_error(&to_sentences(&problem.into()));
         }
         let backup = backup_of(check_succeeded(status?)?)?;
-        let discards = Discards::of(&backup, present, self.target.ask_revision().await);
+        let discards = Discards::of(&backup, current_id, self.target.ask_revision().await);
         self.target.output.sentences(&format!(
             "\n{}{}\n",
             describe_state(&backup),
             describe_consequences(
                 &self.target.found,
                 &format!("Discards  {discards}\n"),
-                &self.target.mirrors().await
+                &self.target.describe_mirrors().await
             )
         ))?;
         let raised =
@@ -111,23 +111,23 @@ impl Restore {
             [source::source_flags(&from), pinning_flags(&from, &backup), raised.into_iter().collect()]
                 .concat()
                 .join(" ");
-        let place = &self.target.place;
-        let command = format!("kubectl quorate restore {name} {flags} --gives-up={present} {place}");
+        let scope_flags = &self.target.scope_flags;
+        let command = format!("kubectl quorate restore {name} {flags} --gives-up={current_id} {scope_flags}");
         self.target.output.text(&format!("The cluster was not changed. To restore, run:\n  {command}\n"))?;
         self.target
             .output
-            .json(&json!({"changed": false, "clusterID": present, "backup": backup, "discardedRevisions": discards.count(), "command": command}))?;
+            .json(&json!({"changed": false, "clusterID": current_id, "backup": backup, "discardedRevisions": discards.count(), "command": command}))?;
         Ok(Exit::Done)
     }
 
-    async fn restore(&self, given: &str) -> anyhow::Result<Exit> {
+    async fn restore(&self, given_id: &str) -> anyhow::Result<Exit> {
         let name = &self.arguments.name;
-        let earlier = self.target.earlier(given).await?;
-        let wanted = self.object(self.from().await?, given).await;
+        let earlier = self.target.earlier_restore(given_id).await?;
+        let wanted = self.restore_object(self.from().await?, given_id).await;
         let backup = backup_of(self.target.restore(wanted, earlier).await?)?;
         let cluster = self.target.cluster().await?;
         let id = cluster.cluster_id().unwrap_or_default();
-        let mirrors = self.target.mirrors().await;
+        let mirrors = self.target.describe_mirrors().await;
         self.target.output.sentences(&format!(
             "\n{}Mirrors   {mirrors}\n\n{name} serves, restored from {}. Its cluster ID is {id}.\n",
             describe_state(&backup),
@@ -137,10 +137,10 @@ impl Restore {
         Ok(Exit::Done)
     }
 
-    /// The EtcdRestore. For `latest` it names the revision that the store must have first.
-    async fn object(&self, from: RestoreFrom, gives_up: &str) -> EtcdRestore {
+    /// The EtcdRestore. For `--at latest`, it is annotated with etcd's current revision, which the store must reach first.
+    async fn restore_object(&self, from: RestoreFrom, gives_up: &str) -> EtcdRestore {
         let is_latest = from.time.as_deref() == Some("latest");
-        let mut object = self.target.object(from, gives_up, self.arguments.raise_revision_to);
+        let mut object = self.target.restore_object(from, gives_up, self.arguments.raise_revision_to);
         if is_latest && let Ok(revision) = self.target.ask_revision().await {
             object.annotations_mut().insert(names::AWAIT_REVISION.to_owned(), revision.to_string());
         }

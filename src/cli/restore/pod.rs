@@ -23,6 +23,9 @@ const EVENTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// After this time a pending Pod is reported, also if it is not known what it waits for.
 const PENDING_NOTICE_DELAY: Duration = Duration::from_secs(20);
 
+/// The usual grace period of a command's Pod, for [`CommandPod::run`].
+pub(crate) const GRACE_SECONDS: u32 = 1;
+
 /// A Pod that was created.
 pub(crate) struct CommandPod<'a> {
     host: &'a Host,
@@ -34,28 +37,28 @@ impl<'a> CommandPod<'a> {
         Ok(Self { host, name: host.create_pod(pod).await? })
     }
 
-    /// Does the `work`, unless the user interrupts it. Then the Pod is deleted, with `grace` seconds to end.
+    /// Does the `work`, unless the user interrupts it. Then the Pod is deleted, with `grace_seconds` seconds to end.
     pub(crate) async fn run<T>(
         &self,
-        grace: u32,
+        grace_seconds: u32,
         work: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
-        let done = until_interrupted(work).await;
-        let parameters = DeleteParams::default().grace_period(grace);
+        let result = until_interrupted(work).await;
+        let parameters = DeleteParams::default().grace_period(grace_seconds);
         let pods = self.host.objects::<Pod>();
         let deleted = pods.send("delete", Some(&self.name), pods.api.delete(&self.name, &parameters)).await;
         if let Err(problem) = deleted {
             terminal::print_error(&to_sentences(&problem.into()));
         }
-        done
+        result
     }
 
-    /// Waits until `shown` returns a value for the Pod, and prints what holds the Pod up. After `patience` the inner error is that
-    /// obstacle, if it is known.
+    /// Waits until `extract` returns a value for the Pod, and prints what holds the Pod up. If `patience` runs out, the inner result
+    /// is an error with that obstacle, if it is known.
     pub(crate) async fn wait<T>(
         &self,
         patience: Duration,
-        shown: impl Fn(&Pod) -> Option<T>,
+        extract: impl Fn(&Pod) -> Option<T>,
     ) -> Result<Result<T, Option<String>>, Problem> {
         let begun = Instant::now();
         let mut obstacle = None;
@@ -64,8 +67,8 @@ impl<'a> CommandPod<'a> {
         let mut has_printed = false;
         while begun.elapsed() < patience {
             let pod = self.host.objects::<Pod>().get(&self.name).await?;
-            if let Some(shown) = shown(&pod) {
-                return Ok(Ok(shown));
+            if let Some(value) = extract(&pod) {
+                return Ok(Ok(value));
             }
             // The phase can lag behind a container that has ended, whose message is no obstacle.
             if terminated_state(&pod).is_some() {
@@ -124,7 +127,7 @@ pub(crate) async fn member_pods(host: &Host, cluster: &EtcdCluster) -> Result<Ve
     host.objects().labelled(&labels).await
 }
 
-/// The member's Pod that is the model for a command's: it has the operator's latest settings.
+/// The member Pod that a command's Pod is modelled on: the newest, which has the operator's latest settings.
 pub(crate) fn newest_member_pod(pods: &[Pod]) -> Option<&Pod> {
     pods.iter().max_by_key(|pod| pod.creation_timestamp().map(|at| at.0))
 }

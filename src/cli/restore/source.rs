@@ -8,7 +8,7 @@ use quorate_api::backup::BackupStore;
 use quorate_api::reference::SecretRef;
 use quorate_api::restore::{RestoreFrom, SourceRef};
 
-use super::upload::upload_file;
+use super::upload::{Uploaded, upload_file};
 use crate::backup::schedule::ScheduleChoice;
 use crate::connect::Host;
 use crate::output::Output;
@@ -64,7 +64,7 @@ impl Source {
                 from.file = file.map(|(_, file)| file.to_owned());
             }
             (_, Some(file), _) => {
-                let (claim, file) = upload_file(host, cluster, Path::new(file), output).await?;
+                let Uploaded { claim, file } = upload_file(host, cluster, Path::new(file), output).await?;
                 store.claim_name = Some(claim);
                 from.file = Some(file);
             }

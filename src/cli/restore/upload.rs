@@ -22,7 +22,7 @@ use quorate_plan::observed::member_pod::MemberPod;
 use quorate_plan::restore::pods::Model;
 use serde_json::json;
 
-use super::pod::{CommandPod, member_pods, newest_member_pod, pod_phase, terminated_state};
+use super::pod::{CommandPod, GRACE_SECONDS, member_pods, newest_member_pod, pod_phase, terminated_state};
 use crate::connect::Host;
 use crate::ctl::Forward;
 use crate::exit::Exit;
@@ -37,7 +37,7 @@ const UPLOADED: &str = "quorate.dev/uploaded";
 /// How long the sender or the receiver may take for the next bytes.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// What the Pod answers when the file is on its disk.
-const KEPT: &[u8] = b"kept";
+const ACK: &[u8] = b"kept";
 
 /// Arguments of `backup receive`.
 #[derive(clap::Args, Debug)]
@@ -50,30 +50,38 @@ pub(crate) struct Receive {
 /// Takes one file, and returns when the sender has closed the connection.
 pub(crate) async fn receive_file(Receive { directory, bytes }: Receive) -> anyhow::Result<Exit> {
     let store = Store::folder(directory);
-    // The volume has no capacity for what an earlier try has left.
-    for left in Store::unfinished(&store.list().await?).map(|file| file.name.as_str()).chain([FILE]) {
-        store.delete(left).await?;
+    // Deletes what an earlier attempt has left, because the volume is sized for one file.
+    for leftover in Store::unfinished(&store.list().await?).map(|file| file.name.as_str()).chain([FILE]) {
+        store.delete(leftover).await?;
     }
-    let mut part = store.begin()?;
+    let mut temp_file = store.begin()?;
     let (mut stream, _) = TcpListener::bind((Ipv4Addr::LOCALHOST, CLIENT_PORT))?.accept()?;
     stream.set_read_timeout(Some(IDLE_TIMEOUT))?;
-    let got =
-        io::copy(&mut (&stream).take(bytes), &mut part).context("could not copy the file to the volume")?;
+    let got = io::copy(&mut (&stream).take(bytes), &mut temp_file)
+        .context("could not copy the file to the volume")?;
     anyhow::ensure!(got == bytes, "the connection has ended after {got} of {bytes} bytes");
-    store.keep(part, FILE, true, |_, _| ()).await?;
-    stream.write_all(KEPT)?;
-    // The answer would be lost with the Pod's network.
+    store.keep(temp_file, FILE, true, |_, _| ()).await?;
+    stream.write_all(ACK)?;
+    // Waits until the sender closes: if the Pod ended now, the answer could be lost.
     drop(stream.read(&mut [0]));
     Ok(Exit::Done)
 }
 
-/// Returns the names of the volume and of the file on it.
+/// Where an uploaded file is.
+pub(crate) struct Uploaded {
+    /// Name of the PersistentVolumeClaim.
+    pub(crate) claim: String,
+    /// Name of the file on that volume.
+    pub(crate) file: String,
+}
+
+/// Uploads the file, unless its volume has it already.
 pub(crate) async fn upload_file(
     host: &Host,
     cluster: &EtcdCluster,
     path: &Path,
     output: Output,
-) -> anyhow::Result<(String, String)> {
+) -> anyhow::Result<Uploaded> {
     let (hash, bytes) = hash_and_size(path)
         .map_err(|error| Problem::Usage(format!("could not read the file {}: {error}", path.display())))?;
     let name = format!("{}-upload-{hash:016x}", cluster.name_any());
@@ -87,7 +95,7 @@ pub(crate) async fn upload_file(
         .into());
     }
     if found.as_ref().is_some_and(|claim| claim.annotations().contains_key(UPLOADED)) {
-        return Ok((name, FILE.to_owned()));
+        return Ok(Uploaded { claim: name, file: FILE.to_owned() });
     }
     let inherited = crate::clusters::read_inherited(host, cluster).await;
     let mut pod = receiver_pod_manifest(host, cluster, &name, bytes).await?;
@@ -106,15 +114,17 @@ pub(crate) async fn upload_file(
         claims.send("create", Some(&name), claims.api.create(&PostParams::default(), &claim)).await?;
     }
     let pod = CommandPod::create(host, &pod).await?;
-    let sent = pod.run(1, send_file(host, &pod, path, bytes)).await;
+    let sent = pod.run(GRACE_SECONDS, send_file(host, &pod, path, bytes)).await;
     sent.with_context(|| format!("could not copy {} to the volume {name}", path.display()))?;
-    let done = Patch::Merge(json!({"metadata": {"annotations": {UPLOADED: "true"}}}));
-    claims.send("patch", Some(&name), claims.api.patch(&name, &PatchParams::default(), &done)).await?;
+    let mark_uploaded = Patch::Merge(json!({"metadata": {"annotations": {UPLOADED: "true"}}}));
+    claims
+        .send("patch", Some(&name), claims.api.patch(&name, &PatchParams::default(), &mark_uploaded))
+        .await?;
     output.text(&format!(
         "{} is copied to the volume {name}. Delete that when you no longer need it.\n",
         path.display()
     ))?;
-    Ok((name, FILE.to_owned()))
+    Ok(Uploaded { claim: name, file: FILE.to_owned() })
 }
 
 /// A hash of the file's content, and its size.
@@ -123,18 +133,18 @@ fn hash_and_size(path: &Path) -> io::Result<(u64, u64)> {
     let mut hasher = DefaultHasher::new();
     let mut bytes = 0;
     loop {
-        let part = file.fill_buf()?;
-        if part.is_empty() {
+        let chunk = file.fill_buf()?;
+        if chunk.is_empty() {
             return Ok((hasher.finish(), bytes));
         }
-        hasher.write(part);
-        let length = part.len();
+        hasher.write(chunk);
+        let length = chunk.len();
         bytes += length as u64;
         file.consume(length);
     }
 }
 
-/// The Pod, with the user, limits and image of a member's.
+/// The receiver Pod: a member Pod's user and resources, with Quorate's image.
 async fn receiver_pod_manifest(
     host: &Host,
     cluster: &EtcdCluster,
@@ -152,14 +162,16 @@ async fn receiver_pod_manifest(
 
 async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -> anyhow::Result<()> {
     let name = &pod.name;
-    let started = |pod: &Pod| {
+    let running_or_ended = |pod: &Pod| {
         terminated_state(pod).map(Some).or_else(|| (pod_phase(pod)? == "Running").then_some(None))
     };
     let late = |why: Option<String>| {
         Problem::Late(format!("the Pod {name} does not start: {}", why.unwrap_or_default()))
     };
-    if let Some(end) =
-        pod.wait(quorate_plan::observed::member_pod::STARTING.unsigned_abs(), started).await?.map_err(late)?
+    if let Some(end) = pod
+        .wait(quorate_plan::observed::member_pod::STARTING.unsigned_abs(), running_or_ended)
+        .await?
+        .map_err(late)?
     {
         anyhow::bail!("the Pod {name} has ended: {}", end.message.or(end.reason).unwrap_or_default().trim());
     }
@@ -174,14 +186,14 @@ async fn send_file(host: &Host, pod: &CommandPod<'_>, path: &Path, bytes: u64) -
         let mut sent = 0;
         stream.set_write_timeout(Some(IDLE_TIMEOUT))?;
         stream.set_read_timeout(Some(IDLE_TIMEOUT))?;
-        while let part @ [_, ..] = file.fill_buf()? {
-            let length = part.len();
-            stream.write_all(part)?;
+        while let chunk @ [_, ..] = file.fill_buf()? {
+            let length = chunk.len();
+            stream.write_all(chunk)?;
             file.consume(length);
             sent += length as u64;
             progress.report(sent, bytes);
         }
-        stream.read_exact(&mut [0; KEPT.len()])
+        stream.read_exact(&mut [0; ACK.len()])
     };
     Ok(tokio::task::spawn_blocking(copy).await??)
 }

@@ -32,7 +32,7 @@ pub(crate) async fn execute(arguments: Arguments) -> anyhow::Result<Exit> {
             );
             return Err(Problem::Usage(what).into());
         }
-        return sides.in_a_pod("restore-keys", arguments.switches()).await;
+        return sides.run_in_pod("restore-keys", arguments.switches()).await;
     };
     let mut keys = sides.compare(from, Output::default()).await?;
     let mut report = Report::new(arguments.yes, arguments.overwrite);

@@ -46,9 +46,10 @@ pub(super) struct Report {
     overwrites: bool,
     first_deleted: Vec<String>,
     first_changed: Vec<String>,
+    /// Number of keys to write.
     wanted: usize,
-    /// Keys that a client has changed between the comparison and the write.
-    overtaken: usize,
+    /// Number of keys that were not written, because a client changed them after the comparison.
+    changed_meanwhile: usize,
 }
 
 impl Report {
@@ -79,8 +80,9 @@ impl Report {
         }
         self.wanted += wanted.len();
         if self.writes {
-            let overtaken = restore(client, wanted, value, |_| ()).await;
-            self.overtaken += overtaken.context("not all keys were written; repeat the command")?;
+            let changed_meanwhile = restore(client, wanted, value, |_| ()).await;
+            self.changed_meanwhile +=
+                changed_meanwhile.context("not all keys were written; repeat the command")?;
         }
         Ok(())
     }
@@ -115,7 +117,7 @@ impl Report {
 
     /// Prints what was written.
     pub(super) fn finish(&self) -> anyhow::Result<Exit> {
-        let Self { writes, wanted, overtaken, .. } = *self;
+        let Self { writes, wanted, changed_meanwhile, .. } = *self;
         if wanted == 0 {
             return Ok(Exit::Done);
         }
@@ -123,10 +125,10 @@ impl Report {
             terminal::print("Nothing was written. To write, repeat the command with --yes.\n")?;
             return Ok(Exit::Done);
         }
-        terminal::print(&format!("Keys written: {}.\n", wanted - overtaken))?;
-        if overtaken > 0 {
+        terminal::print(&format!("Keys written: {}.\n", wanted - changed_meanwhile))?;
+        if changed_meanwhile > 0 {
             terminal::print(&format!(
-                "{overtaken} have changed meanwhile and were left. Repeat the command.\n"
+                "{changed_meanwhile} have changed meanwhile and were left. Repeat the command.\n"
             ))?;
             return Ok(Exit::Degraded);
         }

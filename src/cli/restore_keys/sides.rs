@@ -54,7 +54,8 @@ pub(crate) struct KeyComparison {
     pub(crate) counts: Counts,
     pub(super) client: Client,
     pub(super) members: Members,
-    /// If the user has named no state, and has got the newest snapshot of the running etcd: how many later revisions the store has.
+    /// How many later revisions the store has. Set only if the user has named no state, and so has got the newest snapshot of the
+    /// running etcd.
     pub(super) later_than_newest: Option<i64>,
 }
 
@@ -82,7 +83,7 @@ impl Sides {
     }
 
     /// Runs the command `verb` where the backups of the cluster's schedule are.
-    pub(crate) async fn in_a_pod(&self, verb: &str, flags: Vec<String>) -> anyhow::Result<Exit> {
+    pub(crate) async fn run_in_pod(&self, verb: &str, flags: Vec<String>) -> anyhow::Result<Exit> {
         let (schedule, flags) = self.schedule(flags).await?;
         schedule.run_with_etcd(&[verb, "--from"], flags).await
     }
@@ -149,9 +150,9 @@ impl Sides {
             members.reading().iter().map(|(_, answer)| answer.db_used_bytes.unsigned_abs()).max();
         let comparison =
             comparison.with_page_keys(members.read_limits.page_keys(used_bytes.unwrap_or_default()));
-        let is_unnamed =
+        let names_no_state =
             place.name.is_none() && request.file.is_none() && request.target == StateTarget::Backup;
-        let is_newest_snapshot = is_unnamed && choice.cluster_id == Some(members.head()?.0.to_string());
+        let is_newest_snapshot = names_no_state && choice.cluster_id == Some(members.head()?.0.to_string());
         Ok(KeyComparison {
             snapshot,
             comparison,

@@ -27,7 +27,7 @@ const NEEDS_ROOT: &str = "etcd's history is read from a snapshot, which needs th
 
 pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     let sides = &arguments.sides;
-    if let Some(exit) = in_a_pod(arguments).await? {
+    if let Some(exit) = run_in_pod(arguments).await? {
         return Ok(exit);
     }
     let request = sides.request();
@@ -61,7 +61,7 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
     if let Some(why) = &search.store_error {
         terminal::print(&format!("The backup is not used: {}.\n", why.trim_end_matches('.')))?;
     }
-    let Some(Found { after, until, heading, notes }) = found else {
+    let Some(UndoRange { after, until, heading, notes }) = found else {
         terminal::print(&describe_no_deletion(&search.deletions))?;
         terminal::print(sides.hint(&Counts::default()))?;
         return Ok(Exit::Degraded);
@@ -89,7 +89,7 @@ pub(super) async fn execute(arguments: &Arguments) -> anyhow::Result<Exit> {
 }
 
 /// The deletions that are undone: those above the revision `after` and up to `until`.
-struct Found {
+struct UndoRange {
     after: i64,
     until: i64,
     heading: String,
@@ -98,7 +98,7 @@ struct Found {
 
 /// Runs the command where the cluster's continuous backup is. A schedule that does not keep the changes now is used only if it is
 /// named, since its Pod may never start.
-async fn in_a_pod(arguments: &Arguments) -> anyhow::Result<Option<Exit>> {
+async fn run_in_pod(arguments: &Arguments) -> anyhow::Result<Option<Exit>> {
     if arguments.no_backup {
         return Ok(None);
     }
@@ -164,7 +164,7 @@ async fn read_catalog(
     place.catalog_for(request).await
 }
 
-async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<Found, Problem> {
+async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<UndoRange, Problem> {
     search.read_back_to(revision).await;
     let known_after = search.deletions.known_after();
     if known_after > revision {
@@ -177,10 +177,10 @@ async fn find_since(search: &mut Search<'_>, revision: i64) -> Result<Found, Pro
             "deletions are known only after revision {known_after}{why}, so nothing was written. For an earlier one, restore from a backup without --undo"
         )));
     }
-    Ok(Found { after: revision, until: i64::MAX, heading: String::new(), notes: String::new() })
+    Ok(UndoRange { after: revision, until: i64::MAX, heading: String::new(), notes: String::new() })
 }
 
-async fn find_last(search: &mut Search<'_>) -> Option<Found> {
+async fn find_last(search: &mut Search<'_>) -> Option<UndoRange> {
     let (deletion, is_whole) = search.find_last().await?;
     let heading = format!(
         "The last deletion below {}: {}.\n",
@@ -199,7 +199,7 @@ async fn find_last(search: &mut Search<'_>) -> Option<Found> {
             grouped(search.deletions.known_after())
         ),
     };
-    Some(Found { after: deletion.first_revision - 1, until: deletion.last_revision, heading, notes })
+    Some(UndoRange { after: deletion.first_revision - 1, until: deletion.last_revision, heading, notes })
 }
 
 fn format_prefix(prefix: &[u8]) -> String {

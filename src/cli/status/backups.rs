@@ -65,9 +65,12 @@ pub(super) async fn read_backups(host: &Host, cluster: &str, style: &Style) -> O
     });
     let line = if !descriptions.is_empty() {
         descriptions.join("; ")
-    } else if let Some(single) = single_backups(host, cluster).await.ok()?.pop() {
+    } else if let Some(newest_backup) = single_backups(host, cluster).await.ok()?.pop() {
         let none = style.paint("no schedule", Ink::Warning);
-        format!("{}; {none}", describe_schedule(&single.name_any(), single.status.as_ref(), style))
+        format!(
+            "{}; {none}",
+            describe_schedule(&newest_backup.name_any(), newest_backup.status.as_ref(), style)
+        )
     } else {
         format!("{}: create an EtcdBackupSchedule", style.paint("none", Ink::Warning))
     };
@@ -85,7 +88,7 @@ fn describe_schedule(name: &str, status: Option<&BackupStatus>, style: &Style) -
     let last = last.unwrap_or_else(|| "none in this store yet".to_owned());
     let is_stopped = is_true(&status.conditions, STALLED) || is_true(&status.conditions, PAUSED);
     let reason = if is_stopped { status.reason } else { None };
-    // A schedule has this reason during a restore, too.
+    // A schedule also has the reason Hibernated during a restore, so the text does not mention hibernation.
     let reason = reason.map(|reason| {
         if reason == Reason::Hibernated.to_string() { "waits for the members".to_owned() } else { reason }
     });

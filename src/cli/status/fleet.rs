@@ -13,7 +13,7 @@ const MAX_LISTED_CLUSTERS: usize = 20;
 pub(crate) struct Fleet<'a> {
     pub(crate) listed: Vec<&'a EtcdCluster>,
     /// A sentence with the number of clusters in each state, if there are more than [`MAX_LISTED_CLUSTERS`].
-    pub(crate) count: Option<String>,
+    pub(crate) count_line: Option<String>,
 }
 
 impl<'a> Fleet<'a> {
@@ -26,17 +26,17 @@ impl<'a> Fleet<'a> {
         for (state, _) in &by_state {
             *states.entry(*state).or_default() += 1;
         }
-        let count = (by_state.len() > MAX_LISTED_CLUSTERS).then(|| {
+        let count_line = (by_state.len() > MAX_LISTED_CLUSTERS).then(|| {
             let states: Vec<String> =
                 states.iter().map(|(state, count)| format!("{count} {}", state.word())).collect();
             let rest = if is_terminal { " To list all, add `| less`." } else { "" };
             format!("{} clusters: {}.{rest}", by_state.len(), states.join(", "))
         });
-        if is_terminal && count.is_some() {
+        if is_terminal && count_line.is_some() {
             by_state.retain(|(state, _)| *state != State::Healthy);
             by_state.truncate(MAX_LISTED_CLUSTERS);
         }
-        Self { listed: by_state.into_iter().map(|(_, cluster)| cluster).collect(), count }
+        Self { listed: by_state.into_iter().map(|(_, cluster)| cluster).collect(), count_line }
     }
 }
 
@@ -64,11 +64,11 @@ mod tests {
     fn trouble_comes_first_and_a_terminal_gets_a_screenful() {
         let shown = |healthy, down, is_terminal| {
             let clusters = clusters(healthy, down);
-            let Fleet { listed, count } = Fleet::of(&clusters, is_terminal);
+            let Fleet { listed, count_line } = Fleet::of(&clusters, is_terminal);
             (
                 listed.len(),
                 listed.first().map(|first| first.name_any()).unwrap_or_default(),
-                count.unwrap_or_default(),
+                count_line.unwrap_or_default(),
             )
         };
         let count = "1000 clusters: 2 UNAVAILABLE, 998 HEALTHY.";

@@ -70,6 +70,7 @@ pub(super) struct Freshness {
     leases: Option<Vec<Lease>>,
     /// The clusters whose status was doubtful in the last observation, with the members that seemed down.
     doubted: BTreeMap<Key, BTreeSet<String>>,
+    /// The clusters whose status was doubtful in the last two observations.
     outdated: BTreeMap<Key, Doubt>,
 }
 
@@ -201,11 +202,11 @@ impl Evidence {
     fn has_operator(&self, cluster: &EtcdCluster) -> Option<bool> {
         let of_status =
             cluster.managed_fields().iter().filter(|entry| entry.subresource.as_deref() == Some("status"));
-        let written = of_status.filter_map(|entry| Some(entry.time.as_ref()?.0)).max();
+        let status_written_at = of_status.filter_map(|entry| Some(entry.time.as_ref()?.0)).max();
         let is_former = |lease: &&Lease| {
             let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
             renewed
-                .zip(written)
+                .zip(status_written_at)
                 .is_some_and(|(renewed, written)| written.duration_since(renewed.0) > MAX_WRITE_AFTER_RENEWAL)
         };
         leases_of(cluster, &self.leases)
@@ -232,7 +233,8 @@ impl Evidence {
             let failure = describe_failure(pod, status.alarms.is_empty(), self.now).or(silence);
             down.extend(failure.map(|why| (member.name.clone(), why)));
         }
-        // With this reason the status claims that a majority of the Pods is ready.
+        // With the reason Unreachable, the status claims that a majority of the Pods is ready. Unless the Pods contradict that, only
+        // members that the status calls healthy are returned.
         let is_unreachable = find_condition(status, condition::READY)
             .is_some_and(|ready| ready.reason == Reason::Unreachable.to_string());
         let lacks_majority =
@@ -252,7 +254,7 @@ fn reported_status(cluster: &EtcdCluster) -> Option<&EtcdClusterStatus> {
 }
 
 /// A sentence, if the Pod shows that its member does not serve.
-fn describe_failure(pod: Option<&Pod>, heeds_probe: bool, now: Timestamp) -> Option<String> {
+fn describe_failure(pod: Option<&Pod>, trusts_readiness_probe: bool, now: Timestamp) -> Option<String> {
     let Some(pod) = pod else { return Some("Its Pod is gone.".to_owned()) };
     let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     let etcd = containers.find(|container| container.name == "etcd");
@@ -268,7 +270,7 @@ fn describe_failure(pod: Option<&Pod>, heeds_probe: bool, now: Timestamp) -> Opt
         .as_ref()
         .is_some_and(|started| now.duration_since(started.0) < READINESS_GRACE_PERIOD);
     let is_ready = etcd.is_some_and(|etcd| etcd.ready);
-    (heeds_probe && !is_new && !is_ready).then(|| "etcd fails its readiness probe.".to_owned())
+    (trusts_readiness_probe && !is_new && !is_ready).then(|| "etcd fails its readiness probe.".to_owned())
 }
 
 /// Whether the Pod's node does not answer. Kubernetes then changes the condition Ready, and nothing else of the Pod's status.

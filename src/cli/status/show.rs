@@ -88,13 +88,13 @@ impl Arguments {
         match clusters {
             [only] if !self.all_namespaces => render::render_details(only, related, &self.appearance.style()),
             clusters => {
-                let Fleet { listed, count } = Fleet::of(clusters, terminal::is_terminal());
+                let Fleet { listed, count_line } = Fleet::of(clusters, terminal::is_terminal());
                 let rows = if listed.is_empty() {
                     String::new()
                 } else {
                     render::render_overview(&listed, self.all_namespaces, &self.appearance.style())
                 };
-                match count {
+                match count_line {
                     Some(count) if terminal::is_terminal() => format!("{rows}{count}\n"),
                     Some(count) => {
                         terminal::print_error(&count);

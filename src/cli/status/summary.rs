@@ -274,16 +274,16 @@ fn current_operation(
         describe_fault_tolerance(Some(voters))
     };
     let is_one_down = voters.healthy + 1 == voters.total;
-    let has_enough = status.ready_replicas >= cluster.spec.replicas;
+    let has_enough_ready = status.ready_replicas >= cluster.spec.replicas;
     let (state, work) = if reason == Reason::RestoreRunning {
         (State::Restoring, "; the other members join")
-    } else if reason == Reason::Replacing && has_enough {
+    } else if reason == Reason::Replacing && has_enough_ready {
         (State::Replacing, "")
     } else if reason == Reason::Replacing {
         (State::Degraded, "; a member is being replaced")
     } else if reason == Reason::RollingOut && is_one_down {
         (State::Updating, "")
-    } else if reason == Reason::Scaling && is_one_down && has_enough {
+    } else if reason == Reason::Scaling && is_one_down && has_enough_ready {
         (State::Scaling, "")
     } else {
         return None;
@@ -294,9 +294,9 @@ fn current_operation(
 /// The state of a cluster that serves.
 fn summarize_serving(status: &EtcdClusterStatus) -> Summary {
     let voters = Voters::of(status);
-    let single = voters.is_some_and(|voters| voters.total == 1);
+    let is_single_member = voters.is_some_and(|voters| voters.total == 1);
     // A cluster of one member never tolerates a failure. The user has chosen that, so it is not reported.
-    let unsafe_quorum = condition_is(status, condition::QUORUM_SAFE, "False") && !single
+    let unsafe_quorum = condition_is(status, condition::QUORUM_SAFE, "False") && !is_single_member
         || voters.is_some_and(|voters| voters.total > 1 && voters.tolerance() == Some(0));
     let member_down = condition_is(status, condition::ALL_MEMBERS_HEALTHY, "False")
         || voters.is_some_and(|voters| voters.healthy < voters.total);

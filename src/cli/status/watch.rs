@@ -78,7 +78,7 @@ async fn follow_changes(
         };
         match event {
             None => return Ok(watched),
-            Some(Err(error)) => tolerate_failure(error, &request, host, watched.complete)?,
+            Some(Err(error)) => fail_unless_transient(error, &request, host, watched.complete)?,
             Some(Ok(event)) => {
                 let Some(changed) = watched.apply(event) else { continue };
                 if let Some(name) = &arguments.name
@@ -94,11 +94,11 @@ async fn follow_changes(
 
 /// Returns an error if a failure ends the watch. Before the first output every failure does. Afterwards a refused permission still
 /// does, but not a failure such as a restart of the API server.
-fn tolerate_failure(
+fn fail_unless_transient(
     error: watcher::Error,
     request: &Request<'_>,
     host: &Host,
-    shown: bool,
+    has_shown_output: bool,
 ) -> Result<(), Problem> {
     let problem = match error {
         watcher::Error::InitialListFailed(source) => {
@@ -118,7 +118,7 @@ fn tolerate_failure(
         | Problem::Refused { .. }
         | Problem::Request { .. }
         | Problem::Timeout { .. }
-            if shown =>
+            if has_shown_output =>
         {
             terminal::print_error(&format!("{problem}; retrying."));
             Ok(())

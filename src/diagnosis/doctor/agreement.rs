@@ -92,9 +92,10 @@ fn describe_difference(
         })
     };
     let (witnesses, copies): (BTreeSet<_>, BTreeSet<_>) = voters(survey).into_iter().partition(is_witness);
-    // A witness that has left does not turn a tie into a majority.
-    let recorded = status.and_then(|status| usize::try_from(status.dispute.as_ref()?.witnesses).ok());
-    let needed = (witnesses.len().max(recorded.unwrap_or_default()) / 2 + 1).max(2);
+    // The count in `status.dispute` is the minimum, so that a witness that has left does not turn a tie into a majority.
+    let recorded_witnesses =
+        status.and_then(|status| usize::try_from(status.dispute.as_ref()?.witnesses).ok());
+    let needed = (witnesses.len().max(recorded_witnesses.unwrap_or_default()) / 2 + 1).max(2);
     let names = |ids: &BTreeSet<MemberId>| join_sorted(ids.iter().map(|id| name_of(survey, *id)), ", ");
     let groups = group_by_hash(hashes);
     if let Some(majority) = groups.iter().find(|group| group.intersection(&witnesses).count() >= needed) {

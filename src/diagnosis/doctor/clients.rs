@@ -35,7 +35,7 @@ const MIN_NOTABLE_COUNT: u64 = 10_000;
 /// Watches per stream that are reported as a leak. One client seldom has a use for so many.
 const MANY_WATCHES_PER_STREAM: u64 = 1_000;
 
-/// A member's metrics are read also if it does not answer its status.
+/// Also checks a member that does not answer the status request, if its metrics can be read.
 pub(super) fn check_clients(facts: &Facts, member: &Member, report: &mut Report) {
     let Ok((before, now)) = &member.metrics else { return };
     let interval = now.since(before);
@@ -70,7 +70,7 @@ fn describe_failures(interval: &Metrics, seconds: u64) -> Vec<String> {
             }
         }
     }
-    // etcd also counts a write whose client has given up.
+    // etcd also counts a write as failed if its client has cancelled it.
     let committed = interval.get("etcd_server_proposals_committed_total").unwrap_or_default();
     let proposals = interval
         .get("etcd_server_proposals_failed_total")

@@ -15,7 +15,7 @@ use super::report::{Check, Report, capitalized};
 
 /// Minimum excess of leases over keys for a finding. So many take about a megabyte of the database, and more of the memory.
 const MIN_UNUSED_LEASES: u64 = 10_000;
-/// A backup may take this long, as in the alert EtcdBackupOverdue.
+/// A backup is overdue this long after it was due, as in the alert EtcdBackupOverdue.
 const BACKUP_OVERDUE_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) fn check_cluster(facts: &Facts, report: &mut Report) {
@@ -32,6 +32,7 @@ pub(super) fn check_cluster(facts: &Facts, report: &mut Report) {
         None => report.unchecked.push("backups, because the EtcdBackupSchedules cannot be listed".to_owned()),
         Some([]) => report.add(Check::NoBackup, "The cluster has no EtcdBackupSchedule.".to_owned()),
         Some(schedules) => {
+            // `None` if any schedule has no problem: one that works is enough.
             let problems: Option<Vec<String>> =
                 schedules.iter().map(|schedule| schedule_problem(schedule, facts.now)).collect();
             problems.into_iter().flatten().for_each(|problem| report.add(Check::NoBackup, problem));
@@ -98,7 +99,7 @@ fn check_conditions(cluster: &EtcdCluster, report: &mut Report) {
                     )
             }
             STALLED => condition.status == "True",
-            // The last step is easily forgotten, and node drains wait for it.
+            // The user easily forgets to remove `spec.handover`, and node drains wait for that.
             HANDOVER => Reason::parse(&condition.reason) == Some(Reason::HandedOver),
             _ => false,
         };

@@ -24,7 +24,7 @@ const MIN_SLOW_OPERATIONS: f64 = 5.0;
 const DISK_LATENCY_LIMITS: [(&str, &str, f64, f64); 2] =
     [(FSYNC, "WAL syncs", 0.016, 0.128), (COMMIT, "database commits", 0.064, 0.256)];
 /// Seconds above which a round trip to a peer is slow: half of the heartbeat interval.
-const SLOW_ROUND_TRIP: f64 = 0.0512;
+const SLOW_ROUND_TRIP_SECONDS: f64 = 0.0512;
 /// A member that sends this many bytes a second to its clients spends much of its CPU and memory on that.
 const HEAVY_READ_BYTES_PER_SECOND: u64 = 50 << 20;
 /// An older kill for lack of memory is not reported.
@@ -186,7 +186,7 @@ impl Checks<'_> {
     }
 
     fn check_disk(&mut self, now: &Metrics, interval: &Metrics) {
-        for (metric, what, usual, rare) in DISK_LATENCY_LIMITS {
+        for (metric, what, median_limit, p99_limit) in DISK_LATENCY_LIMITS {
             let (times, period) = self.recent(
                 now.histogram(metric, ""),
                 interval.histogram(metric, ""),
@@ -195,7 +195,7 @@ impl Checks<'_> {
             let is_exceeded = |(bound, share): &(f64, f64)| {
                 times.above(*bound) >= MIN_SLOW_OPERATIONS.max(share * times.count())
             };
-            if let Some((bound, _)) = [(rare, 0.01), (usual, 0.5)].into_iter().find(is_exceeded) {
+            if let Some((bound, _)) = [(p99_limit, 0.01), (median_limit, 0.5)].into_iter().find(is_exceeded) {
                 let slow = times.above(bound);
                 let all = times.count();
                 self.add(
@@ -212,8 +212,8 @@ impl Checks<'_> {
             let label = format!("To=\"{}\",", peer.id);
             let (times, period) =
                 self.recent(now.histogram(ROUND_TRIP, &label), interval.histogram(ROUND_TRIP, &label), 2.0);
-            if times.above(SLOW_ROUND_TRIP) >= 2.0_f64.max(times.count() / 2.0) {
-                let slow = times.above(SLOW_ROUND_TRIP);
+            if times.above(SLOW_ROUND_TRIP_SECONDS) >= 2.0_f64.max(times.count() / 2.0) {
+                let slow = times.above(SLOW_ROUND_TRIP_SECONDS);
                 let all = times.count();
                 let to = &peer.name;
                 self.add(
@@ -224,7 +224,7 @@ impl Checks<'_> {
         }
     }
 
-    fn uptime(&self, now: &Metrics) -> f64 {
+    fn uptime_seconds(&self, now: &Metrics) -> f64 {
         now.get(STARTED).map_or(0.0, |started| self.facts.now.as_duration().as_secs_f64() - started)
     }
 
@@ -234,14 +234,17 @@ impl Checks<'_> {
         let of = |metrics: &Metrics, name| metrics.get(name).unwrap_or_default();
         // The first leader of a process counts as a change, and a roll-out causes up to three more.
         let changes = of(now, LEADERS) - 1.0;
-        let uptime = self.uptime(now);
+        let uptime_seconds = self.uptime_seconds(now);
         let recent = of(interval, LEADERS).min(changes);
         if recent >= 3.0 {
             self.add(Check::LeaderChanges, &format!("the leader changed {recent} times in {seconds} s"));
-        } else if changes >= 5.0_f64.max(uptime / SECONDS_PER_HOUR) {
+        } else if changes >= 5.0_f64.max(uptime_seconds / SECONDS_PER_HOUR) {
             self.add(
                 Check::LeaderChanges,
-                &format!("the leader changed {changes} times in {:.0} minutes", (uptime / 60.0).ceil()),
+                &format!(
+                    "the leader changed {changes} times in {:.0} minutes",
+                    (uptime_seconds / 60.0).ceil()
+                ),
             );
         }
         let slow = of(interval, "etcd_server_slow_apply_total");
@@ -249,7 +252,7 @@ impl Checks<'_> {
             self.add(Check::SlowRequests, &format!("{slow} requests in {seconds} s were slow to apply"));
         }
         let sent = interval.whole(SENT).unwrap_or_default();
-        // etcd counts the snapshot of a backup, too.
+        // etcd's counter includes the snapshot of a backup, which is no heavy read.
         let has_sent_snapshot = interval.sum("grpc_server_msg_sent_total", "grpc_method=\"Snapshot\"") > 0.0;
         if sent >= HEAVY_READ_BYTES_PER_SECOND * seconds.max(1) && !has_sent_snapshot {
             self.add(
@@ -290,16 +293,18 @@ impl Checks<'_> {
         }
         let grown = size.saturating_sub(before.and_then(|before| before.whole(SIZE)).unwrap_or(size));
         let seconds = self.facts.interval.as_secs();
-        let minutes = quota
+        let minutes_to_quota = quota
             .saturating_sub(size)
             .saturating_mul(seconds)
             .checked_div(grown)
             .map(|left| left.div_ceil(60));
-        if let Some(minutes) = minutes.filter(|minutes| (1..=60).contains(minutes) && grown >= 1 << 20) {
+        if let Some(minutes_to_quota) =
+            minutes_to_quota.filter(|minutes| (1..=60).contains(minutes) && grown >= 1 << 20)
+        {
             self.add(
                 Check::FastGrowth,
                 &format!(
-                    "its database grew by {} in {seconds} s, and would reach the quota in {minutes} min",
+                    "its database grew by {} in {seconds} s, and would reach the quota in {minutes_to_quota} min",
                     bytes(grown)
                 ),
             );
@@ -319,8 +324,8 @@ impl Checks<'_> {
         let Some(last) = of("db_compaction_last") else { return };
         let Some(compacted) = of("compact_revision") else { return };
         let Some(revision) = of("current_revision") else { return };
-        let hours =
-            self.uptime(now).min(self.facts.now.as_duration().as_secs_f64() - last) / SECONDS_PER_HOUR;
+        let hours = self.uptime_seconds(now).min(self.facts.now.as_duration().as_secs_f64() - last)
+            / SECONDS_PER_HOUR;
         let revisions = revision - compacted.max(0.0);
         if hours > 24.0 && revisions > 100_000.0 {
             self.add(

@@ -50,7 +50,7 @@ fn check_unstarted(listed: &[ListedMember], is_foreign: bool, report: &mut Repor
     let voters = || listed.iter().filter(|member| !member.learner);
     let all = voters().count();
     let started = voters().filter(|member| has_started(member)).count();
-    // In an EtcdCluster every joining member is such a learner for a moment.
+    // In an EtcdCluster, a learner that has not started is not reported: every joining member is one for a moment.
     for member in listed.iter().filter(|member| !has_started(member) && (is_foreign || !member.learner)) {
         let (role, effect) = if member.learner {
             ("learner", "It may keep another learner from being added".to_owned())

@@ -70,7 +70,7 @@ pub(super) fn render_details(cluster: &EtcdCluster, related: &Related, style: &S
         text.push_str(&members_table(status, style));
     }
     text.push('\n');
-    let fence_problem = related.orphaned_fences.first().map(|id| unfence_command(cluster, id));
+    let fence_problem = related.orphaned_fences.first().map(|id| orphaned_fence_advice(cluster, id));
     let backup_problem = backups.and_then(|backups| backups.problem.clone());
     let is_normal = abnormal_conditions(status).is_empty();
     let problems =
@@ -250,12 +250,12 @@ fn member_box(member: &MemberStatus, style: &Style) -> String {
 
 fn leader_line(status: &EtcdClusterStatus, backups: Option<&Backups>) -> Option<String> {
     let EtcdClusterStatus { leader, raft_term, .. } = status;
-    // The status is not written for each revision.
-    let saved = backups
+    // The status is not written for each revision, so the last backup may have a later one.
+    let own_backups = backups
         .iter()
         .flat_map(|backups| &backups.last)
         .filter(|last| is_of(last, status.cluster_id.as_deref()));
-    let revision = saved.map(|last| last.revision).chain(status.revision).max();
+    let revision = own_backups.map(|last| last.revision).chain(status.revision).max();
     let mut parts = Vec::new();
     match (leader, raft_term) {
         (Some(leader), Some(term)) => parts.push(format!("{leader} (term {term})")),
@@ -294,7 +294,7 @@ fn fence_line(status: &EtcdClusterStatus) -> Option<String> {
     (!ids.is_empty()).then(|| format!("applications cannot write mirrored keys (mirror ID {ids})"))
 }
 
-fn unfence_command(cluster: &EtcdCluster, id: &str) -> String {
+fn orphaned_fence_advice(cluster: &EtcdCluster, id: &str) -> String {
     strip_control_characters(&format!(
         "No EtcdMirror of the fence is found. Unless a mirror elsewhere copies into this cluster, lift it: kubectl quorate mirror \
          unfence {} -n {} --id={id}",
@@ -354,8 +354,8 @@ fn spec_line(cluster: &EtcdCluster, status: &EtcdClusterStatus) -> Option<String
 /// The newest patch of the cluster's minor version that this release of Quorate knows, if the cluster has an older one. The
 /// operator keeps the patch that it has chosen until a user edits `spec.version`.
 fn newer_patch(status: &EtcdClusterStatus) -> Option<Version> {
-    let has: Version = status.version.as_ref()?.resolved.parse().ok()?;
-    Some(has.minor.newest()).filter(|newest| *newest > has)
+    let current: Version = status.version.as_ref()?.resolved.parse().ok()?;
+    Some(current.minor.newest()).filter(|newest| *newest > current)
 }
 
 fn members_table(status: &EtcdClusterStatus, style: &Style) -> String {
@@ -514,20 +514,20 @@ fn operation_headline(status: &EtcdClusterStatus) -> Option<(Reason, &str)> {
 
 /// Whether a condition only repeats what another one, or the spec, already says.
 fn is_redundant(status: &EtcdClusterStatus, condition: &Condition) -> bool {
-    let down = find_condition(status, condition::READY).is_some_and(|ready| ready.status != "True");
-    let single = Voters::of(status).is_some_and(|voters| voters.total == 1);
+    let is_not_ready = find_condition(status, condition::READY).is_some_and(|ready| ready.status != "True");
+    let is_single_member = Voters::of(status).is_some_and(|voters| voters.total == 1);
     match condition.type_.as_str() {
-        condition::QUORUM_SAFE => down || single,
+        condition::QUORUM_SAFE => is_not_ready || is_single_member,
         // An operation that waits for a comparison reports that itself.
         condition::DATA_CONSISTENT => {
-            let is_at_rest = status.reason == Some(Reason::Healthy.to_string())
+            let is_healthy_and_verified = status.reason == Some(Reason::Healthy.to_string())
                 && status.members.iter().all(|member| !member.unverified);
-            condition.reason == Reason::ComparingData.to_string() && !is_at_rest
+            condition.reason == Reason::ComparingData.to_string() && !is_healthy_and_verified
         }
         // The table of members shows which ones are down.
-        condition::ALL_MEMBERS_HEALTHY | condition::RECONCILING => down,
+        condition::ALL_MEMBERS_HEALTHY | condition::RECONCILING => is_not_ready,
         // During the bootstrap everything is still being created.
-        condition::UP_TO_DATE | condition::CERTIFICATES_VALID => down && status.cluster_id.is_none(),
+        condition::UP_TO_DATE | condition::CERTIFICATES_VALID => is_not_ready && status.cluster_id.is_none(),
         _ => false,
     }
 }
@@ -546,7 +546,7 @@ fn condition_sentence(condition: &Condition) -> String {
     }
 }
 
-/// All other problems, and what to do about the worst one.
+/// Lines for the lesser problems, followed by what to do about the worst one.
 fn render_advice(
     cluster: &EtcdCluster,
     status: &EtcdClusterStatus,
@@ -567,8 +567,8 @@ fn render_advice(
     };
     let mut text = String::new();
     let headline = operation_headline(status);
-    let is_explained = headline.is_some() || summary.state == State::Updating;
-    let others = others.iter().filter(|condition| !(is_explained && is_step_of_operation(condition)));
+    let has_operation = headline.is_some() || summary.state == State::Updating;
+    let others = others.iter().filter(|condition| !(has_operation && is_step_of_operation(condition)));
     for (place, condition) in others.enumerate() {
         let label = if place == 0 { "Also" } else { "" };
         let sentence = condition_sentence(condition) + &age(condition);
@@ -591,13 +591,13 @@ fn render_advice(
                 &style.paint(&format!("More: kubectl quorate explain {reason}"), Ink::Faint),
             );
     }
-    let whole = condition_sentence(worst);
+    let full_message = condition_sentence(worst);
     let ends_sentence = |at: &usize| {
-        let (before, after) = whole.split_at(*at);
+        let (before, after) = full_message.split_at(*at);
         !before.ends_with("e.g") && after.trim_start_matches(['.', ' ']).starts_with(char::is_alphabetic)
     };
-    let end = whole.match_indices(". ").map(|(at, _)| at).find(ends_sentence);
-    let (first, rest) = whole.split_at(end.map_or(whole.len(), |end| end + 1));
+    let end = full_message.match_indices(". ").map(|(at, _)| at).find(ends_sentence);
+    let (first, rest) = full_message.split_at(end.map_or(full_message.len(), |end| end + 1));
     let sentence = format!("{first}{}", age(worst));
     text.push_str(&labelled_line("What now", &style.wrap(&sentence, LABEL_WIDTH)));
     let is_in_table = |member: &MemberStatus| member.message.as_deref() == Some(rest.trim_start());
